@@ -34,6 +34,8 @@ pub struct Hit {
     pub matches: Vec<PatternMatch>,
     /// Whether some matches were dropped.
     pub truncated: bool,
+    /// The archive member that matched, or `None` for the scanned file itself. Set by callers that unpack archives.
+    pub member: Option<Box<types::Member>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -318,6 +320,7 @@ fn hit(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -
         metadata: rule.metadatas.iter().map(|entry| (entry.identifier.to_owned(), (&entry.value).into())).collect(),
         matches,
         truncated,
+        member: None,
     })
 }
 

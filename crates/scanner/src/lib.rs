@@ -12,10 +12,12 @@ pub mod content;
 pub mod driver;
 mod namespaces;
 mod notices;
+mod passwords;
 mod process;
 mod sandbox;
 mod scanner;
 pub mod wire;
 
+pub use passwords::{MAX_PASSWORDS, Passwords, PasswordsError};
 pub use process::{Error as ProcessError, Launcher, parse_file_timeout, run_if_child};
 pub use sandbox::{Error as SandboxError, Sandbox};

@@ -20,11 +20,11 @@ use tokio::time::Instant;
 use tracing::{debug, warn};
 
 use crate::{
-    Launcher, ProcessError,
+    Launcher, Passwords, ProcessError,
     process::Process,
     wire::{
         self, EnrichmentVars, FalseNegative, FileResult, FileToScan, HashPolicy, LoadPart, ProgramId, Received, Reply,
-        Request,
+        Request, Unpack,
     },
 };
 
@@ -41,6 +41,7 @@ pub struct ScanInput<T> {
     pub path: Vec<u8>,
     pub hash: HashPolicy,
     pub enrichment: Option<EnrichmentVars>,
+    pub unpack: Option<Unpack>,
 }
 
 /// The supervisor's side of one scanner. `T` is the context of a file.
@@ -71,6 +72,8 @@ struct Running {
     last_started: u64,
     /// Whether writing to or polling the connection has failed.
     is_broken: bool,
+    /// The passwords that were last sent.
+    passwords: Arc<Passwords>,
 }
 
 #[derive(Debug)]
@@ -140,7 +143,8 @@ impl<T> Driver<T> {
         }
         let process = Process::start(launcher).inspect_err(|_| drop(self.record(LifecycleEvent::StartFailed)))?;
         debug!(scanner = process.id(), "scanner started");
-        self.running = Some(Running { process, last_sent: 0, last_started: 0, is_broken: false });
+        self.running =
+            Some(Running { process, last_sent: 0, last_started: 0, is_broken: false, passwords: Arc::default() });
         self.record(LifecycleEvent::Started);
         Ok(true)
     }
@@ -157,7 +161,7 @@ impl<T> Driver<T> {
         self.queue(&Request::Unload { program }, Vec::new())
     }
 
-    /// Queues a batch of at most [`wire::MAX_FILES_PER_BATCH`] files.
+    /// Queues a batch of at most [`wire::MAX_FILES_PER_BATCH`] files, which must all have the same passwords.
     ///
     /// Set `is_isolated` for a file that got [`RetryDecision::RetryIsolated`], and send it with nothing else in flight.
     ///
@@ -169,16 +173,21 @@ impl<T> Driver<T> {
             return Ok(());
         }
         let running = self.running.as_mut().expect("a scanner must be running before files are sent");
+        let passwords = batch.iter().find_map(|input| Some(Arc::clone(&input.unpack.as_ref()?.passwords)));
+        let new_passwords = passwords.filter(|new| mem::replace(&mut running.passwords, Arc::clone(new)) != *new);
         let mut files = Vec::with_capacity(batch.len());
         let mut descriptors = Vec::with_capacity(batch.len());
-        for ScanInput { context, file, size, path, hash, enrichment } in batch {
+        for ScanInput { context, file, size, path, hash, enrichment, unpack } in batch {
             running.last_sent += 1;
             let sequence = running.last_sent;
             self.in_flight.push_back(InFlight { context, sequence, is_isolated, starts_batch: files.is_empty() });
-            files.push(FileToScan { sequence, size, hash, enrichment, owner: wire::owner_of(&file), path });
+            files.push(FileToScan { sequence, size, hash, enrichment, unpack, owner: wire::owner_of(&file), path });
             descriptors.push(file);
         }
         self.record(LifecycleEvent::SentFiles);
+        if let Some(passwords) = new_passwords {
+            self.queue(&Request::SetPasswords(passwords), Vec::new())?;
+        }
         self.queue(&Request::Scan { program, files }, descriptors)
     }
 

@@ -67,7 +67,7 @@ fn should_hash(policy: HashPolicy, hits: &[Hit]) -> bool {
 
 fn scanned(scanner: &mut ProgramScanner<'_>, size: u64, sha256: Option<[u8; 32]>, hits: Vec<Hit>) -> ScanOutcome {
     let rule_failures = scanner.take_rule_failures().into_iter().map(RuleFailure::from).collect();
-    ScanOutcome::Scanned { size, sha256, hits, rule_failures, output: Vec::new() }
+    ScanOutcome::Scanned { size, sha256, hits, rule_failures, unpacked: None, output: Vec::new() }
 }
 
 pub(super) fn failed(error: ScanError) -> ScanOutcome {

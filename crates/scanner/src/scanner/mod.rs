@@ -11,13 +11,14 @@ mod file;
 mod tracer;
 mod users;
 
-use std::{collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCode, time::Duration};
+use std::{collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCode, sync::Arc, time::Duration};
 
 use engine::{ModuleData, PrefilterMode, Program, ProgramPart, ProgramScanner, Reporting};
 use tokio::time::Instant;
 
 use self::{tracer::Tracer, users::UserNames};
 use crate::{
+    Passwords,
     sandbox::{self, Sandbox},
     wire::{
         self, BlockingConnection, CompileFailure, EARLY_REPLY_BYTES, FileResult, FileToScan, LoadPart, ProgramId,
@@ -86,8 +87,17 @@ fn run(sandbox: &Sandbox) -> Result<(), Error> {
     let reporting = Reporting { first_matches, unmatched, every_match, module_data };
     let progress = Progress::from_fd(socket.descriptor()?);
     let file_timeout = Duration::from_millis(file_timeout_ms);
-    let mut context =
-        ScanContext { rules_are_checked, socket, progress, file_timeout, reporting, trace, buffer: Vec::new(), users };
+    let mut context = ScanContext {
+        rules_are_checked,
+        socket,
+        progress,
+        file_timeout,
+        reporting,
+        trace,
+        buffer: Vec::new(),
+        users,
+        passwords: Arc::default(),
+    };
 
     let mut programs: BTreeMap<ProgramId, LoadedProgram> = BTreeMap::new();
     let mut next = context.socket.receive()?;
@@ -97,6 +107,10 @@ fn run(sandbox: &Sandbox) -> Result<(), Error> {
             Request::Load { program, parts, prefilter } => {
                 let prefilter_mode = if prefilter { PrefilterMode::default() } else { PrefilterMode::Off };
                 load(&mut context, &mut programs, program, parts, prefilter_mode)?;
+                context.socket.receive()?
+            }
+            Request::SetPasswords(passwords) => {
+                context.passwords = passwords;
                 context.socket.receive()?
             }
             Request::Unload { program } => {
@@ -156,6 +170,7 @@ struct ScanContext {
     /// For files small enough to be read instead of mapped.
     buffer: Vec<u8>,
     users: UserNames,
+    passwords: Arc<Passwords>,
 }
 
 impl ScanContext {

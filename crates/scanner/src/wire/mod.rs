@@ -11,11 +11,13 @@
 mod progress;
 mod socket;
 mod trace;
+mod unpack;
 
 pub use engine::{Hit, MetadataValue, PatternMatch};
 pub use progress::Progress;
 pub use socket::{BlockingConnection, Connection, Error, Received};
 pub use trace::{ModuleData, Trace};
+pub use unpack::{Unpack, Unpacked};
 
 use std::{fs::File, os::unix::fs::MetadataExt as _, sync::Arc};
 
@@ -23,6 +25,8 @@ use engine::ScanError;
 use rules::Units;
 use serde::{Deserialize, Serialize};
 use types::{Digest, Exception};
+
+use crate::Passwords;
 
 /// Maximum number of files per message. The kernel allows 253 descriptors per message, but batches of a few dozen files
 /// are just as fast as larger ones.
@@ -58,6 +62,8 @@ pub enum Request {
         /// Whether to use the prefilter, so that each file is scanned only with units that may match it.
         prefilter: bool,
     },
+    /// Sets the passwords for the files that follow.
+    SetPasswords(Arc<Passwords>),
     Unload {
         program: ProgramId,
     },
@@ -104,6 +110,8 @@ pub struct FileToScan {
     pub hash: HashPolicy,
     /// Enrichment data from datasets, if any.
     pub enrichment: Option<EnrichmentVars>,
+    /// `None` if the file is scanned only as it is.
+    pub unpack: Option<Unpack>,
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
     /// Absolute path, `/`-separated, in any encoding.
@@ -208,8 +216,12 @@ pub enum ScanOutcome {
         /// Bytes that were scanned. Differs from [`FileToScan::size`] if the file reports a wrong size.
         size: u64,
         sha256: Option<[u8; 32]>,
+        /// The hits in the file itself, followed by those in its members.
         hits: Vec<Hit>,
+        /// At most one for each unit, even if it failed on several members.
         rule_failures: Vec<RuleFailure>,
+        /// `None` unless unpacking was requested and the file is an archive.
+        unpacked: Option<Box<Unpacked>>,
         /// The output of the trace that [`Settings::trace`] requested.
         #[serde(with = "engine::as_bytes")]
         output: Vec<u8>,

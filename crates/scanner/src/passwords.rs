@@ -1,0 +1,102 @@
+//! The passwords that are tried on encrypted archives.
+
+use std::{
+    collections::BTreeSet,
+    fmt,
+    fs::File,
+    io::{self, Read as _},
+    path::{Path, PathBuf},
+};
+
+use serde::{Deserialize, Serialize};
+
+/// The password with which malware samples are customarily exchanged.
+const DEFAULT_PASSWORD: &[u8] = b"infected";
+/// Maximum number of passwords in a file. Every one of them may have to be tried on an archive.
+pub const MAX_PASSWORDS: usize = 1_000;
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+/// A list of passwords that starts with `infected`. Its `Debug` output shows only their number.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Passwords(Vec<Vec<u8>>);
+
+#[derive(Debug, thiserror::Error)]
+pub enum PasswordsError {
+    #[error("failed to read the archive passwords in {}", .path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error("{} is too long; list at most {MAX_PASSWORDS} archive passwords, one per line", .path.display())]
+    TooMany { path: PathBuf },
+}
+
+impl Passwords {
+    /// Reads a file with one password per line, in UTF-8 or in UTF-16 with a byte order mark.
+    ///
+    /// Empty lines are ignored. All other characters are part of a password, including spaces and `#`.
+    pub fn read(path: &Path) -> Result<Self, PasswordsError> {
+        let mut bytes = Vec::new();
+        let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
+        read.map_err(|source| PasswordsError::Read { path: path.to_owned(), source })?;
+        let passwords = Self::parse(&bytes);
+        if bytes.len() as u64 > MAX_FILE_BYTES || passwords.0.len() > 1 + MAX_PASSWORDS {
+            return Err(PasswordsError::TooMany { path: path.to_owned() });
+        }
+        Ok(passwords)
+    }
+
+    fn parse(bytes: &[u8]) -> Self {
+        let from_utf16 = |text: &[u8], unit: fn([u8; 2]) -> u16| {
+            String::from_utf16_lossy(&text.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>()).into_bytes()
+        };
+        let text = match bytes {
+            [0xff, 0xfe, text @ ..] => from_utf16(text, u16::from_le_bytes),
+            [0xfe, 0xff, text @ ..] => from_utf16(text, u16::from_be_bytes),
+            [0xef, 0xbb, 0xbf, text @ ..] | text => text.to_vec(),
+        };
+        let lines = [DEFAULT_PASSWORD].into_iter().chain(text.split(|byte| matches!(byte, b'\r' | b'\n')));
+        let mut seen = BTreeSet::new();
+        Self(lines.filter(|line| !line.is_empty() && seen.insert(*line)).map(<[u8]>::to_vec).collect())
+    }
+
+    /// Returns the distinct passwords in the order in which they are tried.
+    pub fn as_slice(&self) -> &[Vec<u8>] {
+        &self.0
+    }
+}
+
+impl Default for Passwords {
+    fn default() -> Self {
+        Self::parse(b"")
+    }
+}
+
+impl fmt::Debug for Passwords {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Passwords").field("count", &self.0.len()).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_files_however_they_were_saved() {
+        let text = "päss word \r\n\r\n#2\ninfected\n#2";
+        let marked = format!("\u{feff}{text}");
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect::<Vec<_>>();
+        for saved in [text.into(), marked.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
+            assert_eq!(Passwords::parse(&saved).as_slice(), ["infected", "päss word ", "#2"].map(str::as_bytes));
+        }
+    }
+
+    #[test]
+    fn refuses_too_many_passwords() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read = |count| {
+            std::fs::write(&file, (0..count).map(|number| format!("{number}\n")).collect::<String>()).unwrap();
+            Passwords::read(file.path())
+        };
+        assert_eq!(format!("{:?}", read(MAX_PASSWORDS).unwrap()), "Passwords { count: 1001, .. }");
+        assert!(matches!(read(MAX_PASSWORDS + 1), Err(PasswordsError::TooMany { .. })));
+    }
+}

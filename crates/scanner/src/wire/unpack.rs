@@ -1,0 +1,38 @@
+//! The messages that make a scanner look inside archives.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use types::{ArchiveLimits, ArchiveReport, Digest};
+
+use super::EnrichmentVars;
+use crate::Passwords;
+
+/// How to unpack a file if it is an archive.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Unpack {
+    pub limits: ArchiveLimits,
+    /// Size limit for each member, in bytes.
+    pub max_member_bytes: u64,
+    /// Sent separately, and only when they differ from those of the previous file.
+    #[serde(skip)]
+    pub passwords: Arc<Passwords>,
+    /// Whether to return [`Unpacked::member_hashes`].
+    pub hash_members: bool,
+    /// Enrichment data by the SHA-256 of a member. Other members get the defaults.
+    pub member_enrichment: BTreeMap<Digest, EnrichmentVars>,
+}
+
+impl Unpack {
+    pub fn new(limits: ArchiveLimits, max_member_bytes: u64, passwords: Arc<Passwords>) -> Self {
+        Self { limits, max_member_bytes, passwords, hash_members: false, member_enrichment: BTreeMap::new() }
+    }
+}
+
+/// The result for a file that was recognized as an archive.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Unpacked {
+    pub report: ArchiveReport,
+    /// The distinct hashes of the members, if [`Unpack::hash_members`] was set.
+    pub member_hashes: Vec<Digest>,
+}

@@ -1,0 +1,186 @@
+//! Descriptions of archive members, of the limits on unpacking, and of the reasons why it can be incomplete.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Digest, Exception};
+
+/// Separates an archive from a member in paths for people: `a.zip!/b.tar!/c.exe`.
+pub const MEMBER_SEPARATOR: &str = "!/";
+
+/// The version of the set of formats that can be unpacked.
+///
+/// Increase it when a release can open archives that earlier ones could not, so that hunts rescan those archives.
+pub const ARCHIVE_FORMATS_VERSION: u32 = 1;
+
+/// A file inside an archive.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct Member {
+    /// The member's name in each nested archive, outermost first. Never empty.
+    ///
+    /// Names are untrusted text. They need not be unique or valid paths.
+    pub path: Vec<String>,
+    /// Unpacked size in bytes.
+    pub size: u64,
+    pub sha256: Digest,
+}
+
+/// Returns the path that people and rules see for a member of the stored file at `path`.
+pub fn member_path(path: &[u8], member: &[String]) -> Vec<u8> {
+    let names = member.iter().flat_map(|name| [MEMBER_SEPARATOR.as_bytes(), name.as_bytes()]);
+    [path].into_iter().chain(names).collect::<Vec<_>>().concat()
+}
+
+/// Limits on what is unpacked from one stored file, including all archives nested in it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct ArchiveLimits {
+    /// Maximum nesting depth. At 1, only the stored file itself is opened.
+    pub max_depth: u32,
+    pub max_members: u64,
+    /// Maximum number of bytes produced.
+    pub max_total_bytes: u64,
+}
+
+impl ArchiveLimits {
+    pub const DEFAULT: Self = Self { max_depth: 8, max_members: 100_000, max_total_bytes: 4 << 30 };
+    /// The highest limits that can be configured.
+    pub const MAX: Self = Self { max_depth: 64, max_members: 10_000_000, max_total_bytes: 1 << 40 };
+}
+
+impl Default for ArchiveLimits {
+    fn default() -> Self {
+        Self::DEFAULT
+    }
+}
+
+/// The reason why part of a recognized archive was not scanned.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ArchiveProblem {
+    /// No known password decrypts it.
+    Encrypted,
+    /// Its format or compression method cannot be unpacked.
+    Unsupported,
+    /// It is truncated or corrupt.
+    Damaged,
+    /// See [`ArchiveLimits::max_depth`].
+    DepthLimit,
+    /// See [`ArchiveLimits::max_members`].
+    MemberLimit,
+    /// See [`ArchiveLimits::max_total_bytes`].
+    TotalSizeLimit,
+    /// A member exceeds the size limit for files.
+    MemberSizeLimit,
+    /// Unpacking needs more memory than a scanner may use.
+    MemoryLimit,
+    /// The stored file's timeout has passed.
+    TimeLimit,
+    /// The members have more findings than can be reported for one stored file.
+    FindingsLimit,
+    /// The engine failed on a member.
+    ScanFailed,
+}
+
+impl ArchiveProblem {
+    pub const ALL: [Self; 11] = [
+        Self::Encrypted,
+        Self::Unsupported,
+        Self::Damaged,
+        Self::DepthLimit,
+        Self::MemberLimit,
+        Self::TotalSizeLimit,
+        Self::MemberSizeLimit,
+        Self::MemoryLimit,
+        Self::TimeLimit,
+        Self::FindingsLimit,
+        Self::ScanFailed,
+    ];
+
+    /// Returns the name used in JSON, SQL and metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Encrypted => "encrypted",
+            Self::Unsupported => "unsupported",
+            Self::Damaged => "damaged",
+            Self::DepthLimit => "depth_limit",
+            Self::MemberLimit => "member_limit",
+            Self::TotalSizeLimit => "total_size_limit",
+            Self::MemberSizeLimit => "member_size_limit",
+            Self::MemoryLimit => "memory_limit",
+            Self::TimeLimit => "time_limit",
+            Self::FindingsLimit => "findings_limit",
+            Self::ScanFailed => "scan_failed",
+        }
+    }
+
+    /// Returns the outcome of a stored file that has this problem and no finding.
+    ///
+    /// If a file has several problems, the least one decides.
+    pub const fn exception(self) -> Exception {
+        match self {
+            Self::Encrypted | Self::Unsupported | Self::Damaged => Exception::Unreadable,
+            Self::DepthLimit
+            | Self::MemberLimit
+            | Self::TotalSizeLimit
+            | Self::MemberSizeLimit
+            | Self::MemoryLimit
+            | Self::FindingsLimit => Exception::TooLarge,
+            Self::TimeLimit => Exception::TimedOut,
+            Self::ScanFailed => Exception::Crashed,
+        }
+    }
+}
+
+/// Formats the problem for people, such as `depth limit`.
+impl fmt::Display for ArchiveProblem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.as_str().replace('_', " "))
+    }
+}
+
+/// The result of unpacking one stored file.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct ArchiveReport {
+    /// Number of members that were scanned, at all depths.
+    pub members: u64,
+    /// Number of bytes that unpacking produced.
+    pub expanded_bytes: u64,
+    /// The first occurrence of each kind of problem, sorted by problem. Empty if everything was scanned.
+    pub problems: Vec<Unopened>,
+}
+
+/// A part of a stored file that was not scanned.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Unopened {
+    pub problem: ArchiveProblem,
+    /// See [`Member::path`]. Empty if the problem concerns the stored file as a whole.
+    pub member: Vec<String>,
+    /// A short explanation for people, which may be empty. It never contains a password.
+    pub detail: String,
+}
+
+impl ArchiveReport {
+    /// Records a problem, unless one of its kind has already been recorded.
+    pub fn add(&mut self, unopened: Unopened) {
+        if let Err(at) = self.problems.binary_search_by_key(&unopened.problem, |known| known.problem) {
+            self.problems.insert(at, unopened);
+        }
+    }
+
+    /// Returns the outcome of the stored file if it has no finding, or `None` if it is then clean.
+    pub fn exception(&self) -> Option<Exception> {
+        self.problems.first().map(|first| first.problem.exception())
+    }
+}
+
+/// Formats the problem for people, such as `docs/a.zip!/b.exe: damaged (wrong checksum)`. Escape it for terminals.
+impl fmt::Display for Unopened {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if !self.member.is_empty() {
+            write!(f, "{}: ", self.member.join(MEMBER_SEPARATOR))?;
+        }
+        write!(f, "{}", self.problem)?;
+        if self.detail.is_empty() { Ok(()) } else { write!(f, " ({})", self.detail) }
+    }
+}

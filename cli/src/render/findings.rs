@@ -20,7 +20,7 @@ const MAX_VALUE_BYTES: usize = 80;
 /// `rule` is the rule's display name; see [`RuleSummary::name`].
 pub fn format_finding(finding: &Finding, rule: &str, all_matches: bool) -> String {
     let severity = severity(finding).map_or(String::new(), |severity| format!("  [{severity}]"));
-    let file = corpus::display_key(&finding.path);
+    let file = corpus::display_key(&finding.full_path());
     let mut text = format!("{}/{rule}{severity}  {file}", finding.ruleset);
     for fact in &finding.enrichment {
         text.push_str("  ");
@@ -60,9 +60,9 @@ fn format_fact(fact: &Enrichment) -> String {
     format!("{}: {}", fact.dataset, escape_bytes(fact.summary().as_bytes(), MAX_VALUE_BYTES))
 }
 
-/// Prints one JSON line per file in the format of `yr`. `rows` must be sorted by file.
+/// Prints one JSON line per file or archive member in the format of `yr`. `rows` must be sorted by file and member.
 pub fn print_ndjson(rows: &[Finding], out: &mut Out) -> Result<()> {
-    for file_rows in rows.chunk_by(|a, b| (&a.corpus, a.segment, a.file) == (&b.corpus, b.segment, b.file)) {
+    for file_rows in rows.chunk_by(|a, b| a.is_in_same_file(b) && a.member == b.member) {
         let Some(first) = file_rows.first() else { continue };
         let rows: Vec<_> = file_rows.iter().collect();
         let (path, path_hex) = file_name(&first.path);
@@ -84,7 +84,7 @@ fn severity_rank(severity: &str) -> (u8, i64) {
     }
 }
 
-/// The number of matched files for each rule.
+/// The number of matched files and archive members for each rule.
 #[derive(Debug, Default)]
 pub struct RuleSummary {
     /// Statistics for each rule. They are keyed by ruleset and rule name, then by namespace, because rules in different
@@ -96,7 +96,12 @@ pub struct RuleSummary {
 
 #[derive(Debug, Default)]
 struct RuleStats {
+    /// Number of stored files in which the rule matched the file itself or any member.
     files: u64,
+    members: u64,
+    findings: u64,
+    /// The stored file of the latest finding: its corpus, segment, ordinal and path.
+    last_file: Option<(String, u32, u32, Vec<u8>)>,
     /// The highest severity among the rule's findings. Their severities can differ if they come from different versions
     /// of the rule, or if a finding had no room for metadata.
     severity: Option<String>,
@@ -106,12 +111,17 @@ struct RuleStats {
 }
 
 impl RuleSummary {
+    /// Adds a finding. Those of one stored file must be added consecutively, with those of its members last.
     pub fn add(&mut self, finding: &Finding) {
         let key = (finding.ruleset.clone(), finding.rule.clone());
         let stats = self.rules.entry(key).or_default().entry(finding.namespace.clone()).or_default();
-        stats.files += 1;
+        let file = Some((finding.corpus.clone(), finding.segment, finding.file, finding.path.clone()));
+        stats.files += u64::from(finding.member.is_none() || stats.last_file != file);
+        stats.last_file = file;
+        stats.members += u64::from(finding.member.is_some());
+        stats.findings += 1;
         stats.first_found =
-            if stats.files == 1 { finding.first_found } else { stats.first_found.min(finding.first_found) };
+            if stats.findings == 1 { finding.first_found } else { stats.first_found.min(finding.first_found) };
         let found = severity(finding);
         if found.as_deref().map(severity_rank) > stats.severity.as_deref().map(severity_rank) {
             stats.severity = found;
@@ -140,7 +150,11 @@ impl RuleSummary {
     }
 
     pub fn findings(&self) -> u64 {
-        self.rules.values().flat_map(BTreeMap::values).map(|stats| stats.files).sum()
+        self.stats().map(|stats| stats.findings).sum()
+    }
+
+    fn stats(&self) -> impl Iterator<Item = &RuleStats> {
+        self.rules.values().flat_map(BTreeMap::values)
     }
 
     /// Returns one note for each dataset that was unavailable, so that a missing value is not taken to mean that the
@@ -161,17 +175,20 @@ impl RuleSummary {
     }
 
     fn render(&self, with_times: bool) -> String {
-        let left = Align::Left;
-        let columns =
-            [("ruleset", left), ("rule", left), ("severity", left), ("files", Align::Right), ("first found", left)];
-        let shown = columns.len() - usize::from(!with_times);
-        let mut table = Table::new(&columns[..shown]);
+        let (left, right) = (Align::Left, Align::Right);
+        let with_members = self.stats().any(|stats| stats.members > 0);
+        let mut columns = vec![("ruleset", left), ("rule", left), ("severity", left), ("files", right)];
+        columns.extend(with_members.then_some(("archive members", right)));
+        columns.extend(with_times.then_some(("first found", left)));
+        let mut table = Table::new(&columns);
         let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
         for ((ruleset, rule), namespaces) in &self.rules {
-            for (namespace, RuleStats { files, severity, first_found }) in namespaces {
+            for (namespace, RuleStats { files, members, severity, first_found, .. }) in namespaces {
                 let rule = if namespaces.len() > 1 { format!("{namespace}:{rule}") } else { rule.clone() };
-                let time = or_dash(first_found.map(|time| utc(time.0)));
-                table.cells(&[ruleset.clone(), rule, or_dash(severity.clone()), count(*files), time][..shown]);
+                let mut cells = vec![ruleset.clone(), rule, or_dash(severity.clone()), count(*files)];
+                cells.extend(with_members.then(|| count(*members)));
+                cells.extend(with_times.then(|| or_dash(first_found.map(|time| utc(time.0)))));
+                table.cells(&cells);
             }
         }
         format!("\n{table}")
@@ -185,7 +202,7 @@ fn plural_were(findings: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use types::Digest;
+    use types::{Digest, Member};
 
     fn finding() -> Finding {
         let found = |offset, data: &[u8]| Match {
@@ -206,6 +223,7 @@ mod tests {
             path: b"/in/x\xff".to_vec(),
             size: 9,
             sha256: Digest::of(b""),
+            member: None,
             namespace: "php".to_owned(),
             rule: "eval".to_owned(),
             tags: Vec::new(),
@@ -219,6 +237,30 @@ mod tests {
             first_found: None,
             enrichment: Vec::new(),
         }
+    }
+
+    fn in_member(file: u32, path: &[&str]) -> Finding {
+        let path = path.iter().map(|&name| name.to_owned()).collect();
+        Finding { file, member: Some(Member { path, size: 1, sha256: Digest::of(b"m") }), ..finding() }
+    }
+
+    #[test]
+    fn member_names_follow_the_file_and_are_escaped() {
+        let text = format_finding(&in_member(0, &["b.tar", "c\n\x1b[2J\u{202e}.exe"]), "eval", false);
+        let expected = r"web/eval  [high]  /in/x\xff!/b.tar!/c\x0a\x1b[2J\xe2\x80\xae.exe";
+        assert_eq!(text.lines().next(), Some(expected));
+    }
+
+    #[test]
+    fn an_archive_counts_as_one_file() {
+        let mut summary = RuleSummary::default();
+        for finding in [finding(), in_member(0, &["a"]), in_member(0, &["b"]), in_member(1, &["a"])] {
+            summary.add(&finding);
+        }
+        assert_eq!(summary.findings(), 4);
+        let rows: Vec<_> =
+            summary.table().lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
+        assert_eq!(rows, ["ruleset rule severity files archive members", "web eval high 2 3"]);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Converts findings to and from Arrow columns.
 //!
 //! Digests (in hex) and names are strings, so that they are easy to query. Keys, paths and matched data are binary,
-//! because they may not be UTF-8. Only `first_found` and a match's `xor_key` are nullable.
+//! because they may not be UTF-8. Only `first_found`, a match's `xor_key` and the member columns are nullable.
 
 use std::sync::{Arc, LazyLock};
 
@@ -13,7 +13,10 @@ use arrow_array::{
 use arrow_schema::{ArrowError, DataType, Field, Fields, Schema, SchemaRef, TimeUnit};
 use types::{Digest, Timestamp};
 
-use crate::{Enrichment, Finding, LookupResult, Match};
+use crate::{
+    Enrichment, Finding, LookupResult, Match,
+    member_columns::{self, MemberColumns},
+};
 
 const UTC: &str = "+00:00";
 
@@ -40,6 +43,7 @@ static ENRICHMENT_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
 });
 
 static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
+    let [member_path, member_size, member_sha256] = member_columns::fields();
     Arc::new(Schema::new(vec![
         required("tenant", DataType::Utf8),
         required("ruleset", DataType::Utf8),
@@ -65,6 +69,9 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         required("enrichment", DataType::List(Arc::new(enrichment_field()))),
         // Absent in files from earlier releases, whose readers ignore it.
         Field::new("first_found", DataType::Timestamp(TimeUnit::Millisecond, Some(UTC.into())), true),
+        member_path,
+        member_size,
+        member_sha256,
     ]))
 });
 
@@ -101,6 +108,7 @@ pub(crate) fn to_batch(rows: &[&Finding]) -> Result<RecordBatch, ArrowError> {
     let number = |get: fn(&Finding) -> u32| -> ArrayRef {
         Arc::new(UInt32Array::from_iter_values(rows.iter().map(|row| get(row))))
     };
+    let [member_path, member_size, member_sha256] = member_columns::arrays(rows);
     RecordBatch::try_new(
         schema(),
         vec![
@@ -126,6 +134,9 @@ pub(crate) fn to_batch(rows: &[&Finding]) -> Result<RecordBatch, ArrowError> {
             number(|row| row.found_in),
             enrichment_array(rows)?,
             first_found_array(rows),
+            member_path,
+            member_size,
+            member_sha256,
         ],
     )
 }
@@ -221,6 +232,8 @@ struct Columns<'a> {
     enrichment: Option<&'a ListArray>,
     /// `None` for files from release 61ba717 and earlier.
     first_found: Option<&'a TimestampMillisecondArray>,
+    /// `None` for files from releases that did not unpack archives.
+    member: Option<MemberColumns<'a>>,
 }
 
 impl<'a> Columns<'a> {
@@ -258,6 +271,10 @@ impl<'a> Columns<'a> {
                 Some(times) => Some(times.as_any().downcast_ref()?),
                 None => None,
             },
+            member: match batch.column_by_name(member_columns::PATH) {
+                Some(_) => Some(MemberColumns::from_batch(batch)?),
+                None => None,
+            },
         })
     }
 
@@ -274,6 +291,10 @@ impl<'a> Columns<'a> {
             path: self.path.value(row).to_vec(),
             size: self.size.value(row),
             sha256: self.sha256.value(row).parse().ok()?,
+            member: match self.member.as_ref().filter(|columns| columns.has_member(row)) {
+                Some(columns) => Some(columns.member(row)?),
+                None => None,
+            },
             namespace: text(self.namespace),
             rule: text(self.rule),
             tags: read_tags(&self.tags.value(row))?,

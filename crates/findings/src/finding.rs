@@ -1,12 +1,12 @@
 //! The finding and match records.
 
-use std::time::SystemTime;
+use std::{borrow::Cow, time::SystemTime};
 
-use types::{Digest, Timestamp};
+use types::{Digest, Member, Timestamp};
 
 use crate::Enrichment;
 
-/// One rule that matched one file.
+/// One rule that matched one stored file, or one member of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     pub tenant: String,
@@ -24,6 +24,10 @@ pub struct Finding {
     /// File size in bytes.
     pub size: u64,
     pub sha256: Digest,
+    /// The archive member that matched, or `None` if the stored file itself did.
+    ///
+    /// `key`, `path`, `size` and `sha256` always describe the stored file.
+    pub member: Option<Member>,
     pub namespace: String,
     pub rule: String,
     pub tags: Vec<String>,
@@ -48,6 +52,23 @@ pub struct Finding {
     pub enrichment: Vec<Enrichment>,
 }
 
+impl Finding {
+    /// Returns the path of the content that matched: `path` itself, or `a.zip!/b.exe` for a member.
+    ///
+    /// The bytes are untrusted and are not escaped.
+    pub fn full_path(&self) -> Cow<'_, [u8]> {
+        match &self.member {
+            Some(member) => Cow::Owned(types::member_path(&self.path, &member.path)),
+            None => Cow::Borrowed(&self.path),
+        }
+    }
+
+    /// Returns whether both findings are in the same stored file.
+    pub fn is_in_same_file(&self, other: &Self) -> bool {
+        (self.segment, self.file, &self.corpus, &self.path) == (other.segment, other.file, &other.corpus, &other.path)
+    }
+}
+
 /// Returns the current time, for [`Finding::first_found`].
 pub fn now() -> Timestamp {
     let since_epoch = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
@@ -59,7 +80,7 @@ pub fn now() -> Timestamp {
 pub struct Match {
     /// Identifier with its `$`.
     pub pattern: String,
-    /// Offset in the file, in bytes.
+    /// Offset in the file or unpacked member, in bytes.
     pub offset: u64,
     /// Length of the match in bytes. It may exceed the length of `data`.
     pub length: u64,

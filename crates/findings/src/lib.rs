@@ -4,8 +4,8 @@
 //! Finding ──encode──► Parquet + checksum ──object storage──► decode ──► ndjson::line
 //!                          └────► DuckDB, pyarrow, Spark: any reader of Parquet
 //! ```
-//! Each row is one finding: a rule that matched a file. Rows are self-contained, so an object can be read without a
-//! cluster.
+//! Each row is one finding: a rule that matched a file or an archive member. Rows are self-contained, so an object can
+//! be read without a cluster.
 //!
 //! Object keys are defined in `store::keys`. An object's findings are valid only after the job's result is committed to
 //! the Raft log. The existence of the object is not enough.
@@ -14,6 +14,7 @@ mod checksum;
 mod columns;
 mod enrichment;
 mod finding;
+mod member_columns;
 pub mod ndjson;
 mod parquet_file;
 mod rule_failure;

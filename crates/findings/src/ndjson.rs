@@ -5,11 +5,13 @@
 //! rule has `identifier`, `namespace`, `meta`, `tags` and `strings`. Each match has `identifier`, `offset` and `match`,
 //! plus `xor_key` and `plaintext` for `xor` patterns. Dragnet's additional fields are printed after the fields of `yr`.
 //!
+//! Each archive member has a line of its own, which describes the stored file and adds a `member` object.
+//!
 //! Tests compare the output with that of YARA-X in `dragnet/testdata/yr`.
 
 use serde::Serialize;
 use serde_json::Value;
-use types::Timestamp;
+use types::{Member, Timestamp};
 
 use crate::{Enrichment, Finding, LookupResult, Match};
 
@@ -35,6 +37,8 @@ struct FileAttributes<'a> {
     corpus: &'a str,
     segment: u32,
     file: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<&'a Member>,
 }
 
 #[derive(Serialize)]
@@ -85,8 +89,8 @@ struct Pattern<'a> {
     length: u64,
 }
 
-/// Formats all findings of one file as one line, without a trailing newline. File attributes come from the first
-/// finding.
+/// Formats all findings of one file or archive member as one line, without a trailing newline. File attributes and the
+/// member come from the first finding.
 ///
 /// `path` is printed verbatim, so that it can be used to open the file. If a path is not UTF-8, pass a readable form in
 /// `path` and the bytes in `path_hex`. (`yr` panics on such a path.)
@@ -102,6 +106,7 @@ pub fn line(path: &str, path_hex: Option<String>, findings: &[&Finding]) -> Stri
         corpus: &finding.corpus,
         segment: finding.segment,
         file: finding.file,
+        member: finding.member.as_ref(),
     });
     let line = FileLine { path, rules: findings.iter().map(|finding| rule(finding)).collect(), attributes };
     serde_json::to_string(&line).expect("all JSON keys in a line are strings")

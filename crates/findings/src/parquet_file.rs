@@ -42,8 +42,8 @@ impl Error {
     }
 }
 
-/// Encodes findings as one Parquet file, sorted by file, namespace and rule. The output does not depend on the input
-/// order.
+/// Encodes findings as one Parquet file, sorted by file, member, namespace and rule. The output does not depend on the
+/// input order.
 ///
 /// Returns [`Error::Metadata`] if a finding's metadata is not in the format described at [`Finding::metadata`].
 ///
@@ -65,7 +65,7 @@ pub fn decode(bytes: Bytes) -> Result<Vec<Finding>, Error> {
         .unwrap_or(Err(Error::Corrupt { reason: "the Parquet reader panicked" }))
 }
 
-/// Sorts by file, namespace and rule. The remaining fields only break ties.
+/// Sorts by file, member, namespace and rule. The remaining fields only break ties.
 fn sorted(findings: &[Finding]) -> Vec<&Finding> {
     let mut rows: Vec<&Finding> = findings.iter().collect();
     rows.sort_by(|a, b| {
@@ -73,7 +73,7 @@ fn sorted(findings: &[Finding]) -> Vec<&Finding> {
         let rest = |row: &'_ Finding| (row.found_in, row.version, row.unit, row.sha256, row.first_found);
         position(a)
             .cmp(&position(b))
-            .then_with(|| (&a.namespace, &a.rule).cmp(&(&b.namespace, &b.rule)))
+            .then_with(|| (&a.member, &a.namespace, &a.rule).cmp(&(&b.member, &b.namespace, &b.rule)))
             .then_with(|| rest(a).cmp(&rest(b)))
             .then_with(|| {
                 (&a.ruleset, &a.corpus, &a.matches, &a.enrichment).cmp(&(
@@ -137,6 +137,7 @@ mod tests {
             path: b"/k".to_vec(),
             size: 1,
             sha256: Digest::of(b"k"),
+            member: Some(types::Member { path: vec!["m".to_owned()], size: 1, sha256: Digest::of(b"m") }),
             namespace: "n".to_owned(),
             rule: "r".to_owned(),
             tags: vec!["tag".to_owned()],

@@ -27,8 +27,8 @@ use crate::{
 #[command(after_help = "\
 Shows the findings of current rulesets in files that still exist; --gone adds files that were deleted or changed \
 after the scan. The leader reads them from object storage for you, unless that is a directory on this machine or you \
-pass --read-bucket. With --json, each line is a file with its rules, in the format of `yr scan --output-format \
-ndjson`.
+pass --read-bucket. With --json, each line is a file or archive member with its rules, in the format of `yr scan \
+--output-format ndjson`.
 
 Examples:
   dragnet findings

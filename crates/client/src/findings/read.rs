@@ -36,8 +36,8 @@ pub struct ReadSummary {
 
 /// Passes findings to the callback `on_segment` until all findings are read or the callback returns `Break`.
 ///
-/// Each call gets the findings of one segment, sorted by file, provided that the leader lists a segment's objects
-/// consecutively. Only one segment's findings are held in memory.
+/// Each call gets the findings of one segment, sorted by file and member, provided that the leader lists a segment's
+/// objects consecutively. Only one segment's findings are held in memory.
 pub async fn read<E: From<Error>>(
     mut reader: ObjectReader<'_>,
     filter: &Filter,
@@ -74,7 +74,15 @@ fn flush_segment<E>(
     if rows.is_empty() {
         return Ok(ControlFlow::Continue(()));
     }
-    rows.sort_by(|a, b| (a.file, &a.ruleset, &a.namespace, &a.rule).cmp(&(b.file, &b.ruleset, &b.namespace, &b.rule)));
+    rows.sort_by(|a, b| {
+        (a.file, &a.member, &a.ruleset, &a.namespace, &a.rule).cmp(&(
+            b.file,
+            &b.member,
+            &b.ruleset,
+            &b.namespace,
+            &b.rule,
+        ))
+    });
     let flow = on_segment(rows)?;
     rows.clear();
     Ok(flow)

@@ -1,7 +1,7 @@
 use bytes::Bytes;
 use findings::{Error, Finding, decode, encode};
 
-use crate::sample::{bare, enriched, finding, sample_findings};
+use crate::sample::{bare, enriched, finding, in_member, sample_findings};
 
 #[test]
 fn findings_round_trip() {
@@ -94,4 +94,17 @@ fn first_found_round_trips_and_may_be_null() {
     let timed = Finding { first_found: Some(types::Timestamp(1_798_258_274_123)), ..bare(1) };
     let findings = [timed, bare(2)];
     assert_eq!(decode(encode(&findings).unwrap()).unwrap(), findings);
+}
+
+#[test]
+fn members_round_trip_and_follow_their_stored_file() {
+    let sorted = [
+        finding(1, "a", "r2"),
+        in_member(&["", "odd!/\n\u{202e}"], "r1"),
+        in_member(&["b.tar"], "r2"),
+        in_member(&["b.tar", "c.exe"], "r1"),
+        bare(2),
+    ];
+    let reversed: Vec<_> = sorted.iter().rev().cloned().collect();
+    assert_eq!(decode(encode(&reversed).unwrap()).unwrap(), sorted);
 }

@@ -1,7 +1,7 @@
 use findings::{Finding, Match, ndjson};
 use serde_json::{Value, json};
 
-use crate::sample::{bare, enriched, finding};
+use crate::sample::{bare, enriched, finding, in_member};
 
 fn parsed(path: &str, findings: &[&Finding]) -> Value {
     let line = ndjson::line(path, None, findings);
@@ -118,4 +118,15 @@ fn severity_comes_from_the_preferred_metadata_name() {
         let finding = Finding { metadata: metadata.to_string(), ..bare(1) };
         assert_eq!(parsed("p", &[&finding])["rules"][0]["severity"], expected, "{metadata}");
     }
+}
+
+#[test]
+fn member_line_describes_the_stored_file_and_the_member() {
+    let finding = in_member(&["b.tar", "c\n.exe"], "r");
+    let line = parsed("a.zip", &[&finding]);
+    assert_eq!((&line["path"], &line["size"]), (&json!("a.zip"), &json!(finding.size)));
+    assert_eq!(line["sha256"], finding.sha256.to_string());
+    let sha256 = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
+    assert_eq!(line["member"], json!({"path": ["b.tar", "c\n.exe"], "size": 3, "sha256": sha256}));
+    assert_eq!(parsed("p", &[&bare(1)]).get("member"), None);
 }

@@ -1,5 +1,5 @@
 use findings::{Enrichment, Finding, LookupResult, Match};
-use types::Digest;
+use types::{Digest, Member};
 
 pub(crate) fn finding(file: u32, namespace: &str, rule: &str) -> Finding {
     Finding {
@@ -13,6 +13,7 @@ pub(crate) fn finding(file: u32, namespace: &str, rule: &str) -> Finding {
         path: b"/srv/odd \xff name".to_vec(),
         size: 1 << 40,
         sha256: Digest::of(&file.to_le_bytes()),
+        member: None,
         namespace: namespace.to_owned(),
         rule: rule.to_owned(),
         tags: vec!["webshell".to_owned(), "php".to_owned()],
@@ -45,6 +46,11 @@ pub(crate) fn enriched() -> Finding {
         enrichment_entry("mailboxes", "", LookupResult::Unavailable("kv:6379 did not answer within 2s".to_owned())),
     ];
     Finding { enrichment, ..finding(9, "a", "r1") }
+}
+
+pub(crate) fn in_member(path: &[&str], rule: &str) -> Finding {
+    let path = path.iter().map(|&name| name.to_owned()).collect();
+    Finding { member: Some(Member { path, size: 3, sha256: Digest::of(b"abc") }), ..finding(1, "a", rule) }
 }
 
 pub(crate) fn bare(file: u32) -> Finding {

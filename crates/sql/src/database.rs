@@ -50,7 +50,9 @@ impl Reads {
 pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
     let column = |name: &str, integer| v1::Column { name: name.to_owned(), integer };
     if let Some(exceptions) = tables.iter_mut().find(|table| table.name == "exceptions") {
-        exceptions.columns.push(column("name", false));
+        // Columns that were added later follow `name`, so that it keeps its position in `select *`.
+        let later = exceptions.columns.iter().position(|column| column.name == "archive_problems");
+        exceptions.columns.insert(later.unwrap_or(exceptions.columns.len()), column("name", false));
     }
     let (text, integer) = (false, true);
     let columns = [
@@ -73,6 +75,10 @@ pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
         ("found_in", integer),
         ("gone", integer),
         ("first_found_ms", integer),
+        ("member_path", text),
+        ("full_path", text),
+        ("member_bytes", integer),
+        ("member_sha256", text),
     ];
     tables.push(v1::Table {
         name: "findings".to_owned(),
@@ -195,6 +201,7 @@ impl Database {
         let integer = |number: u64| Value::Integer(i64::try_from(number).unwrap_or(i64::MAX));
         let matches_wanted = reads.has_column("findings", "matches");
         let row = |finding: &Finding| {
+            let member = finding.member.as_ref();
             vec![
                 text(&finding.tenant),
                 text(&finding.ruleset),
@@ -215,17 +222,22 @@ impl Database {
                 integer(finding.found_in.into()),
                 integer(gone.binary_search(&finding.file).is_ok().into()),
                 finding.first_found.map_or(Value::Null, |time| integer(time.0)),
+                member.map_or(Value::Null, |member| Value::Text(serde_json::json!(member.path).to_string())),
+                text(&file_name(&finding.full_path()).0),
+                member.map_or(Value::Null, |member| integer(member.size)),
+                member.map_or(Value::Null, |member| Value::Text(member.sha256.to_string())),
             ]
         };
         self.insert_into("findings", findings.iter().map(row))
     }
 
-    /// Inserts rows in one transaction. Rows may have fewer cells than the table has columns.
+    /// Inserts rows in one transaction. Rows have no cell for `exceptions.name`, and may lack the last columns.
     fn insert_into(&mut self, table: &str, rows: impl Iterator<Item = Vec<Value>>) -> Result<()> {
         let mut rows = rows.peekable();
         let Some(cells) = rows.peek().map(Vec::len) else { return Ok(()) };
         let schema = self.tables.iter().find(|schema| schema.name == table).ok_or(Error::InvalidResponse)?;
-        let names = schema.columns.iter().take(cells).map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ");
+        let columns = schema.columns.iter().filter(|column| (table, column.name.as_str()) != ("exceptions", "name"));
+        let names = columns.take(cells).map(|column| quoted(&column.name)).collect::<Vec<_>>().join(", ");
         let placeholders = vec!["?"; cells].join(", ");
         let transaction = self.connection.transaction()?;
         let insert = format!("insert into {} ({names}) values ({placeholders})", quoted(table));
@@ -350,6 +362,36 @@ mod tests {
         ] {
             assert_eq!(database().reads(query).unwrap(), Reads::default(), "{query}");
         }
+    }
+
+    #[test]
+    fn member_columns_are_null_for_the_stored_file() {
+        let bytes = include_bytes!("../../findings/testdata/findings-67ba489.parquet");
+        let stored = findings::decode(bytes.as_slice().into()).unwrap().remove(0);
+        let sha256 = Digest::of(b"abc");
+        let member = Some(types::Member { path: vec!["b.tar".to_owned(), "c.exe".to_owned()], size: 3, sha256 });
+        let mut database = database();
+        database.insert_findings(&[stored.clone(), Finding { member, ..stored }], &[], &Reads::default()).unwrap();
+        let query = "select json_array(path, full_path, json(member_path), member_bytes, member_sha256) from findings";
+        let mut statement = database.prepare(query).unwrap();
+        let rows = statement.query_map([], |row| row.get::<_, String>(0)).unwrap();
+        let rows: Vec<serde_json::Value> = rows.map(|row| serde_json::from_str(&row.unwrap()).unwrap()).collect();
+        let path = "/srv/samples/gate.bin";
+        let in_member = serde_json::json!([path, format!("{path}!/b.tar!/c.exe"), ["b.tar", "c.exe"], 3, sha256]);
+        assert_eq!(rows, [serde_json::json!([path, path, null, null, null]), in_member]);
+    }
+
+    #[test]
+    fn exception_name_keeps_its_position_before_newer_columns() {
+        let (table, names) = ("exceptions".to_owned(), ["last_error", "archive_problems"]);
+        let columns = names.map(|name| v1::Column { name: name.to_owned(), integer: false }).to_vec();
+        let schema = v1::Table { name: table, columns, ..v1::Table::default() };
+        let mut database = Database::new(tables(vec![schema])).unwrap();
+        let row = names.map(|name| Value::Text(name.to_owned())).to_vec();
+        database.insert_into("exceptions", [row].into_iter()).unwrap();
+        let mut select = database.prepare("select * from exceptions").unwrap();
+        let cells = select.query_row([], |row| <(String, Option<String>, String)>::try_from(row)).unwrap();
+        assert_eq!(cells, ("last_error".to_owned(), None, "archive_problems".to_owned()));
     }
 
     #[test]

@@ -30,7 +30,7 @@ semicolon are read from standard input.
 Examples:
   dragnet sql .tables
   dragnet sql 'select corpus, ruleset, pending_files from hunts where pending_files > 0'
-  dragnet sql 'select rule, count(*) as files from findings group by rule order by files desc limit 10'
+  dragnet sql 'select rule, count(*) as n from findings group by rule order by n desc limit 10'
   dragnet sql --csv 'select * from exceptions' > exceptions.csv
   dragnet sql --json 'select worker, count(*) as jobs from leases group by worker'")]
 pub struct Args {

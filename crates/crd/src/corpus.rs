@@ -51,6 +51,10 @@ pub struct CorpusSpec {
     #[schemars(schema_with = "schemas::quantity")]
     #[x_kube(validation = ("isQuantity(self) && quantity(self).isGreaterThan(quantity('0')) && quantity(self).compareTo(quantity('2G')) <= 0", "maxFileSize must be a quantity above zero and at most 2G: larger files cannot be scanned"))]
     pub max_file_size: Quantity,
+    /// Settings for scanning inside archives. If omitted, a new corpus opens archives with the default limits, and an
+    /// existing corpus keeps its settings.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archives: Option<Archives>,
     /// Time from the end of one listing to the start of the next.
     #[serde(default = "default_listing_interval")]
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('720h')", "listingInterval must be between 1s and 720h"))]
@@ -63,6 +67,29 @@ pub struct CorpusSpec {
     /// Suspends reconciliation. Listings and scans continue.
     #[serde(default)]
     pub paused: bool,
+}
+
+/// Settings for scanning inside archives. The limits apply to each stored file, and `maxFileSize` to each member.
+/// Raising a limit rescans the files that reached it.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Archives {
+    /// Whether the members of archives are scanned. Changing it rescans the corpus.
+    #[serde(default = "default_enabled")]
+    pub enabled: bool,
+    /// Maximum nesting depth. At 1, archives inside archives are not opened.
+    #[serde(default = "default_max_depth")]
+    #[x_kube(validation = ("self >= 1 && self <= 64", "archives.maxDepth must be between 1 and 64"))]
+    pub max_depth: i32,
+    /// Maximum number of members, at all depths.
+    #[serde(default = "default_max_members")]
+    #[x_kube(validation = ("self >= 1 && self <= 10000000", "archives.maxMembers must be between 1 and 10000000"))]
+    pub max_members: i32,
+    /// Maximum total size of the unpacked data.
+    #[serde(default = "default_max_total_size")]
+    #[schemars(schema_with = "schemas::quantity")]
+    #[x_kube(validation = ("isQuantity(self) && quantity(self).compareTo(quantity('1')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0", "archives.maxTotalSize must be a quantity between 1 and 1Ti, such as 4Gi"))]
+    pub max_total_size: Quantity,
 }
 
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -99,6 +126,22 @@ fn default_max_file_size() -> Quantity {
     Quantity("512Mi".to_owned())
 }
 
+fn default_enabled() -> bool {
+    true
+}
+
+fn default_max_depth() -> i32 {
+    8
+}
+
+fn default_max_members() -> i32 {
+    100_000
+}
+
+fn default_max_total_size() -> Quantity {
+    Quantity("4Gi".to_owned())
+}
+
 fn default_listing_interval() -> Span {
     Span("5m".to_owned())
 }
@@ -124,6 +167,7 @@ mod tests {
         let corpus = corpus();
         corpus.validate_cel().unwrap();
         assert_eq!((corpus.spec.max_file_size.0.as_str(), corpus.spec.listing_interval.0.as_str()), ("512Mi", "5m"));
+        assert_eq!(corpus.spec.archives, None, "a default would turn archives on in existing corpora");
     }
 
     #[test]

@@ -28,7 +28,7 @@ pub use batch_dataset::{
 };
 pub use columns::{Column, columns};
 pub use conditions::{Condition, ConditionType, KINDS, Kind, reason};
-pub use corpus::{Corpus, CorpusSpec, CorpusStatus};
+pub use corpus::{Archives, Corpus, CorpusSpec, CorpusStatus};
 pub use generate::{crds, yaml};
 pub use k8s_openapi::ByteString;
 pub use orchestrator::{
@@ -41,7 +41,7 @@ pub use shared::{
     StorageLocation, Volume, VolumePolicy, bytes_of,
 };
 pub use yara_ruleset::{
-    ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetState, YaraRuleset, YaraRulesetSpec,
+    ArchiveTotals, ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetState, YaraRuleset, YaraRulesetSpec,
     YaraRulesetStatus,
 };
 

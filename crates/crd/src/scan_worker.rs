@@ -8,7 +8,9 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ObjectCredentials, OrchestratorRef, PodOverrides, Resources, Span, schemas, shared::millicores_of};
+use crate::{
+    LocalRef, ObjectCredentials, OrchestratorRef, PodOverrides, Resources, Span, schemas, shared::millicores_of,
+};
 
 /// A pool of identical scan workers.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -67,6 +69,10 @@ pub struct ScanWorkerSpec {
     /// Credentials for reading the files of corpora. Default: those of the Orchestrator's `storage`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<ObjectCredentials>,
+    /// Secret with a `passwords` key that lists passwords for encrypted archives, one per line. `infected` is always
+    /// tried. Running pods pick up changes. Use the same Secret for all pools of an Orchestrator.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive_passwords_secret: Option<LocalRef>,
     /// BatchDatasets in this namespace in which files can be looked up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]

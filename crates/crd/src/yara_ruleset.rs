@@ -1,5 +1,7 @@
 //! The `YaraRuleset` resource: rules that run over all existing and future files.
 
+use std::collections::BTreeMap;
+
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
@@ -206,6 +208,9 @@ pub struct YaraRulesetStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub unanswered_rules: Vec<String>,
+    /// Totals of the corpora that open archives. Absent if none does.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archives: Option<ArchiveTotals>,
     /// Progress per corpus. At most 256 corpora are listed. If there are more, the completely scanned corpora are
     /// omitted first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -230,6 +235,9 @@ pub struct CorpusProgress {
     pub bytes: i64,
     pub findings: i64,
     pub excepted: i64,
+    /// Absent if the corpus does not open archives.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archives: Option<ArchiveTotals>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub eta: Option<String>,
     /// Whether no files are pending: every file was scanned or has a recorded exception.
@@ -238,6 +246,23 @@ pub struct CorpusProgress {
     /// Error of the last listing. New files are not discovered while listings fail.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub listing_error: Option<String>,
+}
+
+/// Results of scanning inside archives.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ArchiveTotals {
+    /// Number of stored files that are archives.
+    pub files: i64,
+    /// Number of members that were scanned, at all depths.
+    pub members: i64,
+    /// Total size of the unpacked data, in bytes.
+    pub expanded_bytes: i64,
+    /// Number of archives that were not fully scanned. Those without a finding also count as `excepted`.
+    pub incomplete: i64,
+    /// Number of incomplete archives for each reason, such as `encrypted`. An archive may have several.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub problems: BTreeMap<String, i64>,
 }
 
 fn is_zero(number: &i64) -> bool {

@@ -228,6 +228,17 @@ fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     assert_rejects::<Corpus>(&corpus, &json!({ "url": "file:///var/run/secrets" }), "url must be s3://bucket/prefix");
     assert_rejects::<Corpus>(&corpus, &json!({ "listingInterval": "0s" }), "between 1s and 720h");
     assert_rejects::<Corpus>(&corpus, &json!({ "maxFileSize": "0" }), "maxFileSize must be");
+    let highest = json!({ "archives": { "maxDepth": 64, "maxMembers": 10_000_000, "maxTotalSize": "1Ti" } });
+    for (field, invalid) in [
+        ("maxDepth", [json!(0), json!(65)]),
+        ("maxMembers", [json!(0), json!(10_000_001)]),
+        ("maxTotalSize", [json!("500m"), json!("1025Gi")]),
+    ] {
+        for value in invalid {
+            let (change, words) = (json!({ "archives": { field: value } }), format!("archives.{field} must be"));
+            assert_rejects::<Corpus>(&merged(&corpus, &highest), &change, &words);
+        }
+    }
     assert_rejects_change::<Corpus>(&corpus, &json!({ "url": "s3://bucket/others" }), "url cannot change");
     let rules = json!({ "sources": [{ "name": "a.yar", "inline": "rule a { condition: true }" }] });
     assert_rejects::<YaraRuleset>(&rules, &json!({ "sources": [] }), "at least one entry");

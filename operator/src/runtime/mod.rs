@@ -23,6 +23,7 @@ pub mod network_policies;
 pub mod orchestrators;
 pub mod pods;
 pub mod runner;
+pub(crate) mod secret_files;
 pub mod status;
 pub(crate) mod storage;
 pub(crate) mod upgrade_limit;

@@ -1,15 +1,17 @@
-//! Tests that editing a ruleset runs only the new rules on existing files.
+//! Tests that editing a ruleset runs only the new rules on existing files, and that a new password rescans an archive.
+
+use std::{fs, process::Command};
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::hunt::{self, Size, slow_rule};
 use crate::context::{TestContext, check_receipts, number, secs, text};
 use crate::runner::{ClusterUse, Scenario};
-use testcluster::fixtures::{EDITED_RULES, RULES, ruleset};
+use testcluster::fixtures::{CLUSTER, EDITED_RULES, RULES, ruleset};
 
 pub(crate) const SCENARIO: Scenario =
-    Scenario { name: "edited_rules_start_an_incremental_rescan", timeout: secs(480), cluster: ClusterUse::Shared, run };
+    Scenario { name: "edited_rules_start_an_incremental_rescan", timeout: secs(600), cluster: ClusterUse::Shared, run };
 
 fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     // Every version includes the slow rule, so rerunning it would show in the engine time.
@@ -46,6 +48,35 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
         count_findings("marked")? == hunt.marked && count_findings("numbered")? == 0,
         "findings do not match the remaining rules"
     );
+    new_password_opens_an_archive(ctx)
+}
+
+fn new_password_opens_an_archive(ctx: &TestContext<'_>) -> Result<()> {
+    const PASSWORD: &str = "a-password-of-tests";
+    let (source, files) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    fs::write(source.path().join("inner.txt"), "dragnet-e2e-mark")?;
+    let corpus = files.path().join("0");
+    fs::create_dir(&corpus)?;
+    let mut zip = Command::new("zip");
+    zip.args(["-q", "-P", PASSWORD]).arg(corpus.join("locked.zip")).arg("inner.txt").current_dir(source.path());
+    ensure!(zip.status().context("failed to run zip")?.success(), "zip failed");
+    ctx.upload(files.path())?;
+    let count = |field: &str| {
+        Ok::<_, anyhow::Error>(number(
+            &ctx.kubectl().get("yararuleset", "marks")?,
+            &format!("/status/archives/{field}"),
+        ))
+    };
+    ctx.wait_for("the archive counts as encrypted", 90, || Ok((count("problems/encrypted")? == 1).then_some(())))?;
+
+    ctx.kubectl().run(&["create", "secret", "generic", "zips", &format!("--from-literal=passwords={PASSWORD}")])?;
+    ctx.kubectl().patch("scanworker", CLUSTER, &json!({ "spec": { "archivePasswordsSecret": { "name": "zips" } } }))?;
+    ctx.wait_for("the archive is opened", 120, || {
+        Ok((count("members")? == 1 && count("incomplete")? == 0).then_some(()))
+    })?;
+    let findings = ctx.dragnet(&["findings", "--rule", "marked"])?;
+    let members: Vec<_> = findings.iter().filter_map(|line| line.pointer("/member/path")).collect();
+    ensure!(members == [&json!(["inner.txt"])], "unexpected members in the findings: {members:?}");
     Ok(())
 }
 

@@ -187,6 +187,11 @@ async fn sync(
     }
     let is_changed = existing.is_some_and(|existing| !is_same(&wanted, &existing));
     let response = client.put_corpus(wanted.clone()).await.map_err(failed)?;
+    // An older release ignores the setting.
+    if wanted.archives.is_some_and(|setting| setting.enabled) && response.archives.is_none() {
+        let message = "spec.archives: the Orchestrator's release cannot open archives; upgrade it, or remove the field";
+        return Err(Failure::Rejected(message.to_owned()));
+    }
     sent.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), wanted);
     if response.created {
         ctx.event(corpus, "Created", "the corpus was added to the Orchestrator").await;

@@ -1,6 +1,7 @@
 //! Pure functions that compute the request for a Corpus and its status.
 
 use crd::{
+    Archives,
     ConditionType::{Degraded, Listed, Paused, Progressing, Ready},
     CorpusSpec, CorpusStatus, bytes_of, reason,
 };
@@ -28,21 +29,40 @@ pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequ
         datasets: spec.datasets.clone(),
         include: spec.include.clone(),
         exclude: spec.exclude.clone(),
+        archives: spec.archives.as_ref().map(archive_setting).transpose()?,
     })
+}
+
+fn archive_setting(archives: &Archives) -> Result<v1::ArchiveSetting, String> {
+    // The API would replace 0 with the default, and the cluster's copy would then never match the request.
+    fn positive<T: TryFrom<u128>>(field: &str, value: Option<u128>) -> Result<T, String> {
+        let value = value.filter(|value| *value > 0).and_then(|value| value.try_into().ok());
+        value.ok_or_else(|| format!("spec.archives.{field} is out of range"))
+    }
+    let Archives { enabled, max_depth, max_members, max_total_size } = archives;
+    let limits = v1::ArchiveLimits {
+        max_depth: positive("maxDepth", u128::try_from(*max_depth).ok())?,
+        max_members: positive("maxMembers", u128::try_from(*max_members).ok())?,
+        max_total_bytes: positive("maxTotalSize", bytes_of(max_total_size))?,
+    };
+    Ok(v1::ArchiveSetting { enabled: *enabled, limits: enabled.then_some(limits) })
 }
 
 /// Returns whether the cluster's copy matches the request in all fields that the cluster reports.
 pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
-    let v1::PutCorpusRequest { key: _, url, max_file_bytes, listing_interval_ms, datasets, include, exclude } = wanted;
-    (url, max_file_bytes, listing_interval_ms, datasets, include, exclude)
-        == (
-            &existing.url,
-            &existing.max_file_bytes,
-            &existing.listing_interval_ms,
-            &existing.datasets,
-            &existing.include,
-            &existing.exclude,
-        )
+    let v1::PutCorpusRequest { key: _, url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives } =
+        wanted;
+    // Without a setting in the request, the corpus keeps whichever it has.
+    archives.is_none_or(|setting| setting.limits == existing.archives)
+        && (url, max_file_bytes, listing_interval_ms, datasets, include, exclude)
+            == (
+                &existing.url,
+                &existing.max_file_bytes,
+                &existing.listing_interval_ms,
+                &existing.datasets,
+                &existing.include,
+                &existing.exclude,
+            )
 }
 
 /// Returns whether the request must be sent. `existing` is the cluster's copy of the corpus. If the cluster was
@@ -108,7 +128,11 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
                 .iter()
                 .filter(|note| !note.passing)
                 .map(|note| format!("; dataset {}: {}", note.dataset, note.note));
-            let message = format!("its files are scanned continuously{}", notes.collect::<String>());
+            let archives = match (&inputs.spec.archives, corpus.archives) {
+                (None, None) => "; archives are not opened until spec.archives.enabled is set to true",
+                (Some(_), _) | (_, Some(_)) => "",
+            };
+            let message = format!("its files are scanned continuously{archives}{}", notes.collect::<String>());
             ConditionUpdate::yes(Ready, reason::AS_EXPECTED, truncate(&message))
         }
         State::Pending => ConditionUpdate::no(Ready, reason::UNKNOWN, "the corpus was sent to the Orchestrator"),
@@ -206,10 +230,14 @@ fn remedy(error: &str) -> &'static str {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+    use types::ArchiveLimits;
+
     use super::*;
 
     fn spec() -> CorpusSpec {
-        let spec = serde_json::json!({"url": "s3://samples/in", "maxFileSize": "1Mi", "listingInterval": "1m", "datasets": ["known"]});
+        let spec =
+            json!({"url": "s3://samples/in", "maxFileSize": "1Mi", "listingInterval": "1m", "datasets": ["known"]});
         serde_json::from_value(spec).unwrap()
     }
 
@@ -219,6 +247,7 @@ mod tests {
             max_file_bytes: 1 << 20,
             listing_interval_ms: 60_000,
             datasets: vec!["known".into()],
+            archives: Some(ArchiveLimits::DEFAULT.into()),
             files: 7,
             bytes: 700,
             segments: 1,
@@ -256,6 +285,37 @@ mod tests {
         assert!(!needs_update(&wanted, Some(&existing), true));
         assert!(needs_update(&wanted, None, true), "the cluster lost its volumes or was restored");
         assert!(needs_update(&wanted, Some(&v1::Corpus { max_file_bytes: 1, ..existing }), true));
+    }
+
+    #[test]
+    fn corpus_without_archive_settings_keeps_what_it_has() {
+        let wanted = request("in", &spec()).unwrap();
+        assert_eq!(wanted.archives, None);
+        let closed = v1::Corpus { archives: None, ..listed_corpus() };
+        assert!(!needs_update(&wanted, Some(&listed_corpus()), true) && !needs_update(&wanted, Some(&closed), true));
+        assert!(ready(&closed).contains("archives are not opened until spec.archives.enabled"));
+    }
+
+    #[test]
+    fn archive_settings_are_sent_until_the_cluster_has_them() {
+        let wanted = |archives| {
+            request("in", &CorpusSpec { archives: Some(serde_json::from_value(archives).unwrap()), ..spec() })
+        };
+        let highest = json!({"maxDepth": 64, "maxMembers": 10_000_000, "maxTotalSize": "1Ti"});
+        let cases = [
+            (json!({}), Some(ArchiveLimits::DEFAULT)),
+            (highest, Some(ArchiveLimits::MAX)),
+            (json!({"enabled": false, "maxDepth": 2}), None),
+        ];
+        for (archives, limits) in &cases {
+            let wanted = wanted(archives.clone()).unwrap();
+            assert_eq!(wanted.archives.unwrap().to_limits().unwrap(), *limits);
+            for (_, existing) in &cases {
+                let corpus = v1::Corpus { archives: existing.map(Into::into), ..listed_corpus() };
+                assert_eq!(needs_update(&wanted, Some(&corpus), true), existing != limits, "{archives} {existing:?}");
+            }
+        }
+        assert_eq!(wanted(json!({"maxTotalSize": "0"})).unwrap_err(), "spec.archives.maxTotalSize is out of range");
     }
 
     #[test]

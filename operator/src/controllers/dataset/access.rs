@@ -2,13 +2,14 @@
 //!
 //! If the dataset has named users, scan workers get their own user with a generated password.
 
-use crd::{DatasetAccess, LocalRef};
-use k8s_openapi::api::core::v1::{
-    Container, KeyToPath, ProjectedVolumeSource, SecretProjection, Volume, VolumeProjection,
-};
+use crd::DatasetAccess;
+use k8s_openapi::api::core::v1::{Container, Volume};
 
 use super::names;
-use crate::{pki, runtime::pods};
+use crate::{
+    pki,
+    runtime::secret_files::{mount, project_all, project_keys},
+};
 
 /// Key of the password in its Secret, and the name of the mounted file.
 const PASSWORD: &str = "password";
@@ -79,30 +80,6 @@ pub(crate) fn configure_worker(
     let source = if tls.is_some() { source.replacen("=redis://", "=rediss://", 1) } else { source.to_owned() };
     let separator = if source.contains('?') { '&' } else { '?' };
     format!("{source}{separator}{}", options.join("&"))
-}
-
-/// Mounts `sources` into one directory of the container, and returns its path.
-fn mount(container: &mut Container, volumes: &mut Vec<Volume>, name: &str, sources: Vec<VolumeProjection>) -> String {
-    let dir = format!("/etc/dragnet/{name}");
-    container.volume_mounts.get_or_insert_default().push(pods::mount(name, &dir));
-    let projected = ProjectedVolumeSource { sources: Some(sources), default_mode: None };
-    volumes.push(Volume { name: name.to_owned(), projected: Some(projected), ..Volume::default() });
-    dir
-}
-
-/// Projects keys of a Secret to files. The projection is marked `optional`, so the pod starts even if the Secret or a
-/// key is missing. The container then fails with an error that names the missing file, whereas a pod that waits for a
-/// volume gives no useful error.
-fn project_keys(secret: &str, files: &[(&str, &str)]) -> VolumeProjection {
-    let items =
-        files.iter().map(|(key, path)| KeyToPath { key: (*key).to_owned(), path: (*path).to_owned(), mode: None });
-    let secret = SecretProjection { name: secret.to_owned(), items: Some(items.collect()), optional: Some(true) };
-    VolumeProjection { secret: Some(secret), ..VolumeProjection::default() }
-}
-
-fn project_all(secret: &LocalRef) -> VolumeProjection {
-    let secret = SecretProjection { name: secret.name.clone(), items: None, optional: Some(true) };
-    VolumeProjection { secret: Some(secret), ..VolumeProjection::default() }
 }
 
 #[cfg(test)]

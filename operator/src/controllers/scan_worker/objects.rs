@@ -20,7 +20,7 @@ use crate::{
     runtime::{
         Error, affinity, apply,
         labels::{self, Component},
-        pods, storage, upgrade_limit,
+        pods, secret_files, storage, upgrade_limit,
     },
 };
 
@@ -29,6 +29,8 @@ const HTTP_PORT: i32 = 7691;
 const GRACE_SECONDS: u64 = 15;
 /// Directory of the worker's certificate.
 const IDENTITY_DIR: &str = "/etc/dragnet/identity";
+/// Key of the archive passwords in their Secret, and the name of the mounted file.
+const ARCHIVE_PASSWORDS: &str = "passwords";
 
 /// Pod template inputs that come from other resources.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +82,7 @@ pub(crate) fn account(worker: &ScanWorker) -> ServiceAccount {
 /// Returns the pod template inputs that come from the ScanWorker resource.
 fn requested(worker: &ScanWorker) -> serde_json::Value {
     let spec = &worker.spec;
-    serde_json::json!([
+    let mut inputs = serde_json::json!([
         spec.image,
         spec.cores,
         spec.engine,
@@ -91,7 +93,12 @@ fn requested(worker: &ScanWorker) -> serde_json::Value {
         spec.drain_timeout,
         spec.resources,
         spec.pods
-    ])
+    ]);
+    // Leaving out unset inputs keeps the digest that older operators computed.
+    if let (Some(secret), Some(inputs)) = (&spec.archive_passwords_secret, inputs.as_array_mut()) {
+        inputs.push(serde_json::json!(secret));
+    }
+    inputs
 }
 
 pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies: &Dependencies) -> Deployment {
@@ -120,6 +127,11 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies:
             .get(name)
             .map(|access| dataset::access::configure_worker(&mut container, &mut volumes, name, source, access));
         arguments.push(format!("--kv={}", configured.as_ref().unwrap_or(source)));
+    }
+    if let Some(secret) = &spec.archive_passwords_secret {
+        let file = secret_files::project_keys(&secret.name, &[(ARCHIVE_PASSWORDS, ARCHIVE_PASSWORDS)]);
+        let dir = secret_files::mount(&mut container, &mut volumes, "archive-passwords", vec![file]);
+        arguments.push(format!("--archive-passwords={dir}/{ARCHIVE_PASSWORDS}"));
     }
     if dependencies.certified {
         arguments.push(format!("--identity={IDENTITY_DIR}"));

@@ -97,6 +97,25 @@ fn worker_gets_its_flags_and_environment() {
 }
 
 #[test]
+fn archive_passwords_are_mounted_as_a_file_that_follows_the_secret() {
+    let built = |spec| serde_json::to_value(deployment(&settings(), &worker(spec), &dependencies())).unwrap();
+    let (with, without) = (built(json!({ "archivePasswordsSecret": { "name": "zips" } })), built(json!({})));
+    let pod = &with["spec"]["template"]["spec"];
+    let has = |list: &serde_json::Value, item: serde_json::Value| list.as_array().unwrap().contains(&item);
+    let container = &pod["containers"][0];
+    assert!(has(&container["args"], json!("--archive-passwords=/etc/dragnet/archive-passwords/passwords")), "{pod}");
+    let mount = json!({ "name": "archive-passwords", "mountPath": "/etc/dragnet/archive-passwords" });
+    assert!(has(&container["volumeMounts"], mount), "{pod}");
+    let secret = json!({ "name": "zips", "items": [{ "key": "passwords", "path": "passwords" }], "optional": true });
+    let volume = json!({ "name": "archive-passwords", "projected": { "sources": [{ "secret": secret }] } });
+    assert!(has(&pod["volumes"], volume), "{pod}");
+
+    assert!(!without.to_string().contains("archive"), "{without}");
+    let requested = |built: &serde_json::Value| built["metadata"]["annotations"]["dragnet.dev/requested"].clone();
+    assert_ne!(requested(&with), requested(&without), "the change comes from a user, not from an operator upgrade");
+}
+
+#[test]
 fn a_worker_has_the_cores_it_uses_and_no_privileges() {
     let deployment = deployment(&settings(), &worker(json!({ "cores": 2 })), &dependencies());
     let pod = deployment.spec.unwrap().template.spec.unwrap();

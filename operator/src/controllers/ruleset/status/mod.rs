@@ -8,7 +8,7 @@ use crd::{
 };
 use protocol::v1;
 use rules::Problem;
-use types::RuleFailures;
+use types::{ArchiveTotals, RuleFailures};
 
 use super::{
     compiler::CompileReport,
@@ -96,6 +96,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (YaraRulesetStatus, Vec<Condi
         excepted: sum(|it| it.excepted),
         without_some_rules: self::saturating_i64(failures.files),
         unanswered_rules: failures.rules.iter().map(|(rule, cause)| truncate(&format!("{rule}: {cause}"))).collect(),
+        archives: archive_totals(hunts.iter().map(|it| &it.hunt)),
         progress: percent(done, pending + done),
         // Hunts run concurrently, so the slowest determines the ETA.
         eta: eta.and_then(|eta| eta.into_iter().max()).map(format_eta),
@@ -161,10 +162,29 @@ fn progress(HuntStatus { hunt, eta }: &HuntStatus) -> CorpusProgress {
         bytes: saturating_i64(hunt.stored_bytes),
         findings: saturating_i64(hunt.findings),
         excepted: saturating_i64(timed_out + crashed + too_large + unreadable + deleted + abandoned),
+        archives: archive_totals([hunt]),
         eta: eta.map(format_eta),
         complete: hunt.state() == v1::HuntState::CaughtUp,
         listing_error: (!hunt.listing_error.is_empty()).then(|| truncate(&hunt.listing_error)),
     }
+}
+
+/// Sums the hunts that open archives. Returns `None` if there are none.
+fn archive_totals<'a>(hunts: impl IntoIterator<Item = &'a v1::Hunt>) -> Option<crd::ArchiveTotals> {
+    let totals = hunts.into_iter().filter_map(|hunt| hunt.archives.clone()).filter(|totals| totals.enabled);
+    let ArchiveTotals { enabled: _, files, members, expanded_bytes, incomplete, problems } =
+        totals.map(ArchiveTotals::from).reduce(|mut sum, totals| {
+            sum.merge(&totals);
+            sum
+        })?;
+    let problems = problems.into_iter().map(|(problem, files)| (problem.as_str().to_owned(), saturating_i64(files)));
+    Some(crd::ArchiveTotals {
+        files: saturating_i64(files),
+        members: saturating_i64(members),
+        expanded_bytes: saturating_i64(expanded_bytes),
+        incomplete: saturating_i64(incomplete),
+        problems: problems.collect(),
+    })
 }
 
 pub(crate) fn saturating_i64(number: u64) -> i64 {
@@ -354,6 +374,11 @@ fn completeness_condition(
                     let corpus = corpus_of(hunt);
                     no(reason::LISTING, format!("corpus {corpus} is not completely listed yet"))
                 }
+                _ if running.iter().any(|it| it.hunt.needs_newer_workers) => {
+                    let message =
+                        "files are pending, but no worker's release can open archives; upgrade the ScanWorkers";
+                    no(reason::SCANNING, message.to_owned())
+                }
                 // The message has no counts, because each change to it would publish an Event.
                 _ => no(reason::SCANNING, "files are pending; see status.corpora".to_owned()),
             }
@@ -373,6 +398,9 @@ fn completeness_condition(
             }
             // No counts, for the same reason as above.
             let message = match (status.excepted, status.without_some_rules) {
+                (0, _) if status.archives.as_ref().is_some_and(|archives| archives.incomplete > 0) => {
+                    "every file has a result, but some archives were not fully scanned: see status.archives"
+                }
                 (0, 0) => "every file has a result",
                 (0, _) => "every file has a result, but some rules failed on some files: see status.unansweredRules",
                 (_, _) => {

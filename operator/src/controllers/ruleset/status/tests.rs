@@ -358,3 +358,33 @@ fn failed_listing_degrades_the_ruleset() {
     assert!(scenario.conditions().contains("Degraded+ListingFailed"), "{}", scenario.conditions());
     assert!(scenario.conditions().ends_with("Complete-Listing"), "{}", scenario.conditions());
 }
+
+#[test]
+fn archives_are_summed_over_the_corpora_that_open_them() {
+    let with = |corpus, totals: ArchiveTotals| {
+        let mut status = hunt(corpus, 2, 10, 0);
+        status.hunt.outcomes = Some(v1::OutcomeCounts { matched: 10, ..v1::OutcomeCounts::default() });
+        status.hunt.archives = Some(totals.into());
+        status
+    };
+    let problems = [(types::ArchiveProblem::DepthLimit, 1)].into();
+    let opened = ArchiveTotals { enabled: true, files: 2, members: 5, expanded_bytes: 70, incomplete: 1, problems };
+    let closed = || with("c", ArchiveTotals::default());
+    let scenario = Scenario::hunting(vec![with("a", opened.clone()), with("b", opened), closed()]);
+    let status = scenario.evaluate().0;
+    let expected = serde_json::json!({
+        "files": 4, "members": 10, "expandedBytes": 140, "incomplete": 2, "problems": {"depth_limit": 2}
+    });
+    assert_eq!(serde_json::json!(status.archives), expected);
+    let files: Vec<_> = status.corpora.iter().map(|corpus| Some(corpus.archives.as_ref()?.files)).collect();
+    assert_eq!(files, [Some(2), Some(2), None]);
+    assert!(scenario.message(Complete).contains("some archives were not fully scanned"));
+    assert_eq!(Scenario::hunting(vec![closed()]).evaluate().0.archives, None);
+}
+
+#[test]
+fn pending_hunt_reports_workers_that_cannot_open_archives() {
+    let mut waiting = hunt("a", 2, 10, 5);
+    waiting.hunt.needs_newer_workers = true;
+    assert!(Scenario::hunting(vec![waiting]).message(Complete).contains("upgrade the ScanWorkers"));
+}

@@ -25,6 +25,21 @@ static EICAR: ([u8; 43], [u8; 25]) =
     (masked(br"X5O!P%@AP[4\PZX54(P^)7CC)7}$EICAR-STANDARD-"), masked(b"ANTIVIRUS-TEST-FILE!$H+H*"));
 pub(super) const EICAR_FILE: &str = "eicar.com";
 
+/// An encrypted ZIP file that contains the EICAR file, made with `zip -X -0 -P infected sample.zip eicar.com`.
+///
+/// It is escaped and masked because scanners try that password too.
+static ENCRYPTED_ZIP: [u8; 212] = masked(
+    b"\x50\x4b\x03\x04\x0a\x00\x09\x00\x00\x00\x00\x00\x21\x5c\x3c\xcf\x51\x68\x50\x00\x00\x00\x44\x00\x00\x00\x09\x00\
+      \x00\x00\x65\x69\x63\x61\x72\x2e\x63\x6f\x6d\x79\x77\x05\x19\x95\x23\x16\x99\x29\x6b\xda\x06\x0a\x9c\x33\x7a\xd9\
+      \x9d\xce\x91\x86\xa4\xdb\xc5\xdf\x33\x2e\x36\x45\x97\x02\xc6\x73\x2c\x21\x3c\xe6\x11\xe6\xbf\xce\xd3\xd9\x3a\x98\
+      \xb1\xb0\xe5\x17\x31\x11\x00\xb3\xdd\xdd\x71\x9d\xed\xf8\x85\xcf\x1f\xa0\x87\xc4\xcf\xee\x12\x24\x37\xe3\x22\x7a\
+      \x6d\xcf\x7c\x64\xdd\x95\x2b\x50\x4b\x07\x08\x3c\xcf\x51\x68\x50\x00\x00\x00\x44\x00\x00\x00\x50\x4b\x01\x02\x1e\
+      \x03\x0a\x00\x09\x00\x00\x00\x00\x00\x21\x5c\x3c\xcf\x51\x68\x50\x00\x00\x00\x44\x00\x00\x00\x09\x00\x00\x00\x00\
+      \x00\x00\x00\x00\x00\x00\x00\xa4\x81\x00\x00\x00\x00\x65\x69\x63\x61\x72\x2e\x63\x6f\x6d\x50\x4b\x05\x06\x00\x00\
+      \x00\x00\x01\x00\x01\x00\x37\x00\x00\x00\x87\x00\x00\x00\x00\x00",
+);
+pub(super) const ENCRYPTED_ZIP_FILE: &str = "sample.zip";
+
 /// The name of a program that belongs to no package. The rule that uses the dataset must match it.
 pub(super) const UNPACKAGED_FILE: &str = "unpackaged-program";
 /// An x86-64 ELF header without segments or sections, so it cannot be executed. See elf(5).
@@ -98,17 +113,22 @@ fn eicar_bytes() -> Vec<u8> {
     [unmasked(&EICAR.0), unmasked(&EICAR.1)].concat()
 }
 
-/// Writes the samples, the EICAR file and the unpackaged program to a directory.
+/// Writes the samples, the EICAR file, the encrypted ZIP file and the unpackaged program to a directory.
 pub(super) fn write_samples(incoming: &Path, samples: &[PathBuf]) -> Result<()> {
     fs::create_dir_all(incoming).with_context(|| format!("failed to create {}", incoming.display()))?;
     for sample in samples {
         let name = sample.file_name().context("a sample has no file name")?;
         fs::copy(sample, incoming.join(name)).with_context(|| format!("failed to copy {}", sample.display()))?;
     }
-    let eicar = incoming.join(EICAR_FILE);
-    fs::write(&eicar, eicar_bytes()).with_context(|| format!("failed to write {}", eicar.display()))?;
-    let program = incoming.join(UNPACKAGED_FILE);
-    fs::write(&program, UNPACKAGED).with_context(|| format!("failed to write {}", program.display()))
+    for (name, content) in [
+        (EICAR_FILE, eicar_bytes()),
+        (ENCRYPTED_ZIP_FILE, unmasked(&ENCRYPTED_ZIP)),
+        (UNPACKAGED_FILE, UNPACKAGED.to_vec()),
+    ] {
+        let file = incoming.join(name);
+        fs::write(&file, content).with_context(|| format!("failed to write {}", file.display()))?;
+    }
+    Ok(())
 }
 
 /// Adds new files to simulate arrivals. Returns their number.

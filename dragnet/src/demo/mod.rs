@@ -52,6 +52,8 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         kv_servers,
         kv,
         no_datasets: _,
+        archive_passwords: _,
+        no_archive_passwords: _,
         group,
         no_group,
         demo: _,

@@ -18,10 +18,10 @@ const RULES_SHOWN: usize = 12;
 
 #[derive(Debug, Default)]
 pub(super) struct FindingsSummary {
-    /// The number of matched files and the first findings, by ruleset and rule.
-    rules: BTreeMap<(String, String), (u64, Vec<Finding>)>,
-    /// Number of findings in the corpus `incoming`, by file name.
-    pub(super) incoming: BTreeMap<String, u64>,
+    /// The findings by ruleset and rule.
+    rules: BTreeMap<(String, String), RuleFindings>,
+    /// The first finding in each file of the corpus `incoming`, by file name.
+    pub(super) incoming: BTreeMap<String, Finding>,
     /// Number of findings in files that a dataset has an entry for.
     pub(super) in_dataset: u64,
     pub(super) unavailable: u64,
@@ -29,16 +29,42 @@ pub(super) struct FindingsSummary {
     pub(super) versions: BTreeMap<String, u64>,
 }
 
+#[derive(Debug, Default)]
+struct RuleFindings {
+    /// Number of findings in stored files themselves.
+    files: u64,
+    /// Number of findings in archive members.
+    members: u64,
+    first: Vec<Finding>,
+}
+
+impl RuleFindings {
+    fn add(&mut self, finding: &Finding) {
+        self.files += u64::from(finding.member.is_none());
+        self.members += u64::from(finding.member.is_some());
+        if self.first.len() < FILES_SHOWN {
+            self.first.push(finding.clone());
+        }
+    }
+
+    fn total(&self) -> u64 {
+        self.files + self.members
+    }
+
+    /// Describes what matched, such as `1 file and 2 archive members`.
+    fn describe(&self) -> String {
+        let counts = [(self.files, "file"), (self.members, "archive member")];
+        let parts = counts.into_iter().filter(|(number, _)| *number > 0).map(|(number, noun)| plural(number, noun));
+        parts.collect::<Vec<_>>().join(" and ")
+    }
+}
+
 impl FindingsSummary {
     pub(super) async fn read(cluster: &Cluster, selection: &Filter) -> Result<Self> {
         let mut summary = Self::default();
         let ended = findings::read(ObjectReader::new(cluster), selection, |rows| {
             for row in rows {
-                let (files, first) = summary.rules.entry((row.ruleset.clone(), row.rule.clone())).or_default();
-                *files += 1;
-                if first.len() < FILES_SHOWN {
-                    first.push(row.clone());
-                }
+                summary.rules.entry((row.ruleset.clone(), row.rule.clone())).or_default().add(row);
                 let any_lookup = |predicate: fn(&LookupResult) -> bool| {
                     row.enrichment.iter().any(|enrichment| predicate(&enrichment.result))
                 };
@@ -48,7 +74,7 @@ impl FindingsSummary {
                     *summary.versions.entry(enrichment.version.clone()).or_default() += 1;
                 }
                 if row.corpus == "incoming" {
-                    *summary.incoming.entry(corpus::display_key(&row.key)).or_default() += 1;
+                    summary.incoming.entry(corpus::display_key(&row.key)).or_insert_with(|| row.clone());
                 }
             }
             anyhow::Ok(ControlFlow::Continue(()))
@@ -59,20 +85,16 @@ impl FindingsSummary {
     }
 
     pub(super) fn findings(&self) -> u64 {
-        self.rules.values().map(|(files, _)| files).sum()
+        self.rules.values().map(RuleFindings::total).sum()
     }
 
     /// Prints the most severe rules, each with its first findings.
     pub(super) fn print(&self, out: &mut Out) -> Result<()> {
         let mut rules: Vec<_> = self.rules.iter().collect();
-        rules.sort_by_key(|(_, (files, first))| (first.first().map_or(u8::MAX, severity_rank), *files));
-        for ((ruleset, rule), (files, first)) in rules.iter().take(RULES_SHOWN) {
-            out.line(format!("  {ruleset}/{rule} matched {}", plural(*files, "file")))?;
-            for finding in first {
-                for line in render::findings::format_finding(finding, &finding.rule, false).lines() {
-                    out.line(format!("    {line}"))?;
-                }
-            }
+        rules.sort_by_key(|(_, found)| (found.first.first().map_or(u8::MAX, severity_rank), found.total()));
+        for ((ruleset, rule), found) in rules.iter().take(RULES_SHOWN) {
+            out.line(format!("  {ruleset}/{rule} matched {}", found.describe()))?;
+            found.first.iter().try_for_each(|finding| print_finding(finding, out))?;
         }
         let hidden = rules.len().saturating_sub(RULES_SHOWN);
         if hidden > 0 {
@@ -80,6 +102,11 @@ impl FindingsSummary {
         }
         out.line(format!("  {} by {}", plural(self.findings(), "finding"), plural(rules.len() as u64, "rule")))
     }
+}
+
+pub(super) fn print_finding(finding: &Finding, out: &mut Out) -> Result<()> {
+    let text = render::findings::format_finding(finding, &finding.rule, false);
+    text.lines().try_for_each(|line| out.line(format!("    {line}")))
 }
 
 /// Returns a sort key that puts the highest severity first.

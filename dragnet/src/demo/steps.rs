@@ -25,7 +25,7 @@ use types::{Name, RulesetArtifact};
 use super::{
     corpus_dirs::{self, CorpusDir, DirSelection},
     failover::{self, Failover},
-    inputs::{self, EICAR_FILE, Examples, UNPACKAGED_FILE},
+    inputs::{self, EICAR_FILE, ENCRYPTED_ZIP_FILE, Examples, UNPACKAGED_FILE},
     memory::MemoryTracker,
     package_dataset::{self, Dataset, Lookups},
     packages::{self, Packages},
@@ -222,7 +222,7 @@ impl Demo<'_> {
             (files, size) = (files + dir.files, size + dir.bytes);
         }
         self.add_corpus(INCOMING, incoming, 1_000, has_dataset).await?;
-        self.print(format!("{:<28} {:>8}", incoming.display(), "samples, and the EICAR test file"))?;
+        self.print(format!("{:<28} {:>8}", incoming.display(), "samples, the EICAR test file, and an encrypted ZIP"))?;
         self.print(format!("in total {}, {}", plural(files, "file"), bytes(size)))?;
         if has_dataset {
             self.print(format!("every corpus looks up its files in the dataset {}", package_dataset::NAME))?;
@@ -310,6 +310,11 @@ impl Demo<'_> {
                 bail!("{in_dataset} findings have package data, and the lookup failed for {unavailable} findings");
             }
         }
+        let Some(in_zip) = found.incoming.get(ENCRYPTED_ZIP_FILE).filter(|finding| finding.member.is_some()) else {
+            bail!("no rule matched the EICAR test file inside {ENCRYPTED_ZIP_FILE} in {INCOMING}");
+        };
+        self.print(format!("archives are scanned too; {ENCRYPTED_ZIP_FILE} was opened with the password `infected`:"))?;
+        results::print_finding(in_zip, self.out)?;
         self.out.line("")?;
         results::print_corpus_totals(hunts, self.out)?;
         if let Some(example) = hunts.iter().max_by_key(|hunt| hunt.outcomes.unwrap_or_default().matched) {

@@ -25,6 +25,8 @@ const SYSCALLS: [&str; 12] = [
 
 pub(super) const UNPACKAGED_RULE_NAME: &str = "unpackaged_program";
 /// A rule that depends on the package dataset and on only the first 4 bytes of a file.
+///
+/// It skips archive members, such as the objects in a static library, because packages list only the archive.
 const UNPACKAGED_RULE: &str = "
 rule unpackaged_program
 {
@@ -32,7 +34,7 @@ rule unpackaged_program
         severity = \"low\"
         description = \"a program that is not an unmodified file of any package\"
     condition:
-        uint32be(0) == 0x7f454c46 and not known_good
+        uint32be(0) == 0x7f454c46 and not known_good and not filepath contains \"!/\"
 }
 ";
 

@@ -38,6 +38,7 @@ fn demo_runs_every_step_and_passes_its_checks() {
     };
     assert_line("each hunt's receipt adds up", &["incoming", " yes "]);
     assert_absent("each hunt's receipt adds up", " NO ");
+    assert_line("a sample is found in an encrypted ZIP file", &["test_eicar", "incoming/sample.zip!/eicar.com"]);
     assert_line("only changed rules are rescanned", &["version 2: ", "reused"]);
     assert_line("new files are scanned", &["had scanned all of them"]);
     assert_line("the leader is killed", &["kill -9", ", the leader"]);

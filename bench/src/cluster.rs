@@ -116,12 +116,13 @@ impl Cluster {
     }
 
     /// Adds one corpus per directory. The listing interval is long enough that each is listed only once.
+    /// Archives are not opened, because the peers do not open them.
     pub(crate) fn add_corpora(&self, name: &str, dirs: &[PathBuf]) -> Result<Corpora> {
         let mut names = Vec::new();
         for (number, dir) in dirs.iter().enumerate() {
             let name = format!("{name}-{number}");
             let dir = dir.to_str().context("the corpus path is not UTF-8")?;
-            self.dragnet(&["corpus", "add", &name, dir, "--list-every", "24h"])?;
+            self.dragnet(&["corpus", "add", &name, dir, "--list-every", "24h", "--no-archives"])?;
             names.push(name);
         }
         Ok(Corpora(names))

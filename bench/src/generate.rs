@@ -23,7 +23,8 @@ pub(crate) fn files(dir: &Path, count: usize, size: usize, seed: u64) -> Result<
     Ok(())
 }
 
-fn contents(size: usize, random: &mut Rng) -> Vec<u8> {
+/// Returns `size` bytes, half text and half random.
+pub(crate) fn contents(size: usize, random: &mut Rng) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(size + 8);
     while bytes.len() < size / 2 {
         bytes.extend(format!("{:x} ", random.next_u64()).bytes());

@@ -89,11 +89,19 @@ pub(crate) fn process_tree(root: u32) -> Result<BTreeMap<u32, Process>> {
 
 /// Returns the peak resident memory of a process, in MiB. See `VmHWM` in proc(5).
 pub(crate) fn peak_memory(pid: u32) -> Result<f64> {
+    memory(pid, "VmHWM:")
+}
+
+/// Returns the resident memory of a process that is not backed by a file on disk, in MiB.
+pub(crate) fn anonymous_memory(pid: u32) -> Result<f64> {
+    Ok(memory(pid, "RssAnon:")? + memory(pid, "RssShmem:")?)
+}
+
+fn memory(pid: u32, key: &str) -> Result<f64> {
     let file = format!("/proc/{pid}/status");
     let status = fs::read_to_string(&file).with_context(|| format!("failed to read {file}"))?;
-    let kibibytes =
-        status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.trim().strip_suffix(" kB")?.parse().ok());
-    let kibibytes: u32 = kibibytes.with_context(|| format!("{file} has no VmHWM line"))?;
+    let kibibytes = status.lines().find_map(|line| line.strip_prefix(key)?.trim().strip_suffix(" kB")?.parse().ok());
+    let kibibytes: u32 = kibibytes.with_context(|| format!("{file} has no {key} line"))?;
     Ok(f64::from(kibibytes) / 1024.0)
 }
 

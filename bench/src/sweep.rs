@@ -141,7 +141,7 @@ impl Fleet {
         let rules = self.dir.path().join(name).with_extension("yar");
         fs::write(&rules, rule).context("failed to write a rule")?;
         let (files, rules) = files.to_str().zip(rules.to_str()).context("a path is not UTF-8")?;
-        self.dragnet(&["corpus", "add", name, files, "--list-every", "48h"])?;
+        self.dragnet(&["corpus", "add", name, files, "--list-every", "48h", "--no-archives"])?;
         self.dragnet(&["rules", "push", rules, "--name", name, "--corpus", name])?;
         self.caught_up(name).map(drop)
     }

@@ -52,7 +52,7 @@ impl Input {
     pub(super) fn create(kind: InputKind, options: &Options, parent: &Path) -> Result<Option<Self>> {
         let dir = tempfile::tempdir_in(parent).context("failed to create a directory for files")?;
         let folder = dir.path().join("files");
-        let scaled = |bytes: u64| (bytes / DEFAULT_SAMPLE_MB).saturating_mul(options.sample_bytes / 1_000_000);
+        let scaled = |bytes| scaled(bytes, options);
         let bytes = match kind {
             InputKind::SmallFile | InputKind::SmallFolder => {
                 generate::files(&folder, SMALL_FOLDER_FILES, SMALL_FILE_BYTES, SEED)?;
@@ -72,9 +72,14 @@ impl Input {
     }
 }
 
+/// Scales a size limit for the default `--sample` to the given one.
+pub(super) fn scaled(bytes: u64, options: &Options) -> u64 {
+    (bytes / DEFAULT_SAMPLE_MB).saturating_mul(options.sample_bytes / 1_000_000)
+}
+
 /// Copies up to `max_bytes` of the wanted regular files under `from` into the new directory `to`, and returns their
 /// total size. Skips missing directories and unreadable files.
-fn copy(from: &[PathBuf], is_wanted: fn(&Path) -> bool, max_bytes: u64, to: &Path) -> Result<u64> {
+pub(super) fn copy(from: &[PathBuf], is_wanted: fn(&Path) -> bool, max_bytes: u64, to: &Path) -> Result<u64> {
     fs::create_dir(to).with_context(|| format!("failed to create {}", to.display()))?;
     let from: Vec<_> = from.iter().filter(|dir| dir.is_dir()).cloned().collect();
     let mut bytes = 0;

@@ -4,6 +4,7 @@
 //! over the rounds. Dragnet's time includes compiling and splitting rules, assigning jobs, committing results and
 //! writing findings. It excludes listing the files.
 
+mod archives;
 mod command_inputs;
 mod concatenate;
 mod libyara;
@@ -54,6 +55,8 @@ pub(crate) struct Args {
     /// Directory of PE files for the many-rule benchmarks [default: those of Debian's libwine]
     #[arg(long, value_name = "FOLDER")]
     pe: Option<PathBuf>,
+    #[command(flatten)]
+    archives: archives::Args,
     /// Sample size per file type for the many-rule benchmarks, in MB; whole commands scale with it, and 10% of the
     /// default is enough for a trial run
     #[arg(long, value_name = "MB", default_value_t = DEFAULT_SAMPLE_MB, value_parser = clap::value_parser!(u64).range(1..))]
@@ -95,6 +98,8 @@ enum Benchmark {
     Memory,
     /// `dragnet yara` and `dragnet scan` against `yara` and `yr`, from process start to exit
     WholeCommand,
+    /// `dragnet scan` against `bsdtar` and `yara`, and the CPU time and memory of opening archives
+    Archives,
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
@@ -137,6 +142,9 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     rows.extend(many::run(&options)?);
     if only.contains(&Benchmark::WholeCommand) {
         rows.extend(whole_command::run(&options)?);
+    }
+    if only.contains(&Benchmark::Archives) {
+        rows.extend(archives::run(&args.archives, &options)?);
     }
 
     let report = Report(rows);

@@ -27,10 +27,10 @@ const MAX_SCAN_SLOWDOWN: f64 = 1.2;
 const MAX_DIFFERENCES_SHOWN: usize = 10;
 
 /// The (rule, file) pairs that a command reported.
-type Findings = BTreeSet<(String, String)>;
+pub(super) type Findings = BTreeSet<(String, String)>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cache {
+pub(super) enum Cache {
     Empty,
     /// The cache that the same command left on the same input.
     Warm,
@@ -38,7 +38,7 @@ enum Cache {
 
 /// A command under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Side {
+pub(super) enum Side {
     DragnetYara(Cache),
     DragnetScan(Cache),
     Yara,
@@ -46,19 +46,17 @@ enum Side {
 }
 
 /// The rounds of one command on one input.
-struct Rounds {
-    side: Side,
-    seconds: Vec<f64>,
-    findings: Vec<Findings>,
+pub(super) struct Rounds {
+    pub(super) side: Side,
+    pub(super) seconds: Vec<f64>,
+    pub(super) findings: Vec<Findings>,
 }
 
-struct WholeCommand {
+pub(super) struct WholeCommand {
     dragnet: PathBuf,
     rules: PathBuf,
     /// The parent of the cache directories.
     caches: PathBuf,
-    /// The commands in the order in which they run. An empty cache precedes the warm cache that it turns into.
-    sides: Vec<Side>,
     rounds: u32,
     cores: NonZeroUsize,
 }
@@ -79,23 +77,14 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
         Err(_) => rows.push(Row::skipped("whole command: skipped yr (YARA-X), which is not installed")),
     }
 
-    let generated = dir.join("generated");
-    if options.rules.is_none() {
-        mixture::write(&generated, GENERATED)?;
-    }
-    let rules = dir.join("rules.yar");
-    let count = concatenate::rules(options.rules.unwrap_or(&generated), &dir, &peers, &rules)?;
-    println!("whole commands with {count} rules in one file, {}", format_cores(options.cores));
-
-    let dragnet = cluster::binary_dir()?.join("dragnet");
-    let (rounds, cores) = (options.rounds, options.cores);
-    let bench = WholeCommand { dragnet, rules, caches: dir.join("caches"), sides, rounds, cores };
+    let bench = WholeCommand::prepare(options, &dir, &peers)?;
     for kind in InputKind::ALL {
         let Some(input) = Input::create(kind, options, &dir)? else {
             rows.push(Row::skipped(&format!("whole command: skipped {kind}, because none were found")));
             continue;
         };
-        let results = machine::pinned_to(&machine::first_cores(cores)?, || bench.measure(&input))??;
+        println!("\nwhole command, {}", input.label);
+        let results = bench.measure(&sides, |side| bench.run_once(side, &input.path))?;
         let report = Report(compare(&input.label, kind, &results));
         print!("{report}");
         rows.extend(report.0);
@@ -104,14 +93,32 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
 }
 
 impl WholeCommand {
+    /// Writes one rule file under `dir` that Dragnet and all `peers` can compile.
+    pub(super) fn prepare(options: &Options, dir: &Path, peers: &[Peer]) -> Result<Self> {
+        let generated = dir.join("generated");
+        if options.rules.is_none() {
+            mixture::write(&generated, GENERATED)?;
+        }
+        let rules = dir.join("rules.yar");
+        let count = concatenate::rules(options.rules.unwrap_or(&generated), dir, peers, &rules)?;
+        println!("whole commands with {count} rules in one file, {}", format_cores(options.cores));
+        let dragnet = cluster::binary_dir()?.join("dragnet");
+        Ok(Self { dragnet, rules, caches: dir.join("caches"), rounds: options.rounds, cores: options.cores })
+    }
+
     /// Runs the commands in turn until each has had its rounds or has used its time budget.
-    fn measure(&self, input: &Input) -> Result<Vec<Rounds>> {
-        println!("\nwhole command, {}", input.label);
+    ///
+    /// In `sides`, an empty cache must precede the warm cache that it turns into.
+    pub(super) fn measure(
+        &self,
+        sides: &[Side],
+        mut run_once: impl FnMut(Side) -> Result<(f64, Findings)>,
+    ) -> Result<Vec<Rounds>> {
         let start = |side: &Side| Rounds { side: *side, seconds: Vec::new(), findings: Vec::new() };
-        let mut results: Vec<_> = self.sides.iter().map(start).collect();
+        let mut results: Vec<_> = sides.iter().map(start).collect();
         for _ in 0..self.rounds {
             for rounds in results.iter_mut().filter(|rounds| rounds.seconds.iter().sum::<f64>() < TIME_BUDGET_SECONDS) {
-                let (seconds, findings) = self.run_once(rounds.side, &input.path)?;
+                let (seconds, findings) = self.pinned(|| run_once(rounds.side))?;
                 rounds.seconds.push(seconds);
                 rounds.findings.push(findings);
             }
@@ -122,21 +129,27 @@ impl WholeCommand {
         Ok(results)
     }
 
+    /// Runs `work` on as many cores as the commands have threads.
+    pub(super) fn pinned<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
+        machine::pinned_to(&machine::first_cores(self.cores)?, work)?
+    }
+
     fn run_once(&self, side: Side, input: &Path) -> Result<(f64, Findings)> {
         let mut command = self.command(side, input)?;
-        let (output, time) = timed(|| command.output().with_context(|| format!("failed to run {side}")))?;
-        let errors = String::from_utf8_lossy(&output.stderr);
-        ensure!(output.status.success(), "{side} failed with {}: {}", output.status, errors.trim());
-        let printed = String::from_utf8_lossy(&output.stdout);
+        if let Side::DragnetScan(_) = side {
+            // The other commands do not open archives.
+            command.arg("--no-archives");
+        }
+        let (seconds, printed) = run_timed(&mut command)?;
         let findings = match side {
-            Side::DragnetScan(_) => parse_json(&printed)?,
+            Side::DragnetScan(_) => parse_json(&printed, "/path")?,
             Side::DragnetYara(_) | Side::Yara | Side::Yr => parse_lines(&printed, input),
         };
-        Ok((time.as_secs_f64(), findings))
+        Ok((seconds, findings))
     }
 
     /// Returns the command for `side`, and empties its cache if it must start without one.
-    fn command(&self, side: Side, input: &Path) -> Result<Command> {
+    pub(super) fn command(&self, side: Side, input: &Path) -> Result<Command> {
         let threads = self.cores.to_string();
         let mut command;
         match side {
@@ -173,6 +186,14 @@ impl WholeCommand {
     }
 }
 
+/// Runs a command that must succeed. Returns its time in seconds and its standard output.
+pub(super) fn run_timed(command: &mut Command) -> Result<(f64, String)> {
+    let (output, time) = timed(|| command.output().with_context(|| format!("failed to run {command:?}")))?;
+    let errors = String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{command:?} failed with {}: {}", output.status, errors.trim());
+    Ok((time.as_secs_f64(), String::from_utf8_lossy(&output.stdout).into_owned()))
+}
+
 /// Returns the rows for one input: `dragnet yara` against the faster peer, `dragnet scan` against `dragnet yara`, and
 /// the findings against each peer.
 fn compare(input: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
@@ -193,7 +214,7 @@ fn compare(input: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
         let row = row(Side::DragnetScan(cache), Side::DragnetYara(cache), &"dragnet yara");
         rows.push(row.with_ratio_at_least(1.0 / MAX_SCAN_SLOWDOWN));
     }
-    rows.extend(peers.iter().map(|peer| compare_findings(input, &ours, peer)));
+    rows.extend(peers.iter().map(|peer| compare_findings(&format!("whole command, {input}"), &ours, peer)));
     rows
 }
 
@@ -208,7 +229,7 @@ fn target(kind: InputKind, cache: Cache) -> f64 {
 }
 
 /// Checks that every round of Dragnet reported the same pairs as `peer`, and prints the first differences.
-fn compare_findings(input: &str, ours: &[&Rounds], peer: &Rounds) -> Row {
+pub(super) fn compare_findings(label: &str, ours: &[&Rounds], peer: &Rounds) -> Row {
     let expected = &peer.findings[0];
     let mut all = ours.iter().flat_map(|rounds| rounds.findings.iter().map(|found| (rounds.side, found)));
     let different = all.find(|(_, found)| *found != expected);
@@ -219,26 +240,28 @@ fn compare_findings(input: &str, ours: &[&Rounds], peer: &Rounds) -> Row {
         }
     }
     let found = different.map_or(expected, |(_, found)| found);
-    let label = format!("whole command, {input}: findings against {}", peer.side);
+    let label = format!("{label}: findings against {}", peer.side);
     let row = Row::expect_equal(&label, "pairs", found.len() as u64, expected.len() as u64);
     Row { met: Some(different.is_none()), ..row }
 }
 
 /// Parses lines of the form `RULE PATH`. Skips other lines, such as messages of the `console` module.
-fn parse_lines(printed: &str, input: &Path) -> Findings {
+pub(super) fn parse_lines(printed: &str, input: &Path) -> Findings {
     let pairs = printed.lines().filter_map(|line| line.split_once(' '));
     let pairs = pairs.filter(|(_, path)| Path::new(path).starts_with(input));
     pairs.map(|(rule, path)| (rule.to_owned(), path.to_owned())).collect()
 }
 
-/// Parses the output of `dragnet scan --json`.
-fn parse_json(printed: &str) -> Result<Findings> {
+/// Parses the output of `dragnet scan --json`. The field at the JSON pointer `file` identifies a file, and lines
+/// without it are skipped.
+pub(super) fn parse_json(printed: &str, file: &str) -> Result<Findings> {
     let mut findings = Findings::new();
     for line in printed.lines() {
         let object: Value = serde_json::from_str(line).context("failed to parse the output of dragnet scan")?;
-        let (Some(path), Some(rules)) = (object["path"].as_str(), object["rules"].as_array()) else { continue };
+        let file = object.pointer(file).and_then(Value::as_str);
+        let (Some(file), Some(rules)) = (file, object["rules"].as_array()) else { continue };
         let names = rules.iter().filter_map(|rule| rule["identifier"].as_str());
-        findings.extend(names.map(|name| (name.to_owned(), path.to_owned())));
+        findings.extend(names.map(|name| (name.to_owned(), file.to_owned())));
     }
     Ok(findings)
 }
@@ -268,7 +291,7 @@ mod tests {
     fn text_and_json_output_give_the_same_pairs() {
         assert_eq!(parse_lines("a console message\none /in/a b\n", Path::new("/in")), findings("one"));
         let json = "{\"path\":\"/in/a b\",\"rules\":[{\"identifier\":\"one\"}]}\n{\"receipt\":{}}\n";
-        assert_eq!(parse_json(json).unwrap(), findings("one"));
+        assert_eq!(parse_json(json, "/path").unwrap(), findings("one"));
     }
 
     #[test]

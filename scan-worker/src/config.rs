@@ -6,9 +6,11 @@ use auth::{accounts::Accounts, credentials::Credentials};
 use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser};
 use enrichment::Source;
 use protocol::dialer::Dialer;
-use scanner::Sandbox;
+use scanner::{Passwords, Sandbox};
 use service::MetricsAuth;
 use types::parse;
+
+use crate::passwords;
 
 /// Run a worker that scans files with YARA rules for a Dragnet cluster
 ///
@@ -48,6 +50,11 @@ pub struct Args {
     /// 2048]
     #[arg(long, env = "DRAGNET_MEMORY_LIMIT_MIB", value_name = "MIB")]
     pub memory_limit_mib: Option<NonZeroU32>,
+
+    /// File with passwords to try on encrypted archives after `infected`, one per line. It can be changed without a
+    /// restart
+    #[arg(long, env = "DRAGNET_ARCHIVE_PASSWORDS", value_name = "FILE")]
+    pub archive_passwords: Option<PathBuf>,
 
     /// Disable the prefilter and run every rule on every file. Many times slower; use it if you suspect a false
     /// negative
@@ -145,6 +152,8 @@ pub enum Error {
     Identity(#[from] auth::credentials::Error),
     #[error(transparent)]
     MetricsAuth(#[from] service::MetricsAuthError),
+    #[error("--archive-passwords: failed to load the file")]
+    Passwords(#[from] passwords::Error),
     #[error("--name: must be 1 to 253 bytes long")]
     Name,
     #[error("failed to determine the number of CPUs; set --scanners")]
@@ -160,6 +169,9 @@ pub struct Config {
     pub scanners: u32,
     pub file_timeout: Duration,
     pub sandbox: Sandbox,
+    pub password_file: Option<PathBuf>,
+    /// The content of `password_file` at start-up.
+    pub passwords: Passwords,
     pub prefilter: bool,
     /// Whether work stealing is enabled.
     pub work_stealing: bool,
@@ -182,6 +194,7 @@ impl Config {
             scanners,
             file_timeout,
             memory_limit_mib,
+            archive_passwords,
             no_prefilter,
             no_work_stealing,
             exclude_dir,
@@ -216,6 +229,8 @@ impl Config {
             scanners: scanners.map_or_else(cpus, |scanners| Ok(scanners.get()))?,
             file_timeout,
             sandbox: Sandbox { memory_limit_bytes: u64::from(memory_limit_mib) << 20 },
+            passwords: archive_passwords.as_deref().map(passwords::read).transpose()?.unwrap_or_default(),
+            password_file: archive_passwords,
             prefilter: !no_prefilter,
             work_stealing: !no_work_stealing,
             excluded_dirs: exclude_dir.into_iter().chain(cache_dir.clone()).collect(),
@@ -298,6 +313,10 @@ mod tests {
         }
         assert!(matches!(config(&["--orchestrators", "host"]), Err(Error::Address { .. })));
         assert!(matches!(config(&["--orchestrators", "h:1", "--memory-limit-mib", "1"]), Err(Error::Memory { .. })));
+        for path in ["/", "/no/such/file"] {
+            let error = config(&["--orchestrators", "h:1", "--archive-passwords", path]).unwrap_err();
+            assert!(matches!(error, Error::Passwords(_)) && telemetry::chain(&error).contains(path), "{error:?}");
+        }
         assert!(Args::try_parse_from(["scan-worker"]).is_err());
     }
 }

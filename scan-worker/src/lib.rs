@@ -13,6 +13,7 @@
 
 pub mod config;
 pub mod metrics;
+pub mod passwords;
 pub mod program;
 pub mod server;
 

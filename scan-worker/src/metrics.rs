@@ -13,7 +13,7 @@ use service::{MetricsAuth, routes};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
-use types::Exception;
+use types::{ArchiveProblem, ArchiveReport, Exception};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -31,6 +31,11 @@ struct OutcomeLabels {
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
 struct ReasonLabels {
     reason: &'static str,
+}
+
+#[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
+struct ProblemLabels {
+    problem: &'static str,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash, Debug, EncodeLabelSet)]
@@ -68,6 +73,10 @@ pub enum JobEnd {
 pub struct Metrics {
     files: Family<OutcomeLabels, Counter>,
     scanned_bytes: Counter,
+    archives: Counter,
+    archive_members: Counter,
+    archive_expanded_bytes: Counter,
+    incomplete_archives: Family<ProblemLabels, Counter>,
     stolen_files: Counter,
     findings: Counter,
     engine_seconds: Counter<f64, AtomicU64>,
@@ -86,6 +95,10 @@ impl Metrics {
         let Self {
             files,
             scanned_bytes,
+            archives,
+            archive_members,
+            archive_expanded_bytes,
+            incomplete_archives,
             stolen_files,
             findings,
             engine_seconds,
@@ -105,6 +118,12 @@ impl Metrics {
             Unit::Bytes,
             scanned_bytes.clone(),
         );
+        registry.register("archives", "Stored files recognized as archives, counted once per job", archives.clone());
+        registry.register("archive_members", "Archive members scanned, at all depths", archive_members.clone());
+        let help = "Bytes that unpacking archives produced";
+        registry.register_with_unit("archive_expanded", help, Unit::Bytes, archive_expanded_bytes.clone());
+        let help = "Archives that were not fully scanned, counted once for each of their problems";
+        registry.register("incomplete_archives", help, incomplete_archives.clone());
         registry.register(
             "lent_files",
             "Files of this worker's jobs that another worker stole and scanned",
@@ -136,6 +155,9 @@ impl Metrics {
             // export an initial 0, so that rates include the first increment
             drop(files.get_or_create(&OutcomeLabels { outcome }));
         }
+        for problem in ArchiveProblem::ALL.map(ArchiveProblem::as_str) {
+            drop(incomplete_archives.get_or_create(&ProblemLabels { problem }));
+        }
         for restart in [RestartReason::Crashed, RestartReason::Hung, RestartReason::Failed] {
             drop(scanner_restarts.get_or_create(&ReasonLabels { reason: restart.reason() }));
         }
@@ -153,6 +175,15 @@ impl Metrics {
 
     pub(crate) fn record_scanned_bytes(&self, bytes: u64) {
         self.scanned_bytes.inc_by(bytes);
+    }
+
+    pub(crate) fn record_archive(&self, report: &ArchiveReport) {
+        self.archives.inc();
+        self.archive_members.inc_by(report.members);
+        self.archive_expanded_bytes.inc_by(report.expanded_bytes);
+        for unopened in &report.problems {
+            self.incomplete_archives.get_or_create(&ProblemLabels { problem: unopened.problem.as_str() }).inc();
+        }
     }
 
     pub(crate) fn record_stolen_files(&self, files: u64) {

@@ -25,6 +25,7 @@ use crate::{
     metrics::{self, Endpoint, JobEnd, Metrics},
     on_demand,
     origin::Buckets,
+    passwords::{CurrentPasswords, Reloader},
     pool::{self, Costs, Meter, Pool},
     work_stealing,
 };
@@ -58,6 +59,8 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         scanners,
         file_timeout,
         sandbox,
+        password_file,
+        passwords,
         prefilter,
         work_stealing,
         excluded_dirs,
@@ -70,6 +73,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     } = config;
     let (probe, dataset_report) = DatasetProbe::new(datasets.clone())?;
     let datasets = Arc::new(Datasets::new(datasets, enrichment::Options::default())?);
+    let (reloader, passwords) = Reloader::new(password_file, passwords);
     let metrics = Metrics::default();
     metrics.set_scanners(scanners);
     let endpoint = Endpoint::bind(metrics_listen, metrics_auth, &metrics, datasets.metrics()).await?;
@@ -94,6 +98,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         disk_cache: disk_cache.clone(),
         datasets: Arc::clone(&datasets),
         buckets: Arc::new(Buckets::new(buckets_only)),
+        passwords: passwords.clone(),
         metrics: metrics.clone(),
     };
     // Run one more job than there are scanners, so that its inputs load while the others are scanned.
@@ -105,6 +110,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         capacity: scanners.saturating_add(1),
         metrics: metrics.clone(),
         dataset_report,
+        passwords: passwords.clone(),
     };
     let (session, handle, events) = Session::new(session);
     info!(worker = name, scanners, orchestrators = orchestrators.join(","), "scan worker started");
@@ -118,6 +124,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         disk_cache,
         buckets_only,
         datasets,
+        passwords,
         costs,
         pool,
         session: handle,
@@ -143,6 +150,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         result = work => result,
         error = endpoint.serve() => Err(error.into()),
         never = probe.run() => match never {},
+        never = reloader.run() => match never {},
         never = on_demand.run() => match never {},
         () = reserved.slot_exited() => Err(Error::SlotEnded),
     };
@@ -159,6 +167,7 @@ struct Worker {
     disk_cache: RulesetDiskCache,
     buckets_only: bool,
     datasets: Arc<Datasets>,
+    passwords: CurrentPasswords,
     costs: Arc<Costs>,
     pool: Pool,
     session: leader::Handle,
@@ -293,6 +302,7 @@ impl Worker {
             leader: Arc::clone(&leader),
             datasets,
             buckets: Arc::clone(&buckets),
+            passwords: self.passwords.clone(),
             metrics,
         };
         let lister = Lister::new(store, leader, self.excluded_dirs.clone(), buckets);

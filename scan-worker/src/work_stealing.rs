@@ -7,16 +7,16 @@
 //!
 //! The gRPC protocol calls the stolen work a piece, and the thief a borrower.
 //!
-//! The thief returns only complete results. It omits files that it cannot read or on which a rule hits a limit, and
-//! the owner scans those itself.
+//! The thief returns only complete results. It omits files that it cannot read, files on which a rule hits a limit, and
+//! archives of which the owner might open more. The owner scans those itself.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use protocol::{MAX_PIECE_BYTES, v1};
-use scanner::wire::EnrichmentVars;
+use scanner::wire::{EnrichmentVars, HashPolicy};
 use serde::{Deserialize, Serialize};
 use tracing::{debug, warn};
-use types::{Digest, FileOrdinal, LeaseId};
+use types::{ARCHIVE_FORMATS_VERSION, ArchiveLimits, Digest, FileOrdinal, LeaseId};
 
 use crate::{
     metrics::Metrics,
@@ -24,7 +24,7 @@ use crate::{
 };
 
 /// Format version. Increment it when any type below, or any type that they contain, changes.
-const FORMAT: u32 = 1;
+const FORMAT: u32 = 2;
 /// Upper bound on the encoded size of [`StealResults`] without its files.
 const RESULTS_HEADER_BYTES: usize = 128;
 
@@ -32,7 +32,8 @@ const RESULTS_HEADER_BYTES: usize = 128;
 /// results.
 pub(crate) fn format_token(prefilter: bool) -> String {
     let (program, engine, analyzer) = (telemetry::build_info(), engine::engine_version(), rules::ANALYZER_VERSION);
-    Digest::of(format!("{FORMAT} {program} {engine} {analyzer} {prefilter}").as_bytes()).to_string()
+    let token = format!("{FORMAT} {program} {engine} {analyzer} {prefilter} {ARCHIVE_FORMATS_VERSION}");
+    Digest::of(token.as_bytes()).to_string()
 }
 
 /// Some files of a segment, and the rules to scan them with.
@@ -47,6 +48,19 @@ pub(crate) struct StolenWork {
     pub(crate) files: Vec<(FileOrdinal, Option<EnrichmentVars>)>,
     /// Whether to hash every file rather than only those with findings.
     pub(crate) hash_all: bool,
+    /// `None` if the owner does not open archives.
+    pub(crate) archives: Option<StolenArchives>,
+}
+
+/// The owner's settings for unpacking the stolen files.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StolenArchives {
+    pub(crate) limits: ArchiveLimits,
+    pub(crate) max_member_bytes: u64,
+    /// The ID of the owner's passwords. The passwords themselves never leave a worker.
+    pub(crate) password_id: u32,
+    /// The enrichment variables of each file's members.
+    pub(crate) member_enrichment: BTreeMap<FileOrdinal, BTreeMap<Digest, EnrichmentVars>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -78,14 +92,22 @@ pub(crate) fn offer(pool: &pool::Handle, request: v1::AskForPiece) -> v1::PieceO
     let offer = pool.offer_steal(&leases).and_then(|StealOffer { task, steal_id, program, files }| {
         let lease = task.owner.lease?;
         debug!(%lease, steal_id, files = files.len(), "files offered for stealing");
+        let members = |file: &FileOrdinal| Some((*file, task.files.member_enrichment.get(file)?.clone()));
+        let archives = task.files.unpack.as_ref().map(|unpack| StolenArchives {
+            limits: unpack.limits,
+            max_member_bytes: unpack.max_member_bytes,
+            password_id: task.files.password_id,
+            member_enrichment: files.iter().filter_map(members).collect(),
+        });
         let piece = StolenWork {
             steal_id,
+            archives,
+            hash_all: files.iter().any(|file| task.files.hash_policy(*file) == HashPolicy::Always),
             parts: program.parts.iter().map(|part| (part.from, part.to)).collect(),
             files: files
                 .into_iter()
                 .map(|file| (file, task.files.enrichment.get(&file).map(EnrichmentVars::from)))
                 .collect(),
-            hash_all: task.files.hashes.is_none(),
         };
         let piece = rmp_serde::to_vec_named(&piece).ok().filter(|piece| piece.len() <= MAX_PIECE_BYTES)?;
         Some(v1::PieceOffer { borrower, lease: Some(lease.into()), piece })
@@ -121,8 +143,9 @@ mod tests {
             metadata: Vec::new(),
             matches: Vec::new(),
             truncated: false,
+            member: None,
         };
-        StolenFileResult { file: FileOrdinal(file), sha256: None, hits: vec![hit] }
+        StolenFileResult { file: FileOrdinal(file), sha256: None, hits: vec![hit], archive: None }
     }
 
     #[test]

@@ -290,6 +290,8 @@ mod tests {
             prior: None,
             prior_has_rule_failures: false,
             excepted: [].into(),
+            kept: [].into(),
+            archives: types::SegmentArchives::default(),
         };
         let inputs = Inputs::new(store, RulesetDiskCache::default());
         let unit_counts = async |target: &Target| -> Vec<usize> {

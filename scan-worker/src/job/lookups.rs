@@ -1,4 +1,4 @@
-//! Enrichment: looks up the files of one segment in the corpus's datasets.
+//! Enrichment: looks up the files of one segment, and their members, in the corpus's datasets.
 //!
 //! ```text
 //!  SHA-256 of the files ──► enrichment: one lookup per dataset ──► results ──► external variables of rules
@@ -8,25 +8,40 @@
 //! If no rule uses the enrichment variables, only files with findings are looked up, after the scan. An unavailable
 //! dataset never fails a scan; the finding records that it was unavailable.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use corpus::Hashes;
 use enrichment::{Datasets, Lookup};
 use findings::{Enrichment, LookupResult};
 use futures::future::join_all;
-use types::{FileOrdinal, Name};
+use scanner::wire::EnrichmentVars;
+use types::{Digest, FileOrdinal, Name};
 
 use super::variables::{from_lookups, other_key_encodings};
 
-/// Lookup results for each file, in the corpus's dataset order.
+/// Number of members per lookup. It equals the maximum number of files in a segment.
+const MEMBERS_PER_LOOKUP: usize = 4096;
+/// Maximum size of the values that one round keeps for members that may get findings. If a member's values were not
+/// kept, it is looked up again for its findings.
+const MAX_ROUND_VALUE_BYTES: usize = 32 << 20;
+
+/// Lookup results for each file and member, in the corpus's dataset order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LookupResults {
     by_file: BTreeMap<FileOrdinal, Vec<Enrichment>>,
+    by_member: BTreeMap<Digest, Arc<[Enrichment]>>,
 }
 
 impl LookupResults {
     pub fn for_file(&self, file: FileOrdinal) -> &[Enrichment] {
         self.by_file.get(&file).map_or(&[], Vec::as_slice)
+    }
+
+    pub fn for_member(&self, sha256: &Digest) -> &[Enrichment] {
+        self.by_member.get(sha256).map_or(&[], |results| results)
     }
 
     pub fn contains(&self, file: FileOrdinal) -> bool {
@@ -49,18 +64,80 @@ impl LookupResults {
     ) {
         let pending = files.filter(|file| !self.contains(*file)).filter_map(|file| Some((file, hashes.get(file)?)));
         let (files, hashes): (Vec<_>, Vec<_>) = pending.unzip();
-        if files.is_empty() || names.is_empty() {
-            return;
-        }
-        let keys: Vec<_> = hashes.iter().map(ToString::to_string).collect();
-        let other_keys = |index: usize| other_key_encodings(hashes[index]);
-        let responses = join_all(names.iter().map(|name| datasets.lookup_with_variants(name, &keys, other_keys))).await;
-        for (name, responses) in names.iter().zip(responses) {
-            for (file, response) in files.iter().zip(responses) {
-                self.by_file.entry(*file).or_default().push(to_enrichment(name, response));
-            }
+        if !files.is_empty() && !names.is_empty() {
+            self.by_file.extend(files.into_iter().zip(fetch(datasets, names, &hashes).await));
         }
     }
+
+    /// Looks up the members that have findings and stores the results. Skips members that were already looked up.
+    pub async fn look_up_members(&mut self, datasets: &Datasets, names: &[Name], members: BTreeSet<Digest>) {
+        let pending: Vec<_> = members.into_iter().filter(|member| !self.by_member.contains_key(member)).collect();
+        for chunk in pending.chunks(MEMBERS_PER_LOOKUP).filter(|_| !names.is_empty()) {
+            let results = fetch(datasets, names, chunk).await;
+            self.by_member.extend(chunk.iter().copied().zip(results.into_iter().map(Arc::from)));
+        }
+    }
+
+    /// Looks up members before their scan, and returns the enrichment variables that differ from the defaults.
+    ///
+    /// Also stores the results, so that findings show what the rules saw. Call [`Self::retain_members`] after the scan.
+    pub async fn member_variables(
+        &mut self,
+        datasets: &Datasets,
+        names: &[Name],
+        members: BTreeSet<Digest>,
+    ) -> BTreeMap<Digest, EnrichmentVars> {
+        let (known, pending): (Vec<_>, Vec<_>) =
+            members.into_iter().partition(|member| self.by_member.contains_key(member));
+        let entry = |member: Digest, results: &[Enrichment]| {
+            let vars = from_lookups(results);
+            (vars != engine::EnrichmentVars::default()).then(|| (member, EnrichmentVars::from(&vars)))
+        };
+        let mut variables: BTreeMap<_, _> =
+            known.into_iter().filter_map(|member| entry(member, self.for_member(&member))).collect();
+        // Equal results are shared. Most members are missing from every dataset, or belong to the same few packages.
+        let (mut distinct, mut value_bytes) = (BTreeSet::<Arc<[Enrichment]>>::new(), 0);
+        for chunk in pending.chunks(MEMBERS_PER_LOOKUP) {
+            for (member, results) in chunk.iter().zip(fetch(datasets, names, chunk).await) {
+                variables.extend(entry(*member, &results));
+                let bytes = found_bytes(&results);
+                if !distinct.contains(results.as_slice()) && value_bytes + bytes <= MAX_ROUND_VALUE_BYTES {
+                    value_bytes += bytes;
+                    distinct.insert(results.as_slice().into());
+                }
+                self.by_member.extend(distinct.get(results.as_slice()).map(|shared| (*member, Arc::clone(shared))));
+            }
+        }
+        variables
+    }
+
+    /// Discards the results of all members except those in `wanted`.
+    pub fn retain_members(&mut self, wanted: &BTreeSet<Digest>) {
+        self.by_member.retain(|member, _| wanted.contains(member));
+    }
+}
+
+/// Returns the results for each hash, in the order of `names`.
+async fn fetch(datasets: &Datasets, names: &[Name], hashes: &[Digest]) -> Vec<Vec<Enrichment>> {
+    let keys: Vec<_> = hashes.iter().map(ToString::to_string).collect();
+    let other_keys = |index: usize| other_key_encodings(hashes[index]);
+    let responses = join_all(names.iter().map(|name| datasets.lookup_with_variants(name, &keys, other_keys))).await;
+    let mut results = vec![Vec::new(); hashes.len()];
+    for (name, responses) in names.iter().zip(responses) {
+        for (result, response) in results.iter_mut().zip(responses) {
+            result.push(to_enrichment(name, response));
+        }
+    }
+    results
+}
+
+/// Returns the memory taken by the results that have a value.
+fn found_bytes(results: &[Enrichment]) -> usize {
+    let bytes = |Enrichment { dataset, version, result }: &Enrichment| match result {
+        LookupResult::Found(value) => size_of::<Enrichment>() + dataset.len() + version.len() + value.len(),
+        LookupResult::Missing | LookupResult::Unavailable(_) => 0,
+    };
+    results.iter().map(bytes).sum()
 }
 
 fn to_enrichment(name: &Name, response: Lookup) -> Enrichment {
@@ -91,5 +168,16 @@ mod tests {
         assert_eq!((lookup.dataset.as_str(), lookup.result.state()), ("packages", "unavailable"));
         assert_eq!(lookups.for_file(FileOrdinal(0)), [], "a file without a hash is not looked up");
         assert!(lookups.variables().is_empty());
+    }
+
+    #[tokio::test]
+    async fn only_members_with_hits_outlive_their_round() {
+        let members: BTreeSet<_> = (0..=MEMBERS_PER_LOOKUP).map(|number| Digest::of(&number.to_le_bytes())).collect();
+        let matched = *members.last().unwrap();
+        let mut lookups = LookupResults::default();
+        let variables = lookups.member_variables(&Datasets::default(), &["packages".parse().unwrap()], members).await;
+        assert!(variables.is_empty());
+        lookups.retain_members(&[matched].into());
+        assert_eq!((lookups.by_member.len(), lookups.for_member(&matched)[0].result.state()), (1, "unavailable"));
     }
 }

@@ -28,7 +28,8 @@ impl Runner {
         // A listing has stored the files that still exist in another segment.
         if job.gone.len() >= job.segment.files as usize {
             let excepted = (0..job.segment.files).map(|file| (FileOrdinal(file), Exception::Gone).into());
-            return Verdict::Done(v1::ScanDone { excepted: excepted.collect(), ..v1::ScanDone::default() });
+            let archives = job.corpus.archives.map(|_| v1::SegmentArchives::default());
+            return Verdict::Done(v1::ScanDone { excepted: excepted.collect(), archives, ..v1::ScanDone::default() });
         }
         let verify = |channel| async move {
             let request =
@@ -88,4 +89,5 @@ impl Runner {
 fn scan_in_full(target: &mut Target) {
     target.from = None;
     target.excepted.clear();
+    target.kept.clear();
 }

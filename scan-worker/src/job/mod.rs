@@ -12,6 +12,7 @@
 
 mod cache;
 mod disk_cache;
+mod enrich;
 pub mod false_negatives;
 mod inputs;
 pub mod lookups;
@@ -44,6 +45,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     metrics::Metrics,
     origin::Buckets,
+    passwords::CurrentPasswords,
     pool::{self, Meter, SegmentFiles, TaskOwner},
 };
 use prepare::{PreparedTarget, false_negative_count};
@@ -58,6 +60,7 @@ pub struct Runner {
     pub leader: Arc<LeaderClient>,
     pub datasets: Arc<Datasets>,
     pub buckets: Arc<Buckets>,
+    pub passwords: CurrentPasswords,
     pub metrics: Metrics,
 }
 

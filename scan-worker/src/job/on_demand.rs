@@ -7,7 +7,7 @@ use findings::{LookupResult, RuleFailureRecord};
 use protocol::v1::{self, ruleset_result::Verdict};
 use telemetry::chain;
 use tokio_util::sync::CancellationToken;
-use types::{FileOrdinal, Name, SegmentOrdinal};
+use types::{ArchiveLimits, ArchiveReport, FileOrdinal, Name, SegmentOrdinal};
 
 use super::{
     Runner, Target,
@@ -24,7 +24,10 @@ use crate::{
 pub struct OnDemandFile {
     pub source: Origin,
     pub entry: FileEntry,
+    /// Size limit for the file and for each of its members.
     pub max_file_bytes: u64,
+    /// `None` if archives are not opened.
+    pub archives: Option<ArchiveLimits>,
     /// Corpus name. Empty for an uploaded file.
     pub corpus: String,
     /// Datasets to look the file up in.
@@ -40,14 +43,15 @@ impl Runner {
     ) -> Result<v1::ScanFileResponse, String> {
         let tenant = targets.first().map(|target| target.key.tenant.clone()).ok_or("the request has no ruleset")?;
         let owner = TaskOwner { tenant, meter: Meter::default(), lease: None };
-        let OnDemandFile { source, entry, max_file_bytes, corpus, datasets } = file;
+        let OnDemandFile { source, entry, max_file_bytes, archives, corpus, datasets } = file;
         let (path, bytes) = (source.path_of(&entry), entry.size);
         let manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });
         let (prepared, mut results) = self.prepare_on_demand(targets).await?;
         let synced = self.sync_false_negatives(&prepared).await;
         synced.map_err(|error| format!("failed to synchronize prefilter false negatives: {}", chain(&error)))?;
 
-        let files = SegmentFiles::new(source, manifest, None, max_file_bytes);
+        let mut files = SegmentFiles::new(source, manifest, None, max_file_bytes);
+        self.enable_archives(&mut files, archives).await;
         let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
         let mut scanned = match self.scan_files(owner, files, &prepared, &datasets, &never_cancelled).await {
             Ok(scanned) => scanned,
@@ -58,12 +62,13 @@ impl Runner {
         self.enrich_findings(&mut scanned, &datasets).await;
 
         let sha256 = scanned.hashes.get(FileOrdinal(0)).map(|sha256| sha256.as_bytes().to_vec()).unwrap_or_default();
+        let archive = scanned.archive_reports().into_values().next();
         let mut findings = Vec::new();
         for (target, merged) in scanned.merge(&corpus, SegmentOrdinal(0), prepared) {
             match merged {
                 Ok(Merged { rows, rule_failures, done }) => {
                     findings.extend(rows.into_iter().map(finding));
-                    results.push(completed(&target, &done, &rule_failures));
+                    results.push(completed(&target, &done, &rule_failures, archive.as_ref()));
                 }
                 Err(Verdict::Failed(reason) | Verdict::Hindered(reason)) => results.push(failed(&target, reason)),
                 Err(Verdict::Done(_)) => {}
@@ -79,6 +84,8 @@ impl Runner {
             worker: String::new(), // filled in by the leader
             engine: engine::ENGINE_NAME.to_owned(),
             engine_version: engine::engine_version().to_owned(),
+            archives_enabled: archives.is_some(),
+            archive: archive.map(Into::into),
         })
     }
 
@@ -107,10 +114,20 @@ impl Runner {
     }
 }
 
-fn completed(target: &Target, done: &v1::ScanDone, rule_failures: &[RuleFailureRecord]) -> v1::FileAnswer {
+fn completed(
+    target: &Target,
+    done: &v1::ScanDone,
+    rule_failures: &[RuleFailureRecord],
+    archive: Option<&ArchiveReport>,
+) -> v1::FileAnswer {
+    // Clients of older releases do not read the archive's report, but they show this reason.
+    let unopened = archive.and_then(|report| report.problems.first()).filter(|_| !done.excepted.is_empty());
+    let reason = done.reasons.first().map(|first| first.reason.clone());
     v1::FileAnswer {
         exception: done.excepted.first().map_or(0, |excepted| excepted.exception),
-        reason: done.reasons.first().map(|first| first.reason.clone()).unwrap_or_default(),
+        reason: reason
+            .or_else(|| Some(format!("archive not fully scanned: {}", unopened?.problem)))
+            .unwrap_or_default(),
         unanswered: rule_failures.iter().map(|failure| format!("{}: {}", failure.rule, failure.reason)).collect(),
         ..failed(target, String::new())
     }
@@ -147,5 +164,6 @@ fn finding(finding: findings::Finding) -> v1::FileFinding {
         matches_truncated: finding.matches_truncated,
         unit: finding.unit.as_bytes().to_vec(),
         facts: finding.enrichment.into_iter().map(fact).collect(),
+        member: finding.member.map(Into::into),
     }
 }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 
 use corpus::Manifest;
 use protocol::v1::{self, ruleset_result::Verdict};
+use scanner::wire::Unpack;
 use telemetry::chain;
 use tokio::task::spawn_blocking;
+use types::ArchiveLimits;
 
 use super::{
     Runner, ScanJob, Target, false_negatives,
@@ -48,8 +50,17 @@ impl Runner {
         let (manifest, source) = self.open_segment(job).await?;
         let hashes = self.inputs.hashes(job).await;
         let hashes = hashes.map_err(|error| input_failure(job, "failed to load the segment", &error))?;
-        let files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
+        let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
+        self.enable_archives(&mut files, job.corpus.archives).await;
         Ok(SegmentFiles { gone: job.gone.clone(), ..files })
+    }
+
+    /// Makes the scans of `files` open archives with the current passwords, unless `limits` is `None`.
+    pub(super) async fn enable_archives(&self, files: &mut SegmentFiles, limits: Option<ArchiveLimits>) {
+        let Some(limits) = limits else { return };
+        let list = Arc::clone(&self.passwords.borrow());
+        files.password_id = list.id(self.inputs.store().marker().unwrap_or_default()).await;
+        files.unpack = Some(Unpack::new(limits, files.max_file_bytes, Arc::clone(&list.passwords)));
     }
 
     /// Loads the manifest and opens the corpus.

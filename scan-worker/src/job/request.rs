@@ -1,11 +1,12 @@
 //! Validated forms of the scan job messages.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use corpus::GlobFilter;
 use protocol::{ConvertError, v1};
 use types::{
-    CorpusKey, Digest, FileOrdinal, LeaseId, RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal,
+    ArchiveLimits, CorpusKey, Digest, Exception, FileOrdinal, LeaseId, RulesetId, RulesetKey, RulesetVersion,
+    SegmentArchives, SegmentDescriptor, SegmentOrdinal,
 };
 
 /// A validated scan job.
@@ -28,6 +29,8 @@ pub struct Corpus {
     /// The approved location that an analyst's corpus is confined to.
     pub approved_url: Option<String>,
     pub max_file_bytes: u64,
+    /// `None` if archives are not opened.
+    pub archives: Option<ArchiveLimits>,
     /// Datasets to look files up in, highest priority first.
     pub datasets: Vec<types::Name>,
     /// Include and exclude patterns.
@@ -47,7 +50,12 @@ pub struct Target {
     pub prior: Option<(RulesetVersion, LeaseId)>,
     /// Whether the lease in `prior` also wrote a list of failed rules.
     pub prior_has_rule_failures: bool,
+    /// Files without a complete result at `from`. They are scanned with all units.
     pub excepted: BTreeSet<FileOrdinal>,
+    /// Exceptions at `from` that stay in the result unless their files are scanned again.
+    pub kept: BTreeMap<FileOrdinal, Exception>,
+    /// The segment's archives at `from`.
+    pub archives: SegmentArchives,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -73,20 +81,41 @@ impl ScanJob {
 
 impl Corpus {
     pub fn from_wire(corpus: v1::CorpusRef) -> Result<Self, ConvertError> {
-        let v1::CorpusRef { id, key, url, max_file_bytes, datasets, include, exclude, mounts, approved_url } = corpus;
+        let v1::CorpusRef { id, key, url, max_file_bytes, datasets, include, exclude, mounts, approved_url, archives } =
+            corpus;
+        let archives = archives.map(TryInto::try_into).transpose()?;
         let approved_url = Some(approved_url).filter(|url| !url.is_empty());
         let key = key.ok_or_else(ConvertError::missing("corpus.key"))?.try_into()?;
         let datasets = protocol::names("corpus.datasets", datasets)?;
         let patterns = GlobFilter::new(&include, &exclude);
         let mounts = mounts.into_iter().map(Into::into).collect();
-        Ok(Self { id: types::CorpusId(id), key, url, approved_url, max_file_bytes, datasets, patterns, mounts })
+        Ok(Self {
+            id: types::CorpusId(id),
+            key,
+            url,
+            approved_url,
+            max_file_bytes,
+            archives,
+            datasets,
+            patterns,
+            mounts,
+        })
     }
 }
 
 impl Target {
     pub fn from_wire(target: v1::ScanTarget) -> Result<Self, ConvertError> {
-        let v1::ScanTarget { ruleset_id, ruleset, from, to, prior, prior_has_gaps: prior_has_rule_failures, excepted } =
-            target;
+        let v1::ScanTarget {
+            ruleset_id,
+            ruleset,
+            from,
+            to,
+            prior,
+            prior_has_gaps: prior_has_rule_failures,
+            excepted,
+            archives,
+            kept,
+        } = target;
         let prior = prior.map(|v1::FindingsRef { version, lease }| {
             let lease = lease.ok_or_else(ConvertError::missing("prior.lease"))?;
             Ok((RulesetVersion(version), lease.into()))
@@ -99,6 +128,8 @@ impl Target {
             prior: prior.transpose()?,
             prior_has_rule_failures,
             excepted: excepted.into_iter().map(FileOrdinal).collect(),
+            kept: kept.iter().map(<(FileOrdinal, Exception)>::try_from).collect::<Result<_, _>>()?,
+            archives: archives.unwrap_or_default().try_into()?,
         })
     }
 }

@@ -9,8 +9,8 @@ use corpus::Hashes;
 use protocol::v1::ruleset_result::Verdict;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{error, info};
-use types::{FileOrdinal, Name, SegmentOrdinal};
+use tracing::error;
+use types::{ArchiveReport, Digest, FileOrdinal, Name, SegmentOrdinal};
 
 use super::{
     Runner, Target,
@@ -21,7 +21,7 @@ use super::{
 use crate::{
     metrics::Outcome,
     pool::{
-        self, FileOutcome, FindingsBudget, SegmentFiles, Task, TaskOwner, TaskResult,
+        self, FileOutcome, FileResult, FindingsBudget, SegmentFiles, Task, TaskOwner, TaskResult,
         plan::{Pass, passes},
     },
 };
@@ -35,7 +35,7 @@ pub(super) enum ScanError {
 
 /// The results of a scan, before they are merged with earlier findings.
 pub(super) struct ScannedSegment {
-    task: Arc<Task>,
+    files: SegmentFiles,
     passes: Vec<Pass>,
     result: TaskResult,
     lookups: LookupResults,
@@ -56,57 +56,37 @@ impl Runner {
         let file_count = u32::try_from(files.manifest.files.len()).expect("a segment's file count fits in u32");
         let passes = passes(file_count, &prepared.iter().map(PreparedTarget::work).collect::<Vec<_>>());
 
-        let mut lookups = LookupResults::default();
-        if !datasets.is_empty() && prepared.iter().any(PreparedTarget::uses_enrichment) {
-            let planned: Vec<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
-            files = self.hash_files(&owner, files, &planned, cancel).await?;
-            if let Some(hashes) = &files.hashes {
-                lookups.look_up(&self.datasets, datasets, hashes, planned.into_iter()).await;
+        let uses_enrichment = !datasets.is_empty() && prepared.iter().any(PreparedTarget::uses_enrichment);
+        let mut pending: BTreeSet<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
+        let (mut result, mut lookups) = (TaskResult::new(findings_budget(prepared)), LookupResults::default());
+        while !pending.is_empty() {
+            let round = if uses_enrichment {
+                self.enrich_round(&owner, &mut files, &pending, datasets, &mut lookups, cancel).await?
+            } else {
+                pending.clone()
+            };
+            pending.retain(|file| !round.contains(file));
+            let member_enrichment = std::mem::take(&mut files.member_enrichment);
+            let round_files = SegmentFiles { member_enrichment, ..files.clone() };
+            let round_passes = passes.iter().filter_map(|pass| pass.restricted_to(&round)).collect();
+            let parts = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
+            let (task, scanned) = Task::resume(owner.clone(), round_files, parts, round_passes, result);
+            result = self.run_task(task, scanned, cancel).await.ok_or(ScanError::Cancelled)?;
+            if let Some(reason) = result.transient_failure {
+                return Err(ScanError::Transient(reason));
             }
-            files.enrichment = lookups.variables();
+            lookups.retain_members(&members_with_hits(&result));
         }
-
-        let parts = prepared.iter().map(|prepared| prepared.parts.clone()).collect();
-        let (task, result) = Task::new(owner, files, parts, passes.clone(), findings_budget(prepared));
-        let result = self.run_task(Arc::clone(&task), result, cancel).await.ok_or(ScanError::Cancelled)?;
-        if let Some(reason) = result.transient_failure {
-            return Err(ScanError::Transient(reason));
-        }
-        let mut hashes = task.files.hashes.clone().unwrap_or_else(|| Hashes::unknown(task.files.manifest.files.len()));
-        collect_hashes(&mut hashes, &result);
-        Ok(ScannedSegment { task, passes, result, lookups, hashes })
-    }
-
-    /// Looks up each file that has findings in the datasets, unless the file was already looked up before the scan.
-    pub(super) async fn enrich_findings(&self, scanned: &mut ScannedSegment, datasets: &[Name]) {
-        scanned.lookups.look_up(&self.datasets, datasets, &scanned.hashes, files_with_hits(&scanned.result)).await;
-    }
-
-    /// Computes the missing hashes of the `wanted` files. Files that cannot be hashed are not enriched.
-    ///
-    /// Hashing runs in the scanners, so that a read that hangs blocks a scanner and not the worker. The scan then reads
-    /// the files again, from the page cache if the segment fits there.
-    async fn hash_files(
-        &self,
-        owner: &TaskOwner,
-        files: SegmentFiles,
-        wanted: &[FileOrdinal],
-        cancel: &CancellationToken,
-    ) -> Result<SegmentFiles, ScanError> {
         let mut hashes = files.hashes.clone().unwrap_or_else(|| Hashes::unknown(files.manifest.files.len()));
-        let missing: Vec<_> = wanted.iter().copied().filter(|file| hashes.get(*file).is_none()).collect();
-        if missing.is_empty() {
-            return Ok(files);
-        }
-        let pass = Pass { pass_targets: Vec::new(), files: missing };
-        let (task, scanned) =
-            Task::new(owner.clone(), files.without_hashes(), Vec::new(), vec![pass], FindingsBudget::default());
-        let scanned = self.run_task(task, scanned, cancel).await.ok_or(ScanError::Cancelled)?;
-        if let Some(reason) = &scanned.transient_failure {
-            info!(reason, "failed to hash files before the scan");
-        }
-        collect_hashes(&mut hashes, &scanned);
-        Ok(SegmentFiles { hashes: Some(hashes), ..files })
+        collect_hashes(&mut hashes, &result);
+        Ok(ScannedSegment { files, passes, result, lookups, hashes })
+    }
+
+    /// Looks up each file and member that has findings in the datasets, unless it was looked up before the scan.
+    pub(super) async fn enrich_findings(&self, scanned: &mut ScannedSegment, datasets: &[Name]) {
+        let ScannedSegment { result, lookups, hashes, .. } = scanned;
+        lookups.look_up(&self.datasets, datasets, hashes, files_with_hits(result).into_iter()).await;
+        lookups.look_up_members(&self.datasets, datasets, members_with_hits(result)).await;
     }
 
     /// Submits `task` to the pool and waits for it. Returns `None` if the job was cancelled.
@@ -136,10 +116,25 @@ impl Runner {
             *worst = outcome.max(*worst);
         }
         outcomes.into_values().for_each(|outcome| self.metrics.record_file(outcome));
+        scanned.archive_reports().values().for_each(|report| self.metrics.record_archive(report));
     }
 }
 
 impl ScannedSegment {
+    /// Returns the report of each file that was opened as an archive, with the problems of all its passes and parts.
+    pub(super) fn archive_reports(&self) -> BTreeMap<FileOrdinal, ArchiveReport> {
+        let mut reports = BTreeMap::<_, ArchiveReport>::new();
+        for FileResult { file, pass_targets, outcome } in &self.result.results {
+            let FileOutcome::Scanned { archive: Some(archive), .. } = outcome else { continue };
+            let report = reports.entry(*file).or_default();
+            report.members = report.members.max(archive.report.members);
+            report.expanded_bytes = report.expanded_bytes.max(archive.report.expanded_bytes);
+            let problems = (0..pass_targets.len()).flat_map(|part| archive.report_for(part).problems);
+            problems.for_each(|unopened| report.add(unopened));
+        }
+        reports
+    }
+
     /// Merges the results with each target's earlier findings. An error is the verdict for that target.
     pub(super) fn merge(
         mut self,
@@ -150,10 +145,11 @@ impl ScannedSegment {
         let segment = SegmentContext {
             corpus,
             ordinal,
-            manifest: &self.task.files.manifest,
+            manifest: &self.files.manifest,
             hashes: &self.hashes,
-            source: &self.task.files.source,
+            source: &self.files.source,
             lookups: &self.lookups,
+            unpack: self.files.unpack_settings(),
             now: findings::now(),
         };
         let merge_one = |prepared: PreparedTarget| {
@@ -181,9 +177,12 @@ impl Drop for CancelOnDrop {
 fn findings_budget(prepared: &[PreparedTarget]) -> FindingsBudget {
     // A full scan reuses only the timestamps of the earlier findings.
     let incremental = prepared.iter().filter(|prepared| prepared.target.from.is_some());
-    FindingsBudget::after_reused(incremental.flat_map(|prepared| &prepared.prior.rows))
+    FindingsBudget::after_reused(incremental.flat_map(|PreparedTarget { target, prior, .. }| {
+        prior.rows.iter().filter(|row| !target.excepted.contains(&FileOrdinal(row.file)))
+    }))
 }
 
+#[expect(clippy::result_large_err, reason = "it runs once per target, and the verdict becomes part of a message")]
 fn merge_target(
     segment: &SegmentContext<'_>,
     prepared: PreparedTarget,
@@ -210,16 +209,16 @@ fn merge_target(
     })
 }
 
-/// Returns the files that have at least one hit.
-fn files_with_hits(scanned: &TaskResult) -> impl Iterator<Item = FileOrdinal> {
-    let found = scanned
-        .results
-        .iter()
-        .filter(|file_result| matches!(&file_result.outcome, FileOutcome::Scanned { hits, .. } if !hits.is_empty()));
-    found.map(|file_result| file_result.file).collect::<BTreeSet<_>>().into_iter()
+/// Returns the stored files that have a hit of their own.
+fn files_with_hits(scanned: &TaskResult) -> BTreeSet<FileOrdinal> {
+    scanned.hits().filter(|(_, hit)| hit.member.is_none()).map(|(file, _)| file).collect()
 }
 
-fn collect_hashes(hashes: &mut Hashes, scanned: &TaskResult) {
+fn members_with_hits(scanned: &TaskResult) -> BTreeSet<Digest> {
+    scanned.hits().filter_map(|(_, hit)| Some(hit.member.as_ref()?.sha256)).collect()
+}
+
+pub(super) fn collect_hashes(hashes: &mut Hashes, scanned: &TaskResult) {
     for file_result in &scanned.results {
         if let FileOutcome::Scanned { sha256: Some(sha256), .. } = &file_result.outcome {
             hashes.set(file_result.file, *sha256);

@@ -8,7 +8,7 @@ use protocol::v1::ruleset_result::Verdict;
 use telemetry::chain;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use types::Digest;
+use types::{ArchiveProblem, Digest};
 
 use super::{
     Runner, ScanJob,
@@ -17,10 +17,11 @@ use super::{
 };
 use crate::{
     pool::{
-        FileOutcome, FileResult, FindingsBudget, Meter, SegmentFiles, StolenFileResult, Task, TaskOwner,
+        FileOutcome, FileResult, FindingsBudget, Meter, ScannedArchive, SegmentFiles, StolenFileResult, Task,
+        TaskOwner,
         plan::{Pass, PassTarget},
     },
-    work_stealing::{StealResults, StolenWork},
+    work_stealing::{StealResults, StolenArchives, StolenWork},
 };
 
 impl Runner {
@@ -32,10 +33,15 @@ impl Runner {
         cancel: &CancellationToken,
     ) -> Result<StealResults, String> {
         let (started, meter) = (Instant::now(), Meter::default());
-        let StolenWork { steal_id, parts, files: requested, hash_all } = work;
+        let StolenWork { steal_id, parts, files: requested, hash_all, archives } = work;
         let ordinals: BTreeSet<_> = requested.iter().map(|(file, _)| *file).collect();
         if ordinals.last().is_none_or(|last| last.0 >= job.segment.files) || parts.len() > job.targets.len() {
             return Err("the stolen files or rules are not part of the job".to_owned());
+        }
+        // The job describes the corpus as it is now, and its limits may have changed since the owner started.
+        let owner_limits = archives.as_ref().map(|archives| (archives.limits, archives.max_member_bytes));
+        if owner_limits != job.corpus.archives.map(|limits| (limits, job.corpus.max_file_bytes)) {
+            return Err("the stolen work has other archive limits than the job".to_owned());
         }
         let (manifest, source) = self.open_segment(job).await.map_err(|verdict| match verdict {
             Verdict::Failed(reason) | Verdict::Hindered(reason) => reason,
@@ -49,6 +55,11 @@ impl Runner {
         let hashes = (!hash_all).then(Hashes::default);
         let mut files = SegmentFiles::new(source, manifest, hashes, job.corpus.max_file_bytes);
         files.gone.clone_from(&job.gone);
+        self.enable_archives(&mut files, job.corpus.archives).await;
+        let same_passwords = archives.as_ref().is_some_and(|archives| archives.password_id == files.password_id);
+        if let Some(StolenArchives { member_enrichment, .. }) = archives {
+            files.member_enrichment = member_enrichment;
+        }
         files.enrichment = requested.iter().filter_map(|(file, vars)| Some((*file, vars.as_ref()?.into()))).collect();
         let pass_targets = (0..prepared.len()).map(|target| PassTarget { target, full: false }).collect();
         let pass = Pass { pass_targets, files: ordinals.into_iter().collect() };
@@ -66,7 +77,8 @@ impl Runner {
         if let Some(reason) = scanned.transient_failure.or(scanned.failed.into_values().next()) {
             return Err(reason);
         }
-        let files = scanned.results.into_iter().filter_map(|result| complete_result(result, parts.len())).collect();
+        let complete = |result| complete_result(result, parts.len(), same_passwords);
+        let files = scanned.results.into_iter().filter_map(complete).collect();
         Ok(StealResults { steal_id, cost: meter.cost(started.elapsed()), files })
     }
 
@@ -92,12 +104,57 @@ impl Runner {
 }
 
 /// Converts a file's result for the job's owner, so that each hit refers to its part by the index in the stolen work.
-/// Returns `None` unless the file was scanned with all parts at once and every rule completed.
-fn complete_result(result: FileResult, parts: usize) -> Option<StolenFileResult> {
+/// Returns `None` unless the file was scanned with all parts at once, every rule completed, and the owner could not
+/// have opened more of it.
+fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Option<StolenFileResult> {
     let FileResult { file, pass_targets, outcome } = result;
-    let FileOutcome::Scanned { bytes: _, sha256, mut hits, rule_failures } = outcome else { return None };
+    let FileOutcome::Scanned { bytes: _, sha256, mut hits, rule_failures, archive } = outcome else { return None };
     for hit in &mut hits {
         hit.part = pass_targets.get(hit.part)?.target;
     }
-    (pass_targets.len() == parts && rule_failures.is_empty()).then_some(StolenFileResult { file, sha256, hits })
+    let is_complete = pass_targets.len() == parts
+        && rule_failures.is_empty()
+        && archive.as_ref().is_none_or(|archive| is_final(archive, same_passwords));
+    is_complete.then(|| StolenFileResult { file, sha256, hits, archive: archive.map(|archive| archive.report) })
+}
+
+/// Returns whether the owner would have the same problems with `archive`. Both workers support the same formats, or
+/// the leader would not have paired them.
+fn is_final(archive: &ScannedArchive, same_passwords: bool) -> bool {
+    let is_shared = |problem| match problem {
+        ArchiveProblem::Encrypted
+        | ArchiveProblem::Unsupported
+        | ArchiveProblem::Damaged
+        | ArchiveProblem::DepthLimit
+        | ArchiveProblem::MemberLimit
+        | ArchiveProblem::TotalSizeLimit
+        | ArchiveProblem::MemberSizeLimit => same_passwords,
+        // These depend on the worker's settings and load.
+        ArchiveProblem::MemoryLimit
+        | ArchiveProblem::TimeLimit
+        | ArchiveProblem::FindingsLimit
+        | ArchiveProblem::ScanFailed => false,
+    };
+    archive.truncated_parts.is_empty() && archive.report.problems.iter().all(|unopened| is_shared(unopened.problem))
+}
+
+#[cfg(test)]
+mod tests {
+    use types::Unopened;
+
+    use super::*;
+
+    #[test]
+    fn incomplete_archive_is_returned_only_if_the_owner_cannot_do_better() {
+        let with = |problem| {
+            let mut archive = ScannedArchive::default();
+            archive.report.add(Unopened { problem, member: Vec::new(), detail: String::new() });
+            archive
+        };
+        assert!(is_final(&ScannedArchive::default(), false));
+        assert!(is_final(&with(ArchiveProblem::Encrypted), true));
+        assert!(!is_final(&with(ArchiveProblem::Encrypted), false));
+        assert!(!is_final(&with(ArchiveProblem::TimeLimit), true));
+        assert!(!is_final(&ScannedArchive { truncated_parts: [0].into(), ..ScannedArchive::default() }, true));
+    }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use protocol::v1::{self, worker_message::Message};
-use types::{LeaseId, SessionId};
+use types::{LeaseId, SessionId, Unpacker};
 
 /// Session state that survives reconnects.
 #[derive(Debug)]
@@ -45,13 +45,14 @@ impl Ledger {
     }
 
     /// Builds the first message of a stream.
-    pub(super) fn hello(&self) -> Message {
+    pub(super) fn hello(&self, unpacker: Option<Unpacker>) -> Message {
         Message::Hello(v1::Hello {
             worker: self.worker.clone(),
             resume: self.session.map(Into::into),
             holding: self.holding.iter().map(|lease| (*lease).into()).collect(),
             program_version: telemetry::build_info().to_owned(),
             piece_format: self.piece_format.clone(),
+            unpacker: unpacker.map(Into::into),
         })
     }
 
@@ -162,7 +163,7 @@ mod tests {
         assert!(ledger.on_grant(lease(10)) && ledger.on_grant(lease(11)));
         let (_, sent) = settle(&mut ledger, 10);
 
-        let Message::Hello(hello) = ledger.hello() else { panic!() };
+        let Message::Hello(hello) = ledger.hello(None) else { panic!() };
         assert_eq!((hello.resume, hello.holding.len()), (Some(FIRST.into()), 2));
         let (is_new, messages) = ledger.welcome(FIRST);
         assert!(!is_new);

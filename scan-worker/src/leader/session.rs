@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::ControlFlow,
+    sync::Arc,
     time::Duration,
 };
 
@@ -15,9 +16,12 @@ use tokio::{
     time::{MissedTickBehavior, interval, sleep, timeout},
 };
 use tracing::{debug, info, warn};
-use types::LeaseId;
+use types::{LeaseId, Unpacker};
 
-use crate::metrics::{JobEnd, Metrics};
+use crate::{
+    metrics::{JobEnd, Metrics},
+    passwords::{self, CurrentPasswords},
+};
 
 use super::{
     connect::{Stream, connect},
@@ -48,6 +52,8 @@ pub struct Config {
     pub metrics: Metrics,
     /// Dataset status to report to the leader. `None` until the first probe finishes.
     pub dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
+    /// The archive passwords, whose ID is reported to the leader.
+    pub passwords: CurrentPasswords,
 }
 
 /// An event from the session to the worker.
@@ -181,6 +187,11 @@ pub struct Session {
     events: mpsc::Sender<Event>,
     metrics: Metrics,
     dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
+    passwords: CurrentPasswords,
+    /// The cluster's storage marker, which is the salt of password IDs. `None` before the first `Welcome`.
+    salt: Option<String>,
+    /// The unpacker that the current stream has announced.
+    announced: Option<Unpacker>,
 }
 
 /// The reason for leaving a stream.
@@ -193,13 +204,25 @@ enum Disconnect {
 impl Session {
     /// Creates a session. Its event queue holds one event per job in flight, plus two for the session itself.
     pub fn new(config: Config) -> (Self, Handle, mpsc::Receiver<Event>) {
-        let Config { addresses, dialer, worker, piece_format, capacity, metrics, dataset_report } = config;
+        let Config { addresses, dialer, worker, piece_format, capacity, metrics, dataset_report, passwords } = config;
         let (command_tx, commands) = mpsc::channel(COMMAND_QUEUE_CAPACITY);
         let (events, event_rx) = mpsc::channel(capacity as usize + 2);
         let ledger = Ledger::new(worker, piece_format, capacity);
         let waiting = BTreeMap::new();
-        let session =
-            Self { addresses, dialer, leader: None, ledger, waiting, commands, events, metrics, dataset_report };
+        let session = Self {
+            addresses,
+            dialer,
+            leader: None,
+            ledger,
+            waiting,
+            commands,
+            events,
+            metrics,
+            dataset_report,
+            passwords,
+            salt: None,
+            announced: None,
+        };
         (session, Handle { commands: command_tx }, event_rx)
     }
 
@@ -242,7 +265,8 @@ impl Session {
             let mut hints = 0;
             let mut last_error = None;
             while let Some(address) = candidates.pop_front() {
-                match connect(&self.dialer, &address, self.ledger.hello()).await {
+                self.announced = self.unpacker().await;
+                match connect(&self.dialer, &address, self.ledger.hello(self.announced)).await {
                     Ok(stream) => {
                         info!(leader = address, "connected");
                         self.leader = Some(address);
@@ -301,8 +325,13 @@ impl Session {
             info!(%session, storage_url, "session opened");
             let _ = self.events.send(Event::Opened { storage_url }).await;
         }
+        // Like the jobs, ignore the empty marker of an older leader that takes over during a session.
+        if is_new || !storage_marker.is_empty() {
+            self.salt = Some(storage_marker.clone());
+        }
         let _ = self.events.send(Event::StorageMarker(storage_marker)).await;
-        for message in messages {
+        // The leader must know the unpacker before it grants a job.
+        for message in self.announcement().await.into_iter().chain(messages) {
             if let Err(disconnect) = send(&outbox, message).await {
                 return disconnect;
             }
@@ -333,6 +362,10 @@ impl Session {
                         None => Ok(()),
                     }
                 }
+                Ok(()) = self.passwords.changed() => match self.announcement().await {
+                    Some(message) => send(&outbox, message).await,
+                    None => Ok(()),
+                },
                 command = self.commands.recv() => match command {
                     Some(Command::Request(request, reply)) => {
                         let (number, message) = self.ledger.request(request);
@@ -356,6 +389,22 @@ impl Session {
                 return disconnect;
             }
         }
+    }
+
+    /// Returns the current unpacker, or `None` if the ID of its passwords needs a salt that is not known yet.
+    async fn unpacker(&mut self) -> Option<Unpacker> {
+        let list = Arc::clone(&self.passwords.borrow_and_update());
+        let id = match &self.salt {
+            Some(salt) => list.id(salt).await,
+            None => list.unsalted_id()?,
+        };
+        Some(passwords::unpacker(id))
+    }
+
+    /// Returns the message that announces the current unpacker, unless the stream has already announced it.
+    async fn announcement(&mut self) -> Option<Message> {
+        let unpacker = self.unpacker().await?;
+        (self.announced.replace(unpacker) != Some(unpacker)).then(|| Message::Unpacker(unpacker.into()))
     }
 
     async fn handle_message(&mut self, message: v1::LeaderMessage) -> ControlFlow<Disconnect> {

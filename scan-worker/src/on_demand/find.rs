@@ -157,6 +157,6 @@ async fn manifest(store: &Store, digest: Digest) -> Result<Manifest, String> {
 }
 
 fn on_demand_file(corpus: Corpus, source: Origin, entry: FileEntry) -> OnDemandFile {
-    let Corpus { key, max_file_bytes, datasets, .. } = corpus;
-    OnDemandFile { source, entry, max_file_bytes, corpus: key.name.to_string(), datasets }
+    let Corpus { key, max_file_bytes, archives, datasets, .. } = corpus;
+    OnDemandFile { source, entry, max_file_bytes, archives, corpus: key.name.to_string(), datasets }
 }

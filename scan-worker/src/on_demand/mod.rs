@@ -28,12 +28,14 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
 use tracing::{debug, info};
+use types::ArchiveLimits;
 
 use self::find::{FileQuery, find, unescaped};
 use crate::{
     job::{Corpus, Inputs, OnDemandFile, RulesetDiskCache, Runner, Target},
     metrics::Metrics,
     origin::{Buckets, Origin, Upload},
+    passwords::CurrentPasswords,
     pool,
 };
 
@@ -45,6 +47,8 @@ const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
 const REPORT_QUEUE_CAPACITY: usize = 4;
 /// Maximum number of received chunks that are waiting to be written.
 const CHUNK_QUEUE_CAPACITY: usize = 4;
+/// The leader's size limit for uploaded files. The worker applies it to their members.
+const MAX_UPLOAD_BYTES: u64 = 512 << 20;
 
 pub(crate) struct Server {
     pub(crate) leader: Arc<LeaderClient>,
@@ -54,6 +58,7 @@ pub(crate) struct Server {
     pub(crate) disk_cache: RulesetDiskCache,
     pub(crate) datasets: Arc<Datasets>,
     pub(crate) buckets: Arc<Buckets>,
+    pub(crate) passwords: CurrentPasswords,
     pub(crate) metrics: Metrics,
 }
 
@@ -83,7 +88,7 @@ impl Server {
         let connect = |channel| async {
             let mut client = OnDemandClient::new(channel).max_encoding_message_size(protocol::MAX_MESSAGE_BYTES);
             let (reports, messages) = mpsc::channel(REPORT_QUEUE_CAPACITY);
-            let ready = Report::Ready(v1::ScanReady { worker: self.worker.clone() });
+            let ready = Report::Ready(v1::ScanReady { worker: self.worker.clone(), opens_archives: true });
             let sent = reports.try_send(v1::ScanReport { report: Some(ready) });
             sent.expect("an empty channel has capacity");
             Ok((reports, client.serve_scans(ReceiverStream::new(messages)).await?.into_inner()))
@@ -147,6 +152,7 @@ impl Server {
             leader: Arc::clone(&self.leader),
             datasets: Arc::clone(&self.datasets),
             buckets: Arc::clone(&self.buckets),
+            passwords: self.passwords.clone(),
             metrics: self.metrics.clone(),
         });
         *cached = Some((storage_url.to_owned(), Arc::clone(&runner)));
@@ -162,7 +168,8 @@ async fn execute(
     chunks: mpsc::Receiver<Vec<u8>>,
 ) -> Result<Outcome, String> {
     let started = Instant::now();
-    let v1::ScanFileOrder { storage_url: _, storage_marker: _, targets, file, corpora } = order;
+    let v1::ScanFileOrder { storage_url: _, storage_marker: _, targets, file, corpora, archives } = order;
+    let archives = archives.map(ArchiveLimits::try_from).transpose().map_err(|error| chain(&error))?;
     let targets = targets.into_iter().map(Target::from_wire).collect::<Result<Vec<_>, _>>();
     let targets = targets.map_err(|error| chain(&error))?;
     let corpora = corpora.into_iter().map(Corpus::from_wire).collect::<Result<Vec<_>, _>>();
@@ -175,7 +182,7 @@ async fn execute(
         }
     };
     let file = match query {
-        Err(sent) => receive(sent, chunks).await?,
+        Err(sent) => receive(sent, archives, chunks).await?,
         Ok(query) => match find(runner, leader, corpora, &query).await? {
             Some(file) => file,
             None => return Ok(Outcome::Missing(not_found_message(&query))),
@@ -197,7 +204,11 @@ fn not_found_message(query: &FileQuery) -> String {
     }
 }
 
-async fn receive(sent: v1::SentFile, mut chunks: mpsc::Receiver<Vec<u8>>) -> Result<OnDemandFile, String> {
+async fn receive(
+    sent: v1::SentFile,
+    archives: Option<ArchiveLimits>,
+    mut chunks: mpsc::Receiver<Vec<u8>>,
+) -> Result<OnDemandFile, String> {
     let v1::SentFile { path, bytes } = sent;
     let failed = |error: std::io::Error| format!("failed to store the uploaded file: {error}");
     let mut file = Upload::new(bytes).map_err(failed)?;
@@ -208,7 +219,8 @@ async fn receive(sent: v1::SentFile, mut chunks: mpsc::Receiver<Vec<u8>>) -> Res
     Ok(OnDemandFile {
         source: Origin::Uploaded(file.finish()),
         entry: FileEntry { key: path, size: bytes, etag: String::new() },
-        max_file_bytes: u64::MAX,
+        max_file_bytes: MAX_UPLOAD_BYTES,
+        archives,
         corpus: String::new(),
         datasets: Vec::new(),
     })

@@ -7,16 +7,19 @@ use std::{
 };
 
 use corpus::{Hashes, Manifest};
-use scanner::wire::{EnrichmentVars, HashPolicy};
-use types::{Exception, FileOrdinal};
+use scanner::wire::{EnrichmentVars, HashPolicy, Unpack};
+use types::{Digest, Exception, FileOrdinal, UnpackSettings};
 
-use crate::origin::{OpenError, Origin};
+use crate::{
+    origin::{OpenError, Origin},
+    passwords,
+};
 
 /// Fixed overhead of opening a file and reporting its result, as an equivalent number of scanned bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
 
 /// The files of one segment, and their location.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct SegmentFiles {
     pub source: Origin,
     pub manifest: Arc<Manifest>,
@@ -26,6 +29,12 @@ pub struct SegmentFiles {
     pub max_file_bytes: u64,
     /// Enrichment variables by file. Files without an entry get the defaults.
     pub enrichment: BTreeMap<FileOrdinal, engine::EnrichmentVars>,
+    /// The settings for unpacking, without enrichment variables. `None` if archives are not opened.
+    pub unpack: Option<Unpack>,
+    /// The ID of the passwords in `unpack`.
+    pub password_id: u32,
+    /// Enrichment variables of each file's members, by their SHA-256. Members without an entry get the defaults.
+    pub member_enrichment: BTreeMap<FileOrdinal, BTreeMap<Digest, EnrichmentVars>>,
     /// Files that were removed from the corpus. They are not opened, because a file that was restored since is also in
     /// a new segment and would be counted twice.
     pub gone: BTreeSet<FileOrdinal>,
@@ -33,17 +42,32 @@ pub struct SegmentFiles {
 
 impl SegmentFiles {
     pub fn new(source: Origin, manifest: Arc<Manifest>, hashes: Option<Hashes>, max_file_bytes: u64) -> Self {
-        Self { source, manifest, hashes, max_file_bytes, enrichment: BTreeMap::new(), gone: BTreeSet::new() }
+        Self {
+            source,
+            manifest,
+            hashes,
+            max_file_bytes,
+            enrichment: BTreeMap::new(),
+            unpack: None,
+            password_id: 0,
+            member_enrichment: BTreeMap::new(),
+            gone: BTreeSet::new(),
+        }
     }
 
-    /// Returns a copy without hashes, so that every file is hashed.
-    pub fn without_hashes(&self) -> Self {
-        let files = Self::new(self.source.clone(), Arc::clone(&self.manifest), None, self.max_file_bytes);
-        Self { gone: self.gone.clone(), ..files }
+    /// Returns the settings that determine how much of an archive is opened, or `None` if archives are not opened.
+    pub fn unpack_settings(&self) -> Option<UnpackSettings> {
+        let &Unpack { limits, max_member_bytes, .. } = self.unpack.as_ref()?;
+        Some(UnpackSettings { limits, max_member_bytes, unpacker: passwords::unpacker(self.password_id) })
     }
 
     pub(super) fn enrichment(&self, file: FileOrdinal) -> Option<EnrichmentVars> {
         self.enrichment.get(&file).map(EnrichmentVars::from)
+    }
+
+    pub(super) fn unpack(&self, file: FileOrdinal) -> Option<Unpack> {
+        let member_enrichment = self.member_enrichment.get(&file).cloned().unwrap_or_default();
+        self.unpack.clone().map(|unpack| Unpack { member_enrichment, ..unpack })
     }
 
     /// Opens files of one batch.
@@ -78,7 +102,7 @@ impl SegmentFiles {
         self.source.path_of(&self.manifest.files[file.0 as usize])
     }
 
-    pub(super) fn hash_policy(&self, file: FileOrdinal) -> HashPolicy {
+    pub fn hash_policy(&self, file: FileOrdinal) -> HashPolicy {
         match &self.hashes {
             Some(hashes) if hashes.0.is_empty() => HashPolicy::IfMatched,
             Some(hashes) if hashes.get(file).is_some() => HashPolicy::Never,

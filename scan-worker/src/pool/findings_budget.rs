@@ -1,10 +1,11 @@
 //! Limits the memory used by one segment's findings.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use findings::Finding;
 
 use scanner::wire::{Hit, MetadataValue};
+use types::Member;
 
 /// Memory budget for a segment's matches: about 1 million short ones, or 100,000 long ones.
 const MATCH_BYTES: usize = 64 << 20;
@@ -15,6 +16,11 @@ const ENTRY_BYTES: usize = 64;
 /// Maximum number of findings per segment and job, which allows 128 matching rules per file. That many findings take
 /// about 400 MB, not counting their matches, tags and metadata.
 const MAX_HITS: usize = 1 << 19;
+/// Memory for one finding without its matches, tags, metadata and member path.
+const HIT_BYTES: usize = 768;
+/// Memory budget for a segment's findings in archive members: about 230,000 with short names, which is less than half
+/// of [`MAX_HITS`].
+const MEMBER_BYTES: usize = 192 << 20;
 
 /// The memory budget for one segment's findings.
 ///
@@ -22,17 +28,21 @@ const MAX_HITS: usize = 1 << 19;
 /// budget is spent, a finding keeps only its first match, and eventually only its rule name. Findings are never
 /// silently dropped: if there are still too many findings, the ruleset with the most findings fails, and the other
 /// rulesets keep their results.
+///
+/// A few archives must not be able to fail a ruleset, so findings in members have a smaller budget of their own. Once
+/// that is spent, an archive keeps one member for each rule and is reported as incomplete.
 #[derive(Debug)]
 pub struct FindingsBudget {
     matches: usize,
     rules: usize,
-    /// Number of hits per target.
+    members: usize,
+    /// Number of hits per target. A hit with a long member path counts as several.
     hits: BTreeMap<usize, usize>,
 }
 
 impl Default for FindingsBudget {
     fn default() -> Self {
-        Self { matches: MATCH_BYTES, rules: RULE_BYTES, hits: BTreeMap::new() }
+        Self { matches: MATCH_BYTES, rules: RULE_BYTES, members: MEMBER_BYTES, hits: BTreeMap::new() }
     }
 }
 
@@ -40,15 +50,39 @@ impl FindingsBudget {
     /// Returns the budget that remains after deducting the reused `findings`. Reused findings count because they can
     /// accumulate with each version.
     pub fn after_reused<'f>(findings: impl Iterator<Item = &'f Finding>) -> Self {
-        let matches = findings.flat_map(|finding| &finding.matches);
-        let reused = matches.map(|found| ENTRY_BYTES + found.pattern.len() + found.data.len()).sum();
-        Self { matches: MATCH_BYTES.saturating_sub(reused), ..Self::default() }
+        let mut budget = Self::default();
+        for Finding { matches, member, .. } in findings {
+            let matches = matches.iter().map(|found| ENTRY_BYTES + found.pattern.len() + found.data.len()).sum();
+            let member = member.as_ref().map_or(0, |member| ENTRY_BYTES + HIT_BYTES + path_bytes(member));
+            budget.matches = budget.matches.saturating_sub(matches);
+            budget.members = budget.members.saturating_sub(member);
+        }
+        budget
+    }
+
+    /// Charges one file's hits in members to the budget, and drops those that do not fit, except for each rule's first.
+    /// Returns the parts that lost hits.
+    pub(super) fn fit_members(&mut self, hits: &mut Vec<Hit>) -> BTreeSet<usize> {
+        let (mut seen, mut truncated) = (BTreeSet::new(), BTreeSet::new());
+        let mut keep = Vec::with_capacity(hits.len());
+        for Hit { part, namespace, rule, member, .. } in hits.iter() {
+            let is_kept = member.as_ref().is_none_or(|member| {
+                let is_first = seen.insert((part, namespace, rule));
+                take(&mut self.members, [HIT_BYTES + path_bytes(member)].into_iter()) || is_first
+            });
+            truncated.extend((!is_kept).then_some(*part));
+            keep.push(is_kept);
+        }
+        let mut keep = keep.into_iter();
+        hits.retain(|_| keep.next() == Some(true));
+        hits.shrink_to_fit();
+        truncated
     }
 
     /// Counts a hit for `target`. If the total exceeds the limit, returns the target with the most hits, and whether
     /// that target has more than half of all hits.
-    pub(super) fn count(&mut self, target: usize) -> Option<(usize, bool)> {
-        *self.hits.entry(target).or_default() += 1;
+    pub(super) fn count(&mut self, target: usize, member: Option<&Member>) -> Option<(usize, bool)> {
+        *self.hits.entry(target).or_default() += 1 + member.map_or(0, path_bytes) / HIT_BYTES;
         let total: usize = self.hits.values().sum();
         let largest =
             || self.hits.iter().max_by_key(|(_, hits)| **hits).map(|(target, hits)| (*target, *hits > total / 2));
@@ -77,6 +111,10 @@ impl FindingsBudget {
             hit.truncated = true;
         }
     }
+}
+
+fn path_bytes(member: &Member) -> usize {
+    member.path.iter().map(|name| size_of::<String>() + name.len()).sum()
 }
 
 /// Deducts the size of all `texts` from `budget`. Returns `false` and deducts nothing if they do not fit.
@@ -108,21 +146,38 @@ mod tests {
             metadata: vec![("m".to_owned(), MetadataValue::Text("x".repeat(1 << 20)))],
             matches: (0..matches).map(found).collect(),
             truncated: false,
+            member: None,
         }
     }
 
     #[test]
     fn target_with_most_hits_fails_first() {
         let mut budget = FindingsBudget::default();
-        assert!((0..1000).all(|_| budget.count(7).is_none()));
-        assert!((1000..MAX_HITS).all(|_| budget.count(3).is_none()));
-        assert_eq!(budget.count(7), Some((3, true)));
+        assert!((0..1000).all(|_| budget.count(7, None).is_none()));
+        assert!((1000..MAX_HITS).all(|_| budget.count(3, None).is_none()));
+        assert_eq!(budget.count(7, None), Some((3, true)));
         budget.reset(3);
-        assert_eq!(budget.count(7), None);
+        assert_eq!(budget.count(7, None), None);
 
         let mut budget = FindingsBudget::default();
-        assert!((0..MAX_HITS).all(|hit| budget.count(hit % 4).is_none()));
-        assert_eq!(budget.count(2), Some((2, false)), "no target has a majority of the hits");
+        assert!((0..MAX_HITS).all(|hit| budget.count(hit % 4, None).is_none()));
+        assert_eq!(budget.count(2, None), Some((2, false)), "no target has a majority of the hits");
+    }
+
+    #[test]
+    fn archive_over_budget_keeps_one_member_for_each_rule() {
+        let in_member = |part, rule: &str, name: &str| {
+            let member = Member { path: vec![name.to_owned()], size: 1, sha256: types::Digest::of(b"x") };
+            Hit { part, rule: rule.to_owned(), member: Some(Box::new(member)), metadata: Vec::new(), ..hit(0) }
+        };
+        let mut budget = FindingsBudget { members: 2 * (HIT_BYTES + 100), ..FindingsBudget::default() };
+        let kept = [hit(0), in_member(0, "a", "1"), in_member(0, "a", "2"), in_member(1, "a", "3")];
+        let mut hits = [&kept[..], &[in_member(0, "a", "3")]].concat();
+        assert_eq!(budget.fit_members(&mut hits), [0].into());
+        assert!(hits == kept);
+
+        let mut hits = vec![in_member(0, "a", "1"), in_member(0, "b", "1")];
+        assert_eq!((budget.fit_members(&mut hits), hits.len()), ([].into(), 2));
     }
 
     #[test]

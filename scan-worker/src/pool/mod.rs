@@ -11,6 +11,7 @@
 //! segments keep all cores busy. Slots use blocking I/O: opening a file, sending a message and checking the file
 //! afterwards are short system calls, and each scanner is fed by only one thread.
 
+mod archives;
 mod costs;
 mod files;
 mod findings_budget;
@@ -21,6 +22,7 @@ mod scanners;
 mod slot;
 mod task;
 
+pub use archives::ScannedArchive;
 pub use costs::Costs;
 pub use files::SegmentFiles;
 pub use findings_budget::FindingsBudget;

@@ -31,6 +31,14 @@ pub struct Pass {
     pub files: Vec<FileOrdinal>,
 }
 
+impl Pass {
+    /// Returns the pass for those of its files that are in `wanted`, or `None` if there are none.
+    pub fn restricted_to(&self, wanted: &BTreeSet<FileOrdinal>) -> Option<Self> {
+        let files: Vec<_> = self.files.iter().copied().filter(|file| wanted.contains(file)).collect();
+        (!files.is_empty()).then(|| Self { pass_targets: self.pass_targets.clone(), files })
+    }
+}
+
 /// Groups a segment's files into passes.
 ///
 /// Each file is in at most one pass, so it is read once for all rulesets. A target without new units needs only the

@@ -374,6 +374,7 @@ fn scan_input(batch: &Batch, file: FileOrdinal, open: File) -> ScanInput<InFligh
         path: files.path(file),
         hash: files.hash_policy(file),
         enrichment: files.enrichment(file),
+        unpack: files.unpack(file),
     }
 }
 
@@ -395,9 +396,10 @@ fn file_outcome(task: &Task, file: FileOrdinal, open: &File, outcome: ScanOutcom
     }
     match outcome {
         // Use the listed size, because receipts sum those.
-        ScanOutcome::Scanned { size: _, sha256, hits, rule_failures, output: _ } => {
+        ScanOutcome::Scanned { size: _, sha256, hits, rule_failures, unpacked, output: _ } => {
             let (bytes, sha256) = (task.files.size(file), sha256.map(Digest::from_bytes));
-            FileOutcome::Scanned { bytes, sha256, hits, rule_failures }
+            let archive = unpacked.map(|unpacked| Box::new((*unpacked).into()));
+            FileOutcome::Scanned { bytes, sha256, hits, rule_failures, archive }
         }
         ScanOutcome::TimedOut => FileOutcome::Excepted(Exception::TimedOut),
         ScanOutcome::Unreadable => FileOutcome::Excepted(Exception::Unreadable),

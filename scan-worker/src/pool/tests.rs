@@ -1,8 +1,9 @@
-//! Tests how files are distributed during work stealing. The tests act as the slots.
+//! Tests how files are distributed to scanners and thieves. The tests act as the slots.
 
 use corpus::{FileEntry, Manifest, Source};
+use scanner::wire::{MAX_MEMBER_HASHES, Unpack};
 use tokio::sync::oneshot;
-use types::{FileOrdinal, Tenant};
+use types::{ArchiveLimits, Digest, FileOrdinal, Tenant};
 
 use super::{plan::Pass, *};
 use crate::origin::Origin;
@@ -15,21 +16,22 @@ fn lease(index: u64) -> LeaseId {
     LeaseId { index, slot: 0 }
 }
 
-/// Queues a task that hashes `files` files.
+/// Queues a task that hashes `files` files and their members.
 fn submit(pool: &Handle, index: u64, files: u32) -> oneshot::Receiver<TaskResult> {
     let entry = FileEntry { key: b"file".to_vec(), size: FILE_BYTES, etag: String::new() };
     let manifest = Arc::new(Manifest { files: vec![entry; files as usize], discriminator: 0 });
     let source = Origin::Directory(Source::open("file:///").unwrap());
     let pass = Pass { pass_targets: Vec::new(), files: (0..files).map(FileOrdinal).collect() };
     let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(index)) };
-    let files = SegmentFiles::new(source, manifest, None, FILE_BYTES);
+    let unpack = Unpack { hash_members: true, ..Unpack::new(ArchiveLimits::DEFAULT, FILE_BYTES, Arc::default()) };
+    let files = SegmentFiles { unpack: Some(unpack), ..SegmentFiles::new(source, manifest, None, FILE_BYTES) };
     let (task, scanned) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
     pool.submit(task);
     scanned
 }
 
 fn clean() -> FileOutcome {
-    FileOutcome::Scanned { bytes: FILE_BYTES, sha256: None, hits: Vec::new(), rule_failures: Vec::new() }
+    FileOutcome::Scanned { bytes: FILE_BYTES, sha256: None, hits: Vec::new(), rule_failures: Vec::new(), archive: None }
 }
 
 /// Takes one file and reports its result. Returns its job and ordinal.
@@ -46,7 +48,8 @@ fn offer_steal(pool: &Handle, leases: &[LeaseId]) -> (u64, Vec<u32>) {
 }
 
 fn complete_steal(pool: &Handle, steal_id: u64, files: &[u32]) -> usize {
-    let clean = |file: &u32| StolenFileResult { file: FileOrdinal(*file), sha256: None, hits: Vec::new() };
+    let clean =
+        |file: &u32| StolenFileResult { file: FileOrdinal(*file), sha256: None, hits: Vec::new(), archive: None };
     pool.complete_steal(lease(1), steal_id, files.iter().map(clean).collect(), Duration::ZERO)
 }
 
@@ -85,4 +88,20 @@ fn steal_takes_an_eighth_of_remaining_work_from_newest_job() {
     let named = [lease(1), lease(2)];
     assert_eq!(offer_steal(&pool, &named).1, (0..10).collect::<Vec<_>>());
     assert_eq!(offer_steal(&pool, &named).1, (61..70).collect::<Vec<_>>());
+}
+
+#[test]
+fn task_that_hashes_members_ends_early_with_a_bounded_result() {
+    let pool = Handle { queue: Arc::default() };
+    let mut scanned = submit(&pool, 1, 10);
+    let in_flight = [(); 3].map(|()| next_batch(&pool.queue.lock().tasks, false, ONE_FILE).unwrap());
+    for (batch, members) in in_flight.into_iter().zip([MAX_MEMBER_HASHES - 1, 2, 1]) {
+        let archive = ScannedArchive { member_hashes: vec![Digest::of(b"x"); members], ..ScannedArchive::default() };
+        let (hits, rule_failures, archive) = (Vec::new(), Vec::new(), Some(Box::new(archive)));
+        let outcome = FileOutcome::Scanned { bytes: FILE_BYTES, sha256: None, hits, rule_failures, archive };
+        let Batch { task, pass, pass_targets, files, .. } = batch;
+        task.record_results(pass, vec![FileResult { file: files[0], pass_targets, outcome }]);
+    }
+    let files: Vec<_> = scanned.try_recv().unwrap().results.iter().map(|result| result.file.0).collect();
+    assert_eq!(files, [0, 2]);
 }

@@ -16,6 +16,7 @@ use protocol::v1;
 use testkit::metrics::assert_documented;
 
 use crate::{
+    archives,
     fake_leader::until,
     fixture::{Fixture, Results, Segment, delta, digest_of, kill, target},
     work_stealing::{LAST, Stalled, numbered},
@@ -449,4 +450,38 @@ async fn stolen_files_are_scanned_with_the_owners_enrichment() {
     let (lease, _) = stalled.finish().await;
     assert_eq!(owner.found(1, 1, lease).await, [pair(LAST, "good")]);
     assert_eq!(states(&owner.rows(1, 1, lease).await[0].enrichment), [("packages", "found")]);
+}
+
+/// Writes a tar file with members whose names and contents are the numbers in a range.
+const WRITE_TAR: &str = "
+import io, sys, tarfile
+with tarfile.open(sys.argv[1], 'w', format=tarfile.USTAR_FORMAT) as tar:
+    for name in map(str, range(int(sys.argv[2]), int(sys.argv[3]))):
+        member = tarfile.TarInfo(name)
+        member.size = len(name)
+        tar.addfile(member, io.BytesIO(name.encode()))
+";
+
+#[tokio::test]
+async fn members_are_enriched_in_every_round_of_a_large_segment() {
+    let kv = Kv::start().await;
+    let fixture = Fixture::new(&["--scanners", "1", "--kv", &kv.flag()]).await;
+    // The first two archives have enough members for a round.
+    for (name, from, to) in [("a", "0", "50000"), ("b", "50000", "100000"), ("c", "100000", "100010")] {
+        let status = Command::new("python3").args(["-c", WRITE_TAR]).arg(fixture.path(name)).args([from, to]).status();
+        assert!(status.unwrap().success());
+        kv.set(from.as_bytes(), GOOD);
+    }
+    let (segment, rules) = (fixture.segment(0).await, fixture.rules(1, "rule good { condition: known_good }").await);
+    let mut job = archives::job(&fixture, &segment, vec![target(1, &rules)]);
+    job.corpus.as_mut().unwrap().datasets = vec!["packages".to_owned()];
+
+    let (lease, results) = archives::run(&fixture, job).await;
+
+    let totals = archives::totals(&results);
+    assert_eq!((totals.files, totals.members, totals.incomplete), (3, 100_010, 0));
+    let rows = fixture.rows(1, 1, lease).await;
+    let members: Vec<_> = rows.iter().map(|row| row.member.as_ref().unwrap().path.concat()).collect();
+    assert_eq!(members, ["0", "50000", "100000"]);
+    assert!(rows.iter().all(|row| states(&row.enrichment) == [("packages", "found")]));
 }

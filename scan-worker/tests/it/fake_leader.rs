@@ -44,6 +44,8 @@ pub(crate) struct State {
     pub(crate) goodbyes: usize,
     pub(crate) heartbeats: usize,
     pub(crate) dataset_report: Option<v1::SurveyedDatasets>,
+    /// The unpackers announced after `Hello`.
+    pub(crate) unpackers: Vec<v1::Unpacker>,
     pub(crate) offers: Vec<v1::PieceOffer>,
     pub(crate) pieces_done: Vec<v1::PieceDone>,
     pub(crate) rescans: Vec<v1::HuntAgainRequest>,
@@ -185,6 +187,7 @@ impl State {
             }
             from_worker::Message::Heartbeat(_) => self.heartbeats += 1,
             from_worker::Message::SurveyedDatasets(survey) => self.dataset_report = Some(survey),
+            from_worker::Message::Unpacker(unpacker) => self.unpackers.push(unpacker),
             from_worker::Message::PieceOffer(offer) => self.offers.push(offer),
             from_worker::Message::PieceDone(done) => self.pieces_done.push(done),
             from_worker::Message::Goodbye(_) => {

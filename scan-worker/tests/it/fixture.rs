@@ -285,6 +285,8 @@ pub(crate) fn target(id: u32, to: &v1::VersionRef) -> v1::ScanTarget {
         prior: None,
         prior_has_gaps: false,
         excepted: Vec::new(),
+        archives: None,
+        kept: Vec::new(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "test fixtures may unwrap")]
 
+mod archives;
 mod buckets;
 mod costs;
 mod enrichment;

@@ -25,6 +25,8 @@ pub(crate) struct Bucket {
     pub(crate) forbidden: Vec<String>,
     /// Keys that fail with the given status and S3 error code.
     pub(crate) refused: BTreeMap<String, (StatusCode, &'static str)>,
+    /// Keys that are served with `Content-Encoding: gzip`.
+    pub(crate) gzipped: Vec<String>,
     /// User metadata by key, which may be non-ASCII.
     pub(crate) notes: BTreeMap<String, &'static str>,
     /// Whether every request fails with 400, which clients do not retry.
@@ -140,6 +142,9 @@ async fn read(State(bucket): State<Shared>, Path(key): Path<String>, headers: He
     }
     let modified = "Sun, 22 Nov 2026 20:00:00 GMT".to_owned();
     let mut response = ([(header::ETAG, tag), (header::LAST_MODIFIED, modified)], content.clone()).into_response();
+    if bucket.gzipped.contains(&key) {
+        response.headers_mut().insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    }
     if let Some(note) = bucket.notes.get(&key) {
         response.headers_mut().insert("x-amz-meta-filename", HeaderValue::from_bytes(note.as_bytes()).unwrap());
     }

@@ -7,7 +7,10 @@ use corpus::{Hashes, Manifest};
 use findings::{Finding, Match, RuleFailureRecord};
 use protocol::v1;
 use scanner::wire::{Hit, PatternMatch, RuleFailure, metadata_as_json};
-use types::{Digest, Exception, FileOrdinal, RuleFailures, SegmentOrdinal, Timestamp};
+use types::{
+    ArchiveReport, Digest, Exception, FileOrdinal, Member, RuleFailures, SegmentArchives, SegmentOrdinal, Timestamp,
+    UnpackSettings,
+};
 
 use super::{lookups::LookupResults, request::Target};
 use crate::{
@@ -23,6 +26,8 @@ pub struct SegmentContext<'a> {
     pub hashes: &'a Hashes,
     pub source: &'a Origin,
     pub lookups: &'a LookupResults,
+    /// The settings that archives were opened with, or `None` if they were not opened.
+    pub unpack: Option<UnpackSettings>,
     /// Timestamp for new findings.
     pub now: Timestamp,
 }
@@ -56,6 +61,8 @@ pub struct MissingResults {
 /// reused on two conditions: its unit is in both versions, and its file was not rescanned with the full version. A file
 /// that is now an exception loses its rows, so that findings and counts agree. The target's hits are moved out of
 /// `results`, because there can be many and no other target needs them.
+///
+/// A file without findings is clean only if every rule completed and, if it is an archive, all of it was scanned.
 pub fn merge(
     segment: &SegmentContext<'_>,
     index: usize,
@@ -66,7 +73,8 @@ pub fn merge(
     results: &mut [FileResult],
 ) -> Result<Merged, MissingResults> {
     let mut excepted: BTreeMap<FileOrdinal, Exception> = BTreeMap::new();
-    let mut completed = BTreeSet::new();
+    // Every file with a result, and its report if it was opened as an archive.
+    let mut completed = BTreeMap::new();
     let mut rows = Vec::new();
     let mut failures = Vec::new();
     let mut incomplete = BTreeMap::new();
@@ -77,13 +85,14 @@ pub fn merge(
         else {
             continue;
         };
-        completed.insert(*file);
+        completed.insert(*file, None);
         match outcome {
             FileOutcome::Excepted(exception) => {
                 excepted.insert(*file, *exception);
             }
-            FileOutcome::Scanned { bytes, sha256, hits, rule_failures } => {
+            FileOutcome::Scanned { bytes, sha256, hits, rule_failures, archive } => {
                 scanned_bytes += *bytes;
+                completed.insert(*file, archive.as_ref().map(|archive| archive.report_for(part)));
                 let program = parts.part(pass_target);
                 let target_hits: Vec<_> = hits
                     .extract_if(.., |hit| hit.part == part)
@@ -100,16 +109,18 @@ pub fn merge(
                     // Only a misbehaving scanner reports hits without a hash.
                     None if !target_hits.is_empty() => {
                         excepted.insert(*file, Exception::Crashed);
+                        completed.insert(*file, None);
                     }
                     None => {}
                 }
             }
         }
     }
-    let missing = planned.difference(&completed).count();
+    let missing = planned.iter().filter(|file| !completed.contains_key(file)).count();
     if missing > 0 {
         return Err(MissingResults { files: missing });
     }
+    excepted.extend(target.kept.iter().filter(|(file, _)| !completed.contains_key(file)));
     let Prior { rows: prior, rule_failures: prior_failures } = prior;
     preserve_first_found(&mut rows, &prior);
     rows.extend(reused_rows(segment, target, &parts.delta, prior));
@@ -121,13 +132,15 @@ pub fn merge(
     }
     rows.retain(|row| !excepted.contains_key(&FileOrdinal(row.file)));
     let matched: BTreeSet<_> = rows.iter().map(|row| row.file).collect();
-    // A file with failed rules is still `matched` if another rule matched. Otherwise it cannot be called clean.
+    let failed_files: BTreeSet<_> = failures.iter().map(|failure| FileOrdinal(failure.file)).collect();
+    let archives = segment.unpack.map(|settings| archives(target, &parts.delta, &completed, &failed_files, settings));
+    for (file, archive) in archives.iter().flat_map(SegmentArchives::incomplete) {
+        incomplete.extend(archive.problems.first().map(|problem| (file, problem.exception())));
+    }
+    // An incompletely scanned file is still `matched` if it has a finding. Otherwise it cannot be called clean.
     incomplete.retain(|file, _| !matched.contains(&file.0) && !excepted.contains_key(file));
     excepted.append(&mut incomplete);
-    let mut summary = RuleFailures {
-        files: failures.iter().map(|failure| failure.file).collect::<BTreeSet<_>>().len() as u64,
-        ..RuleFailures::default()
-    };
+    let mut summary = RuleFailures { files: failed_files.len() as u64, ..RuleFailures::default() };
     summary.add_rules(failures.iter().map(|failure| (failure.rule.as_str(), failure.reason.as_str())));
     let done = v1::ScanDone {
         matched: u32::try_from(matched.len()).expect("a segment's file count fits in u32"),
@@ -136,18 +149,37 @@ pub fn merge(
         excepted: excepted.into_iter().map(Into::into).collect(),
         scanned_bytes,
         gaps: (!summary.is_empty()).then(|| summary.into()),
+        archives: archives.map(Into::into),
     };
     Ok(Merged { rows, rule_failures: failures, done })
 }
 
-/// Copies the `first_found` timestamp to each row from the prior row for the same file and rule, even if the prior
-/// row's timestamp is unknown. Rules are identified by namespace and name.
+/// Returns the segment's archives after a scan that produced `reports`.
+fn archives(
+    target: &Target,
+    delta: &Part,
+    reports: &BTreeMap<FileOrdinal, Option<ArchiveReport>>,
+    failed_files: &BTreeSet<FileOrdinal>,
+    settings: UnpackSettings,
+) -> SegmentArchives {
+    // New units run on every file, so the scan has counted every archive again.
+    let is_partial = target.from.is_some() && !delta.adds_units();
+    let mut archives = if is_partial { target.archives.clone() } else { SegmentArchives::default() };
+    for (file, report) in reports {
+        archives.record(*file, report.as_ref(), failed_files.contains(file), settings);
+    }
+    archives
+}
+
+/// Copies the `first_found` timestamp to each row from the prior row for the same file, member and rule, even if the
+/// prior row's timestamp is unknown. Rules are identified by namespace and name. Members are identified by path and
+/// content, because an archive can have several with the same name.
 fn preserve_first_found(rows: &mut [Finding], prior: &[Finding]) {
     if rows.is_empty() {
         return;
     }
-    fn identity(row: &Finding) -> (u32, Digest, &str, &str) {
-        (row.file, row.sha256, &row.namespace, &row.rule)
+    fn identity(row: &Finding) -> (u32, Digest, Option<&Member>, &str, &str) {
+        (row.file, row.sha256, row.member.as_ref(), &row.namespace, &row.rule)
     }
     let times: BTreeMap<_, _> = prior.iter().map(|row| (identity(row), row.first_found)).collect();
     for row in rows {
@@ -193,7 +225,11 @@ fn row(
     sha256: Digest,
     (hit, unit): (Hit, Digest),
 ) -> Finding {
-    let Hit { part: _, namespace, rule, tags, metadata, matches, truncated } = hit;
+    let Hit { part: _, namespace, rule, tags, metadata, matches, truncated, member } = hit;
+    let enrichment = match &member {
+        Some(member) => segment.lookups.for_member(&member.sha256),
+        None => segment.lookups.for_file(file),
+    };
     let entry = &segment.manifest.files[file.0 as usize];
     Finding {
         tenant: target.key.tenant.to_string(),
@@ -206,6 +242,7 @@ fn row(
         path: segment.source.path_of(entry),
         size: entry.size,
         sha256,
+        member: member.map(|member| *member),
         namespace,
         rule,
         tags,
@@ -217,7 +254,7 @@ fn row(
         matches_truncated: truncated,
         found_in: target.to.number.0,
         first_found: Some(segment.now),
-        enrichment: segment.lookups.for_file(file).to_vec(),
+        enrichment: enrichment.to_vec(),
     }
 }
 

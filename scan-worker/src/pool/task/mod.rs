@@ -1,17 +1,19 @@
 //! Tracks the scan of one segment: batches, retries and results.
 
+mod results;
 mod steals;
 
+pub use results::{FileOutcome, FileResult, TaskResult};
 pub use steals::{StealOffer, StolenFileResult};
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::VecDeque,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use scanner::wire::{CompileFailure, Hit, MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH, RuleFailure};
+use scanner::wire::{CompileFailure, MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH};
 use tokio::sync::oneshot;
-use types::{Digest, Exception, FileOrdinal, LeaseId, Tenant};
+use types::{Exception, FileOrdinal, LeaseId, Tenant};
 
 use super::{
     files::SegmentFiles,
@@ -20,13 +22,10 @@ use super::{
     plan::{Pass, PassTarget},
     program::{Part, Program},
 };
-use crate::metrics::Outcome;
 use steals::Steal;
 
 /// Number of times that compiling a program may crash a scanner before the task stops retrying the program.
 const MAX_LOAD_CRASHES: u32 = 2;
-const TOO_MANY_FINDINGS: &str =
-    "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
 
 /// The scan of one segment, shared by all slots: its queued files, files in flight and results.
 #[derive(Debug)]
@@ -84,7 +83,8 @@ struct State {
     /// Oldest first.
     steals: Vec<Steal>,
     in_flight: usize,
-    budget: FindingsBudget,
+    /// Number of member hashes in `result`.
+    member_hashes: usize,
     result: TaskResult,
     /// Taken when the task finishes or is cancelled.
     done: Option<oneshot::Sender<TaskResult>>,
@@ -125,46 +125,6 @@ pub struct Batch {
     pub isolated: bool,
 }
 
-/// The result of a task.
-#[derive(Debug, Default)]
-pub struct TaskResult {
-    pub results: Vec<FileResult>,
-    /// Failed targets, such as those whose rules do not compile, with the reason.
-    pub failed: BTreeMap<usize, String>,
-    /// The targets that failed only because their findings and those of other targets together exceeded the budget.
-    /// They should be retried.
-    pub over_budget: BTreeSet<usize>,
-    /// A transient failure, which invalidates the whole result.
-    pub transient_failure: Option<String>,
-}
-
-/// The result of one file in one pass.
-#[derive(Debug)]
-pub struct FileResult {
-    pub file: FileOrdinal,
-    /// The targets that the result applies to. A hit's `part` is an index into this list.
-    pub pass_targets: Arc<[PassTarget]>,
-    pub outcome: FileOutcome,
-}
-
-#[derive(Debug)]
-pub enum FileOutcome {
-    Scanned { bytes: u64, sha256: Option<Digest>, hits: Vec<Hit>, rule_failures: Vec<RuleFailure> },
-    Excepted(Exception),
-}
-
-impl From<&FileOutcome> for Outcome {
-    fn from(outcome: &FileOutcome) -> Self {
-        match outcome {
-            FileOutcome::Scanned { hits, rule_failures, .. } if hits.is_empty() => {
-                rule_failures.first().map_or(Self::Clean, |failure| Self::Excepted(failure.exception))
-            }
-            FileOutcome::Scanned { .. } => Self::Matched,
-            FileOutcome::Excepted(exception) => Self::Excepted(*exception),
-        }
-    }
-}
-
 impl Task {
     pub fn new(
         owner: TaskOwner,
@@ -173,6 +133,17 @@ impl Task {
         passes: Vec<Pass>,
         budget: FindingsBudget,
     ) -> (Arc<Self>, oneshot::Receiver<TaskResult>) {
+        Self::resume(owner, files, parts, passes, TaskResult::new(budget))
+    }
+
+    /// Creates a task that adds to the result of an `earlier` task, which had the same targets and other files.
+    pub fn resume(
+        owner: TaskOwner,
+        files: SegmentFiles,
+        parts: Vec<TargetParts>,
+        passes: Vec<Pass>,
+        earlier: TaskResult,
+    ) -> (Arc<Self>, oneshot::Receiver<TaskResult>) {
         let (done, result) = oneshot::channel();
         let mut work = VecDeque::new();
         let mut states = Vec::new();
@@ -180,15 +151,18 @@ impl Task {
             work.push_back(Work::Files { pass: states.len(), files: files.into() });
             states.push(PassState::new(pass_targets, &parts));
         }
-        let state = State {
+        let mut state = State {
             passes: states,
             queue: work,
             steals: Vec::new(),
             in_flight: 0,
-            budget,
-            result: TaskResult::default(),
+            member_hashes: 0,
+            result: earlier,
             done: Some(done),
         };
+        for (target, message) in state.result.failed.clone() {
+            state.fail_target(target, &message, &parts);
+        }
         let task = Arc::new(Self { owner, files, parts, state: Mutex::new(state) });
         task.finish_if_done(&mut task.lock());
         (task, result)
@@ -261,7 +235,7 @@ impl Task {
             if hit_limit && result.pass_targets.len() > 1 {
                 state.split(pass, vec![result.file], &self.parts);
             } else {
-                state.store_result(result, &self.parts);
+                state.store_result(result, self);
             }
         }
         self.finish_if_done(&mut state);
@@ -386,35 +360,6 @@ impl State {
         });
         taken.extend(self.steals.extract_if(.., |steal| steal.pass == wanted).flat_map(|steal| steal.files));
         taken
-    }
-
-    /// Stores a result, subject to the findings budget.
-    fn store_result(&mut self, mut result: FileResult, parts: &[TargetParts]) {
-        let mut over_limit = None;
-        if let FileOutcome::Scanned { hits, .. } = &mut result.outcome {
-            let target = |hit: &Hit| result.pass_targets.get(hit.part).map(|pass_target| pass_target.target);
-            hits.retain(|hit| target(hit).is_some_and(|target| !self.result.failed.contains_key(&target)));
-            for hit in hits {
-                self.budget.fit(hit);
-                over_limit = target(hit).and_then(|target| self.budget.count(target)).or(over_limit);
-            }
-        }
-        self.result.results.push(result);
-        if let Some((target, is_at_fault)) = over_limit {
-            self.fail_target(target, TOO_MANY_FINDINGS, parts);
-            if !is_at_fault {
-                self.result.over_budget.insert(target);
-            }
-            for FileResult { pass_targets, outcome, .. } in &mut self.result.results {
-                if let FileOutcome::Scanned { hits, .. } = outcome {
-                    hits.retain(|hit| {
-                        pass_targets.get(hit.part).is_some_and(|pass_target| pass_target.target != target)
-                    });
-                    hits.shrink_to_fit();
-                }
-            }
-            self.budget.reset(target);
-        }
     }
 
     fn fail_target(&mut self, target: usize, message: &str, parts: &[TargetParts]) {

@@ -10,9 +10,10 @@ use std::{
 
 use scanner::wire::Hit;
 use serde::{Deserialize, Serialize};
-use types::{Digest, FileOrdinal};
+use types::{ArchiveReport, Digest, FileOrdinal};
 
 use super::{Batch, FileOutcome, FileResult, PassState, PassTarget, Program, Task, Work};
+use crate::pool::ScannedArchive;
 
 #[derive(Debug)]
 pub(super) struct Steal {
@@ -43,6 +44,8 @@ pub struct StolenFileResult {
     pub sha256: Option<Digest>,
     /// Each hit refers to its part by its index in [`StealOffer::program`].
     pub hits: Vec<Hit>,
+    /// `None` unless the file was opened as an archive.
+    pub archive: Option<ArchiveReport>,
 }
 
 impl Task {
@@ -94,10 +97,11 @@ impl Task {
         if !steal.files.is_empty() {
             state.steals.insert(index, steal);
         }
-        for StolenFileResult { file, sha256, hits } in results {
+        for StolenFileResult { file, sha256, hits, archive } in results {
+            let archive = archive.map(|report| Box::new(ScannedArchive { report, ..ScannedArchive::default() }));
             let outcome =
-                FileOutcome::Scanned { bytes: self.files.size(file), sha256, hits, rule_failures: Vec::new() };
-            state.store_result(FileResult { file, pass_targets: Arc::clone(&pass_targets), outcome }, &self.parts);
+                FileOutcome::Scanned { bytes: self.files.size(file), sha256, hits, rule_failures: Vec::new(), archive };
+            state.store_result(FileResult { file, pass_targets: Arc::clone(&pass_targets), outcome }, self);
         }
         self.finish_if_done(&mut state);
         count

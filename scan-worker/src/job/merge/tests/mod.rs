@@ -6,6 +6,8 @@ use types::{LeaseId, RulesetId, RulesetKey, RulesetVersion, Tenant};
 use super::*;
 use crate::{job::request::Version, pool::plan::PassTarget};
 
+mod archives;
+
 const OLD: Digest = Digest::from_bytes([1; 32]);
 const NEW: Digest = Digest::from_bytes([2; 32]);
 const NOW: Timestamp = Timestamp(9000);
@@ -34,6 +36,8 @@ fn target(excepted: &[u32]) -> Target {
         prior: Some((RulesetVersion(1), LeaseId { index: 1, slot: 0 })),
         prior_has_rule_failures: false,
         excepted: excepted.iter().copied().map(FileOrdinal).collect(),
+        kept: BTreeMap::new(),
+        archives: SegmentArchives::default(),
     }
 }
 
@@ -50,12 +54,14 @@ fn hits(rules: &[&str]) -> FileOutcome {
         metadata: Vec::new(),
         matches: Vec::new(),
         truncated: false,
+        member: None,
     };
     FileOutcome::Scanned {
         bytes: 10,
         sha256: Some(NEW),
         hits: rules.iter().map(hit).collect(),
         rule_failures: Vec::new(),
+        archive: None,
     }
 }
 
@@ -63,6 +69,17 @@ fn merged(
     target: &Target,
     planned: &[u32],
     prior: Vec<Finding>,
+    results: &mut [FileResult],
+) -> Result<Merged, MissingResults> {
+    merged_with(&parts().0, None, target, planned, Prior { rows: prior, rule_failures: Vec::new() }, results)
+}
+
+fn merged_with(
+    parts: &TargetParts,
+    unpack: Option<UnpackSettings>,
+    target: &Target,
+    planned: &[u32],
+    prior: Prior,
     results: &mut [FileResult],
 ) -> Result<Merged, MissingResults> {
     let entry = |number: u8| FileEntry { key: vec![b'a' + number], size: 10, etag: String::new() };
@@ -74,10 +91,11 @@ fn merged(
         hashes: &Hashes::unknown(4),
         source: &crate::origin::Origin::Directory(Source::open("file:///").unwrap()),
         lookups: &LookupResults::default(),
+        unpack,
         now: NOW,
     };
     let planned = planned.iter().copied().map(FileOrdinal).collect();
-    merge(&segment, 0, target, &parts().0, &planned, Prior { rows: prior, rule_failures: Vec::new() }, results)
+    merge(&segment, 0, target, parts, &planned, prior, results)
 }
 
 /// Returns prior findings of the rule `kept` in each of `files`.
@@ -139,7 +157,7 @@ fn failed_rule_is_reported_and_other_findings_are_kept() {
         let FileOutcome::Scanned { bytes, sha256, hits, .. } = hits(rules) else { unreachable!() };
         let (part, rule, reason) = (0, "added".to_owned(), "slow".to_owned());
         let unanswered = RuleFailure { part, unit: parts().2, rule, reason, exception };
-        FileOutcome::Scanned { bytes, sha256, hits, rule_failures: vec![unanswered] }
+        FileOutcome::Scanned { bytes, sha256, hits, rule_failures: vec![unanswered], archive: None }
     };
     let mut results = [
         file_result(0, true, with_failure(&["kept"], Exception::TimedOut)),

@@ -1,0 +1,173 @@
+//! The worker's archive passwords: reloads their file, and identifies a list without revealing it.
+
+use std::{
+    convert::Infallible,
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use scanner::{Passwords, PasswordsError};
+use telemetry::chain;
+use tokio::{
+    sync::{Mutex, watch},
+    task::spawn_blocking,
+    time::sleep,
+};
+use tracing::{info, warn};
+use types::{ARCHIVE_FORMATS_VERSION, Digest, Unpacker};
+
+/// Interval between reads of the file. A change takes effect after 2 equal reads.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of SHA-256 rounds for a list's ID, which take about 0.1 s. Testing a guess against the ID costs as much.
+const ID_ROUNDS: u32 = 600_000;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error(transparent)]
+    Read(#[from] PasswordsError),
+    #[error("{} is not a regular file; save the archive passwords in a file, one per line", .path.display())]
+    NotAFile { path: PathBuf },
+}
+
+/// Reads a password file. Rejects pipes and devices, which cannot be read repeatedly.
+pub fn read(path: &Path) -> Result<Passwords, Error> {
+    if path.metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(Error::NotAFile { path: path.to_owned() });
+    }
+    Ok(Passwords::read(path)?)
+}
+
+/// A receiver of the worker's current list. A job takes the list once, and uses it for all its files.
+pub type CurrentPasswords = watch::Receiver<Arc<PasswordList>>;
+
+/// One version of the worker's passwords.
+#[derive(Debug, Default)]
+pub struct PasswordList {
+    pub passwords: Arc<Passwords>,
+    /// The most recently used salt, and the ID for it.
+    cached_id: Mutex<Option<(String, u32)>>,
+}
+
+impl PasswordList {
+    fn new(passwords: Passwords) -> Arc<Self> {
+        Arc::new(Self { passwords: Arc::new(passwords), cached_id: Mutex::default() })
+    }
+
+    /// Returns the list's ID if it needs no salt, which is true only of the default list.
+    pub fn unsalted_id(&self) -> Option<u32> {
+        (*self.passwords == Passwords::default()).then_some(0)
+    }
+
+    /// Returns the list's ID, which does not depend on the order of the passwords.
+    ///
+    /// The ID is stored in the Raft log. `salt` must be specific to the cluster, so that IDs cannot be precomputed.
+    pub async fn id(&self, salt: &str) -> u32 {
+        if let Some(id) = self.unsalted_id() {
+            return id;
+        }
+        let mut cached = self.cached_id.lock().await;
+        if let Some((_, id)) = cached.as_ref().filter(|(cached_salt, _)| cached_salt == salt) {
+            return *id;
+        }
+        let (passwords, owned_salt) = (Arc::clone(&self.passwords), salt.to_owned());
+        // The task fails only if the runtime is shutting down.
+        let Ok(id) = spawn_blocking(move || derive_id(&passwords, &owned_salt)).await else {
+            return std::future::pending().await;
+        };
+        *cached = Some((salt.to_owned(), id));
+        id
+    }
+}
+
+/// Describes this worker's ability to open archives with the list that has this ID.
+pub fn unpacker(passwords_id: u32) -> Unpacker {
+    Unpacker { formats_version: ARCHIVE_FORMATS_VERSION, passwords_id }
+}
+
+fn derive_id(passwords: &Passwords, salt: &str) -> u32 {
+    let mut sorted: Vec<_> = passwords.as_slice().iter().map(Vec::as_slice).collect();
+    sorted.sort_unstable();
+    let seed = Digest::of_parts([b"dragnet archive passwords", salt.as_bytes()].into_iter().chain(sorted));
+    let [a, b, c, d, ..] = *(0..ID_ROUNDS).fold(seed, |digest, _| Digest::of(digest.as_bytes())).as_bytes();
+    u32::from_be_bytes([a, b, c, d]).max(1)
+}
+
+/// Publishes the content of the password file, which may change at any time. Kubernetes updates a mounted Secret in
+/// place.
+#[derive(Debug)]
+pub(crate) struct Reloader {
+    path: Option<PathBuf>,
+    current: watch::Sender<Arc<PasswordList>>,
+    /// A changed list that has been read once. It is not used yet, because the file may have been half written.
+    candidate: Option<Passwords>,
+    is_failing: bool,
+}
+
+impl Reloader {
+    /// Creates the reloader and its receiver. `passwords` is the content of the file at start-up.
+    pub(crate) fn new(path: Option<PathBuf>, passwords: Passwords) -> (Self, CurrentPasswords) {
+        let (current, receiver) = watch::channel(PasswordList::new(passwords));
+        (Self { path, current, candidate: None, is_failing: false }, receiver)
+    }
+
+    pub(crate) async fn run(mut self) -> Infallible {
+        let Some(path) = self.path.clone() else { return std::future::pending().await };
+        loop {
+            sleep(RELOAD_INTERVAL).await;
+            let path = path.clone();
+            if let Ok(result) = spawn_blocking(move || read(&path)).await {
+                self.update(result);
+            }
+        }
+    }
+
+    fn update(&mut self, result: Result<Passwords, Error>) {
+        let was_failing = std::mem::replace(&mut self.is_failing, result.is_err());
+        let candidate = self.candidate.take();
+        match result {
+            Err(_) if was_failing => {}
+            Err(error) => warn!(reason = chain(&error), "failed to reload archive passwords; keeping the old ones"),
+            Ok(passwords) if passwords == *self.current.borrow().passwords => {}
+            Ok(passwords) if candidate.as_ref() == Some(&passwords) => {
+                info!(count = passwords.as_slice().len(), "archive passwords reloaded");
+                self.current.send_replace(PasswordList::new(passwords));
+            }
+            Ok(passwords) => self.candidate = Some(passwords),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passwords(text: &str) -> Passwords {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, text).unwrap();
+        read(file.path()).unwrap()
+    }
+
+    #[tokio::test]
+    async fn id_depends_on_the_set_of_passwords_and_the_cluster() {
+        let list = |text| PasswordList::new(passwords(text));
+        let first = list("a\nb");
+        let id = first.id("one").await;
+        assert_eq!(list("b\ninfected\na\n").id("one").await, id);
+        assert_ne!(list("ab").id("one").await, id);
+        assert_ne!(first.id("two").await, id);
+        assert_eq!(list("infected").id("one").await, 0);
+    }
+
+    #[test]
+    fn failed_or_unconfirmed_read_keeps_the_old_list() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut reloader, current) = Reloader::new(None, passwords("old"));
+        for result in [read(&dir.path().join("missing")), read(dir.path()), Ok(passwords("")), Ok(passwords("new"))] {
+            reloader.update(result);
+            assert!(!current.has_changed().unwrap());
+        }
+        reloader.update(Ok(passwords("new")));
+        assert_eq!(*current.borrow().passwords, passwords("new"));
+    }
+}

@@ -1,0 +1,161 @@
+//! Bounds the results that scanners and thieves report for archives, because neither is trusted.
+
+use std::collections::BTreeSet;
+
+use scanner::wire::{Hit, MAX_MEMBER_HASHES, Unpack, Unpacked};
+use types::{ArchiveLimits, ArchiveProblem, ArchiveReport, Digest, Exception, Unopened};
+
+use super::FileOutcome;
+
+/// Maximum total length of the names in a finding's member path. It is twice the longest path that Linux accepts.
+const MAX_PATH_BYTES: usize = 8 << 10;
+/// Maximum length of a problem's member path, and of its detail. With every problem in each of 4,096 files, a segment's
+/// problems take 11 × 2 KiB × 4,096 = 88 MiB.
+const MAX_PROBLEM_BYTES: usize = 1 << 10;
+/// Maximum number of names in a member path. A problem can concern a member one level below the depth limit.
+const MAX_PATH_NAMES: usize = ArchiveLimits::MAX.max_depth as usize + 1;
+const ELLIPSIS: char = '…';
+
+/// The result of unpacking a stored file in one pass.
+#[derive(Debug, Default)]
+pub struct ScannedArchive {
+    pub report: ArchiveReport,
+    /// The distinct hashes of the members, if they were requested.
+    pub member_hashes: Vec<Digest>,
+    /// The parts of the program that lost hits in members to the findings budget.
+    pub truncated_parts: BTreeSet<usize>,
+}
+
+impl From<Unpacked> for ScannedArchive {
+    fn from(Unpacked { report, member_hashes }: Unpacked) -> Self {
+        Self { report, member_hashes, truncated_parts: BTreeSet::new() }
+    }
+}
+
+impl ScannedArchive {
+    /// Returns the report as it applies to one part of the program.
+    pub fn report_for(&self, part: usize) -> ArchiveReport {
+        let mut report = self.report.clone();
+        if self.truncated_parts.contains(&part) {
+            let detail = "the segment has too many findings in members".to_owned();
+            report.add(Unopened { problem: ArchiveProblem::FindingsLimit, member: Vec::new(), detail });
+        }
+        report
+    }
+}
+
+/// Shortens overlong names, counts and lists in `outcome`. An outcome that contradicts the request counts as a crash.
+pub(super) fn bound(outcome: &mut FileOutcome, request: Option<&Unpack>) {
+    let FileOutcome::Scanned { hits, archive, .. } = outcome else { return };
+    let is_valid = match (archive, request) {
+        (None, _) => hits.iter().all(|hit| hit.member.is_none()),
+        (Some(_), None) => false,
+        (Some(archive), Some(request)) => {
+            bound_archive(archive, request);
+            hits.iter_mut().all(bound_hit)
+        }
+    };
+    if !is_valid {
+        *outcome = FileOutcome::Excepted(Exception::Crashed);
+    }
+}
+
+fn bound_archive(archive: &mut ScannedArchive, request: &Unpack) {
+    let ScannedArchive { report, member_hashes, truncated_parts: _ } = archive;
+    member_hashes.truncate(if request.hash_members { MAX_MEMBER_HASHES } else { 0 });
+    member_hashes.shrink_to_fit();
+    report.members = report.members.min(ArchiveLimits::MAX.max_members);
+    report.expanded_bytes = report.expanded_bytes.min(ArchiveLimits::MAX.max_total_bytes);
+    // Adding the problems again sorts them and drops repeated ones.
+    for mut unopened in std::mem::take(&mut report.problems) {
+        shorten_path(&mut unopened.member, MAX_PROBLEM_BYTES);
+        shorten(&mut unopened.detail, MAX_PROBLEM_BYTES);
+        report.add(unopened);
+    }
+}
+
+/// Returns `false` if the hit is in a member without a path.
+fn bound_hit(hit: &mut Hit) -> bool {
+    let Some(member) = &mut hit.member else { return true };
+    shorten_path(&mut member.path, MAX_PATH_BYTES);
+    !member.path.is_empty()
+}
+
+/// Shortens the names of a path that exceeds `max_bytes` to an equal share each.
+fn shorten_path(path: &mut Vec<String>, max_bytes: usize) {
+    path.truncate(MAX_PATH_NAMES);
+    path.shrink_to_fit();
+    if path.iter().map(String::len).sum::<usize>() > max_bytes {
+        let share = max_bytes / path.len();
+        path.iter_mut().for_each(|name| shorten(name, share));
+    }
+}
+
+fn shorten(text: &mut String, max_bytes: usize) {
+    if text.len() > max_bytes {
+        let end = text.floor_char_boundary(max_bytes.saturating_sub(ELLIPSIS.len_utf8()));
+        *text = format!("{}{ELLIPSIS}", &text[..end]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use types::Member;
+
+    use super::*;
+
+    fn request() -> Unpack {
+        Unpack::new(ArchiveLimits::DEFAULT, 1 << 20, Arc::default())
+    }
+
+    /// Returns an outcome with one hit in the member at `path`.
+    fn outcome(path: Vec<String>, archive: Option<ScannedArchive>) -> FileOutcome {
+        let hit = Hit {
+            part: 0,
+            namespace: "n".to_owned(),
+            rule: "r".to_owned(),
+            tags: Vec::new(),
+            metadata: Vec::new(),
+            matches: Vec::new(),
+            truncated: false,
+            member: Some(Box::new(Member { path, size: 1, sha256: Digest::of(b"x") })),
+        };
+        let archive = archive.map(Box::new);
+        FileOutcome::Scanned { bytes: 1, sha256: None, hits: vec![hit], rule_failures: Vec::new(), archive }
+    }
+
+    #[test]
+    fn oversized_report_is_shortened() {
+        let long = "é".repeat(1 << 20);
+        let unopened = |problem| Unopened { problem, member: vec![long.clone(); 2], detail: long.clone() };
+        let problems = [ArchiveProblem::Damaged, ArchiveProblem::Encrypted, ArchiveProblem::Damaged].map(unopened);
+        let report = ArchiveReport { members: u64::MAX, expanded_bytes: u64::MAX, problems: problems.into() };
+        let archive = Unpacked { report, member_hashes: vec![Digest::of(b"x")] }.into();
+        let mut outcome = outcome(vec!["a.zip".to_owned(), long.clone()], Some(archive));
+        bound(&mut outcome, Some(&request()));
+
+        let FileOutcome::Scanned { hits, archive: Some(archive), .. } = outcome else { panic!("{outcome:?}") };
+        let path = &hits[0].member.as_ref().unwrap().path;
+        assert!(path[0] == "a.zip" && path[1].ends_with("é…") && path.concat().len() <= MAX_PATH_BYTES);
+        let ArchiveReport { members, problems, .. } = archive.report;
+        assert_eq!((members, archive.member_hashes.len()), (ArchiveLimits::MAX.max_members, 0));
+        let kinds: Vec<_> = problems.iter().map(|unopened| unopened.problem).collect();
+        assert_eq!(kinds, [ArchiveProblem::Encrypted, ArchiveProblem::Damaged]);
+        assert!(problems[0].member.concat().len().max(problems[0].detail.len()) <= MAX_PROBLEM_BYTES);
+    }
+
+    #[test]
+    fn contradictory_outcome_counts_as_a_crash() {
+        let (name, archive) = (|| vec!["a".to_owned()], || Some(ScannedArchive::default()));
+        for (mut outcome, request) in [
+            (outcome(name(), archive()), None),
+            (outcome(name(), None), Some(request())),
+            (outcome(Vec::new(), archive()), Some(request())),
+        ] {
+            bound(&mut outcome, request.as_ref());
+            assert!(matches!(outcome, FileOutcome::Excepted(Exception::Crashed)), "{outcome:?}");
+        }
+    }
+}

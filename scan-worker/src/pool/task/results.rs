@@ -1,0 +1,144 @@
+//! A task's results, and the limits on the memory that they use.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use scanner::wire::{Hit, MAX_MEMBER_HASHES, RuleFailure};
+use types::{Digest, Exception, FileOrdinal};
+
+use super::{PassTarget, State, Task};
+use crate::{
+    metrics::Outcome,
+    pool::{FindingsBudget, ScannedArchive, archives},
+};
+
+const TOO_MANY_FINDINGS: &str =
+    "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
+/// Number of member hashes after which a task starts no more files. Their lookups take about 40 MB.
+const ENOUGH_MEMBER_HASHES: usize = 100_000;
+
+/// The result of a task.
+///
+/// A task that hashes members may end before all its files have a result, but it has a result for at least one.
+#[derive(Debug, Default)]
+pub struct TaskResult {
+    pub results: Vec<FileResult>,
+    /// Failed targets, such as those whose rules do not compile, with the reason.
+    pub failed: BTreeMap<usize, String>,
+    /// The targets that failed only because their findings and those of other targets together exceeded the budget.
+    /// They should be retried.
+    pub over_budget: BTreeSet<usize>,
+    /// A transient failure, which invalidates the whole result.
+    pub transient_failure: Option<String>,
+    /// The budget that remains for further findings.
+    budget: FindingsBudget,
+}
+
+impl TaskResult {
+    /// Creates a result without any files.
+    pub fn new(budget: FindingsBudget) -> Self {
+        Self { budget, ..Self::default() }
+    }
+
+    /// Returns all hits, each with its file.
+    pub fn hits(&self) -> impl Iterator<Item = (FileOrdinal, &Hit)> {
+        self.results.iter().flat_map(|result| {
+            let hits = match &result.outcome {
+                FileOutcome::Scanned { hits, .. } => hits.as_slice(),
+                FileOutcome::Excepted(_) => &[],
+            };
+            hits.iter().map(|hit| (result.file, hit))
+        })
+    }
+}
+
+/// The result of one file in one pass.
+#[derive(Debug)]
+pub struct FileResult {
+    pub file: FileOrdinal,
+    /// The targets that the result applies to. A hit's `part` is an index into this list.
+    pub pass_targets: Arc<[PassTarget]>,
+    pub outcome: FileOutcome,
+}
+
+#[derive(Debug)]
+pub enum FileOutcome {
+    Scanned {
+        bytes: u64,
+        sha256: Option<Digest>,
+        hits: Vec<Hit>,
+        rule_failures: Vec<RuleFailure>,
+        /// `None` unless the file was opened as an archive.
+        archive: Option<Box<ScannedArchive>>,
+    },
+    Excepted(Exception),
+}
+
+impl From<&FileOutcome> for Outcome {
+    fn from(outcome: &FileOutcome) -> Self {
+        match outcome {
+            FileOutcome::Scanned { hits, rule_failures, archive, .. } if hits.is_empty() => {
+                let unopened = archive.as_ref().and_then(|archive| archive.report.exception());
+                unopened.or(rule_failures.first().map(|failure| failure.exception)).map_or(Self::Clean, Self::Excepted)
+            }
+            FileOutcome::Scanned { .. } => Self::Matched,
+            FileOutcome::Excepted(exception) => Self::Excepted(*exception),
+        }
+    }
+}
+
+impl State {
+    /// Stores a result of `task`, subject to the findings budget.
+    pub(super) fn store_result(&mut self, mut result: FileResult, task: &Task) {
+        archives::bound(&mut result.outcome, task.files.unpack.as_ref());
+        let mut over_limit = None;
+        if let FileOutcome::Scanned { hits, archive, .. } = &mut result.outcome {
+            let target = |hit: &Hit| result.pass_targets.get(hit.part).map(|pass_target| pass_target.target);
+            hits.retain(|hit| target(hit).is_some_and(|target| !self.result.failed.contains_key(&target)));
+            if let Some(archive) = archive {
+                if !self.admit_member_hashes(archive.member_hashes.len()) {
+                    return;
+                }
+                archive.truncated_parts = self.result.budget.fit_members(hits);
+            }
+            let budget = &mut self.result.budget;
+            for hit in hits {
+                budget.fit(hit);
+                over_limit = target(hit).and_then(|target| budget.count(target, hit.member.as_deref())).or(over_limit);
+            }
+        }
+        self.result.results.push(result);
+        if let Some((target, is_at_fault)) = over_limit {
+            self.fail_target(target, TOO_MANY_FINDINGS, &task.parts);
+            if !is_at_fault {
+                self.result.over_budget.insert(target);
+            }
+            self.drop_hits(target);
+        }
+    }
+
+    /// Counts a file's member hashes, and stops handing out files once there are enough. Returns `false` if the hashes
+    /// do not fit, which can happen to files that were already in flight.
+    fn admit_member_hashes(&mut self, count: usize) -> bool {
+        let fits = self.member_hashes + count <= MAX_MEMBER_HASHES;
+        if fits {
+            self.member_hashes += count;
+        }
+        if !fits || self.member_hashes >= ENOUGH_MEMBER_HASHES {
+            self.queue.clear();
+        }
+        fits
+    }
+
+    fn drop_hits(&mut self, target: usize) {
+        for FileResult { pass_targets, outcome, .. } in &mut self.result.results {
+            if let FileOutcome::Scanned { hits, .. } = outcome {
+                hits.retain(|hit| pass_targets.get(hit.part).is_some_and(|pass_target| pass_target.target != target));
+                hits.shrink_to_fit();
+            }
+        }
+        self.result.budget.reset(target);
+    }
+}

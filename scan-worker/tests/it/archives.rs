@@ -1,0 +1,108 @@
+//! Archives in buckets and in stolen work, and changes of the password file.
+
+use std::{fs, path::Path, process::Command};
+
+use protocol::v1::{self, FileException};
+use types::{ARCHIVE_FORMATS_VERSION, ArchiveLimits, ArchiveTotals, Digest, SegmentArchives};
+
+use crate::{
+    buckets::{MARKER_RULE, listed},
+    fixture::{Fixture, Results, Segment, target},
+    s3::S3,
+    work_stealing::{LAST, Stalled, numbered},
+};
+
+/// Returns a job that opens archives.
+pub(crate) fn job(fixture: &Fixture, segment: &Segment, targets: Vec<v1::ScanTarget>) -> v1::ScanJob {
+    let corpus = v1::CorpusRef { archives: Some(ArchiveLimits::DEFAULT.into()), ..fixture.corpus() };
+    v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, gone: Vec::new() }
+}
+
+pub(crate) async fn run(fixture: &Fixture, job: v1::ScanJob) -> (v1::LeaseId, Results) {
+    let lease = fixture.leader.grant(v1::grant::Job::Scan(job));
+    (lease, Results(fixture.leader.settled(lease).await.results))
+}
+
+pub(crate) fn totals(results: &Results) -> ArchiveTotals {
+    SegmentArchives::try_from(results.done(1).archives.clone().unwrap()).unwrap().totals()
+}
+
+/// Returns a text with the marker. It compresses well, so that the marker does not appear in an archive of it.
+fn text() -> String {
+    format!("{0}find me{0}", "var a;\n".repeat(200))
+}
+
+/// Runs a shell script in `dir`, next to a file `text`, and returns its output.
+fn pack(dir: &Path, script: &str) -> Vec<u8> {
+    fs::write(dir.join("text"), text()).unwrap();
+    let output = Command::new("sh").args(["-ec", script]).current_dir(dir).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
+}
+
+#[tokio::test]
+async fn object_with_gzip_content_encoding_has_findings_for_its_text() {
+    let s3 = S3::start().await;
+    let fixture = Fixture::with_bucket(s3.environment(), "s3://files").await;
+    let stored = pack(fixture.dir.path(), "gzip < text");
+    s3.put("site.js", &stored);
+    s3.bucket().gzipped.push("site.js".to_owned());
+    fixture.list().await;
+    let (segment, rules) = (listed(&fixture, 0).await, fixture.rules(1, MARKER_RULE).await);
+
+    let (lease, results) = run(&fixture, job(&fixture, &segment, vec![target(1, &rules)])).await;
+
+    assert!(results.excepted(1, &segment).is_empty(), "{results:?}");
+    let [row] = &fixture.rows(1, 1, lease).await[..] else { panic!("{results:?}") };
+    assert_eq!((row.size, row.sha256), (stored.len() as u64, Digest::of(&stored)));
+    assert_eq!(row.member.as_ref().unwrap().sha256, Digest::of(text().as_bytes()));
+}
+
+#[tokio::test]
+async fn thief_returns_archives_unless_it_lacks_the_owners_passwords() {
+    let passwords = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&passwords, "secret").unwrap();
+    let owner = Fixture::new(&["--scanners", "1", "--archive-passwords", passwords.path().to_str().unwrap()]).await;
+    numbered(&owner).await;
+    owner.write(LAST, pack(owner.dir.path(), "zip -q open.zip text; cat open.zip"));
+    owner.write("f498", pack(owner.dir.path(), "zip -q -P secret locked.zip text; cat locked.zip"));
+    let (segment, rules) = (owner.segment(0).await, owner.rules(1, MARKER_RULE).await);
+    let job = job(&owner, &segment, vec![target(1, &rules)]);
+    let (_, unsplit) = run(&owner, job.clone()).await;
+    assert_eq!((unsplit.done(1).matched, totals(&unsplit).files), (2, 2));
+
+    let stalled = Stalled::new(&owner, job).await;
+    stalled.deliver(stalled.steal(stalled.first_offer().await).await).await;
+    // With the file removed, its finding can only come from the thief.
+    fs::remove_file(owner.path(LAST)).unwrap();
+    let (lease, split) = stalled.finish().await;
+
+    assert_eq!(split.0, unsplit.0);
+    assert!(owner.rows(1, 1, lease).await.iter().all(|row| row.member.as_ref().unwrap().path == ["text"]));
+}
+
+#[tokio::test]
+async fn changed_passwords_are_announced_and_used() {
+    let passwords = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&passwords, "wrong").unwrap();
+    let fixture = Fixture::new(&["--archive-passwords", passwords.path().to_str().unwrap()]).await;
+    fixture.write("locked", pack(fixture.dir.path(), "zip -q -P secret locked.zip text; cat locked.zip"));
+    let (segment, rules) = (fixture.segment(0).await, fixture.rules(1, MARKER_RULE).await);
+    let job = job(&fixture, &segment, vec![target(1, &rules)]);
+
+    let (_, results) = run(&fixture, job.clone()).await;
+    assert_eq!(results.excepted(1, &segment), [("locked".to_owned(), FileException::Unreadable)].into());
+    let first = fixture.leader.state().unpackers[0];
+    assert_eq!(first.formats_version, ARCHIVE_FORMATS_VERSION);
+    assert_eq!(results.done(1).archives.as_ref().unwrap().listed[0].unpacker, Some(first));
+
+    fs::write(&passwords, "wrong\nsecret").unwrap();
+    let second = fixture.leader.until("the new passwords", |state| state.unpackers.get(1).copied()).await;
+    assert_ne!(second.passwords_id, first.passwords_id);
+    let (_, results) = run(&fixture, job).await;
+    assert_eq!((results.done(1).matched, totals(&results).incomplete), (1, 0));
+
+    fixture.leader.drop_stream();
+    let hello = fixture.leader.until("a new stream", |state| state.hellos.get(1).cloned()).await;
+    assert_eq!(hello.unpacker, Some(second));
+}

@@ -258,6 +258,9 @@ impl LocalCluster {
             WORKER_NAME.into(),
         ];
         let (name, mut args) = (WORKER_PROCESS.to_owned(), [args.to_vec(), kv.worker_args()].concat());
+        if let Some(path) = &settings.archive_passwords {
+            args.extend(["--archive-passwords".into(), path.into()]);
+        }
         if kv.metrics_port().is_some() {
             args.extend(["--local-auth".into(), layout.objects().into()]);
         }

@@ -53,6 +53,9 @@ pub(crate) struct Settings {
     /// A Unix group whose members may use the cluster, in addition to the owner and root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<String>,
+    /// Absolute path of the file with archive passwords. The passwords themselves are never stored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) archive_passwords: Option<PathBuf>,
 }
 
 impl Settings {
@@ -71,6 +74,7 @@ impl Settings {
                 kv_servers: 0,
                 kv: Vec::new(),
                 group: None,
+                archive_passwords: None,
             });
         };
         if stored.format != Self::FORMAT {
@@ -127,6 +131,22 @@ impl Settings {
     #[must_use]
     pub(crate) fn with_group(self, group: Option<String>, clear: bool) -> Self {
         Self { group: group.or(self.group).filter(|_| !clear), ..self }
+    }
+
+    /// Replaces the password file if one is given, or removes it if `clear` is true. Fails if the worker could not use
+    /// the resulting file.
+    pub(crate) fn with_archive_passwords(self, given: Option<PathBuf>, clear: bool) -> Result<Self> {
+        let problem = match given {
+            Some(_) => "--archive-passwords: failed to load the file",
+            None => "failed to load the remembered password file; use --archive-passwords or --no-archive-passwords",
+        };
+        // Links stay unresolved, because replacing a link is a common way to update a file.
+        let given = given.map(std::path::absolute).transpose().context(UsageError(problem.to_owned()))?;
+        let archive_passwords = given.or(self.archive_passwords).filter(|_| !clear);
+        if let Some(path) = &archive_passwords {
+            scan_worker::passwords::read(path).context(UsageError(problem.to_owned()))?;
+        }
+        Ok(Self { archive_passwords, ..self })
     }
 
     /// Returns the `HOST:PORT` of each member.
@@ -283,6 +303,7 @@ mod tests {
             kv_servers: 2,
             kv,
             group: None,
+            archive_passwords: None,
         })
     }
 

@@ -84,6 +84,13 @@ pub(crate) struct Args {
     /// Clear the remembered datasets
     #[arg(long, conflicts_with_all = ["datasets", "kv"])]
     pub(crate) no_datasets: bool,
+    /// File with passwords to try on encrypted archives after `infected`, one per line. It can be changed without a
+    /// restart. Its path is remembered across restarts
+    #[arg(long, value_name = "FILE", conflicts_with = "demo")]
+    pub(crate) archive_passwords: Option<PathBuf>,
+    /// Forget the file given with --archive-passwords
+    #[arg(long, conflicts_with_all = ["archive_passwords", "demo"])]
+    pub(crate) no_archive_passwords: bool,
     /// Also allow members of this Unix group to use the cluster. Remembered across restarts
     #[arg(long, value_name = "GROUP")]
     pub(crate) group: Option<String>,
@@ -126,6 +133,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
         kv_servers,
         kv,
         no_datasets,
+        archive_passwords,
+        no_archive_passwords,
         group,
         no_group,
         demo: _,
@@ -140,6 +149,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let _lock = layout.lock()?;
     let settings = Settings::merge(layout.settings()?, port, orchestrators)?;
     let settings = settings.with_datasets(datasets, kv, kv_servers, no_datasets).with_group(group, no_group);
+    let settings = settings.with_archive_passwords(archive_passwords, no_archive_passwords)?;
     let kv = KvConfig::from_settings(&settings).await?;
     prepare(&layout, &settings, &kv).await?;
     for dataset_dir in kv.datasets.iter().filter_map(|dataset| permissions::world_readable_dataset(&dataset.url)) {

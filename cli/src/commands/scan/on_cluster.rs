@@ -21,7 +21,7 @@ use protocol::{
 use rustix::fs::{MemfdFlags, memfd_create};
 use scanner::content;
 use tonic::Code;
-use types::{Digest, Exception, FileOrdinal};
+use types::{ArchiveReport, Digest, Exception, FileOrdinal};
 
 use super::{Args, Context, Reporter, UNREADABLE, Unscanned, escaped};
 use crate::{render::plural, report::UsageError, signals::Interrupt};
@@ -37,6 +37,11 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(330);
 
 pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let (rulesets, stored) = (&args.rulesets, args.stored);
+    let limits = args.archives.limits();
+    if stored && (limits.is_none() || args.archives.has_explicit_limits()) {
+        let text = "stored files are unpacked as their corpus specifies; change that with dragnet corpus set";
+        return Err(UsageError(text.to_owned()).into());
+    }
     // Patterns do not filter directories, which are rejected below.
     let is_selected = |target: &&PathBuf| target.is_dir() || args.selection.has_file(target);
     let targets: Vec<_> = args.targets.iter().filter(is_selected).collect();
@@ -53,6 +58,8 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let interrupt = Interrupt::listen()?;
     let mut interrupted = None;
     let mut rejected = 0;
+    // The numbers of files that were scanned with archives on and off.
+    let (mut archives_on, mut archives_off) = (0, 0);
     for (path, name) in targets.iter().zip(names) {
         listed.files += 1;
         let (file, content) = match name.map_or_else(|| open_upload(path), |name| Ok((name, None))) {
@@ -69,6 +76,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             tenant: ctx.cluster.tenant().to_string(),
             rulesets: rulesets.iter().map(ToString::to_string).collect(),
             file: Some(file),
+            archives: (!stored).then(|| limits.into()),
         };
         let response = ctx.cluster.leader().call(SCAN_TIMEOUT, |channel| {
             let mut client = OnDemandClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
@@ -86,6 +94,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
         match response {
             Ok(response) => {
                 listed.bytes += response.bytes;
+                *(if response.archives_enabled { &mut archives_on } else { &mut archives_off }) += 1;
                 report_response(&mut reporter, path, response, ctx.cluster.tenant().to_string())?;
             }
             Err(error) => {
@@ -97,6 +106,11 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             }
         }
         reporter.tick(listed)?;
+    }
+    reporter.receipt.archives.enabled = archives_on > 0 || (archives_off == 0 && limits.is_some());
+    if archives_off > 0 && limits.is_some() {
+        let reason = if stored { "their corpus has archives off" } else { "the cluster runs an older release" };
+        reporter.warn(&format!("archives were not opened in {}: {reason}", plural(archives_off, "file")));
     }
     reporter.finish("to scan new files as they arrive: dragnet corpus add", interrupted)?;
     if rejected > 0 {
@@ -200,11 +214,26 @@ fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
 fn report_response(
     reporter: &mut Reporter<'_>,
     path: &Path,
-    response: v1::ScanFileResponse,
+    mut response: v1::ScanFileResponse,
     tenant: String,
 ) -> Result<()> {
-    let findings = findings(&response, tenant)?;
-    if let Some((outcome, reason)) = incomplete_outcome(&response.answers) {
+    let mut findings = findings(&response, tenant)?;
+    // The response is ordered by ruleset, but a member's findings are printed together.
+    findings.sort_by(|a, b| a.member.cmp(&b.member));
+    let archive = response.archive.take().map(ArchiveReport::from);
+    if let Some(report) = &archive {
+        reporter.archive(path, report, !findings.is_empty());
+        clear_archive_exceptions(&mut response.answers, report);
+    }
+    let incomplete = incomplete_outcome(&response.answers);
+    if let Some(exception) = archive.and_then(|report| report.exception()).filter(|_| findings.is_empty()) {
+        if let Some((_, reason)) = incomplete {
+            reporter.warn(&format!("some rules failed on {}: {reason}", escaped(path)));
+        }
+        reporter.receipt.count(exception.into());
+        return Ok(());
+    }
+    if let Some((outcome, reason)) = incomplete {
         // A finding is valid even if other rules have no result. A file is clean only if every rule has a result.
         if findings.is_empty() {
             reporter.unscanned(path, outcome, &reason);
@@ -214,6 +243,14 @@ fn report_response(
         reporter.warn(&format!("some rules failed on {}: {reason}", escaped(path)));
     }
     reporter.scanned(response.bytes, &findings)
+}
+
+/// Clears the exceptions that rulesets without a finding have because of the problems in `report`.
+fn clear_archive_exceptions(answers: &mut [v1::FileAnswer], report: &ArchiveReport) {
+    for unopened in &report.problems {
+        let v1::ExceptedFile { exception, .. } = (FileOrdinal(0), unopened.problem.exception()).into();
+        answers.iter_mut().filter(|answer| answer.exception == exception).for_each(|answer| answer.exception = 0);
+    }
 }
 
 /// Returns the outcome of an incompletely scanned file and all reasons why its scan is incomplete. Returns `None` if
@@ -285,6 +322,12 @@ fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Findi
             path: response.path.clone(),
             size: response.bytes,
             sha256,
+            member: found
+                .member
+                .clone()
+                .map(TryInto::try_into)
+                .transpose()
+                .context("invalid response from the leader")?,
             namespace: found.namespace.clone(),
             rule: found.rule.clone(),
             tags: found.tags.clone(),

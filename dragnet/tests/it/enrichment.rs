@@ -49,7 +49,8 @@ fn known_good_row() -> Value {
     serde_json::json!({"package": "coreutils", "version": "9.1-1", "known_good": true})
 }
 
-fn up(dir: &tempfile::TempDir, contents: &[(&str, Value)], servers: u16) -> Cluster {
+/// Starts a cluster that serves the dataset `packages`, keyed by the hashes of `contents`.
+pub(crate) fn up(dir: &tempfile::TempDir, contents: &[(&str, Value)], servers: u16) -> Cluster {
     let url = build(dir.path(), contents, servers);
     let cluster =
         Cluster::start_with(&["--orchestrators", "1", "--dataset", &url, "--kv-servers", &servers.to_string()]);

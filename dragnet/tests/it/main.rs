@@ -3,6 +3,8 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod accounts;
+mod archives_hunt;
+mod archives_scan;
 mod certificates;
 mod cluster;
 mod corpus_fixture;

@@ -18,6 +18,8 @@ pub enum ConvertError {
     Digest { field: &'static str, source: DigestError },
     #[error("the field {field} has the unknown value {value}")]
     Unknown { field: &'static str, value: i32 },
+    #[error("the field {field} must be at most {max}")]
+    TooHigh { field: &'static str, max: u64 },
 }
 
 impl From<ConvertError> for tonic::Status {

@@ -6,9 +6,11 @@
 pub mod client;
 mod codec;
 mod convert;
+mod convert_archives;
 pub mod dialer;
 
 pub use convert::{ConvertError, names};
+pub use convert_archives::{problem_from_number, problem_number};
 
 /// Metadata key for the leader's address in a redirect.
 pub const LEADER_METADATA: &str = "dragnet-leader";

@@ -1,0 +1,208 @@
+//! The record of a segment's archives, from which receipts are summed and rescans are chosen.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{ArchiveLimits, ArchiveProblem, ArchiveReport, ArchiveTotals, FileOrdinal};
+
+/// Maximum number of archives per segment that keep a detail, which bounds that text at about 2 KiB.
+const MAX_DETAILS: usize = 8;
+const MAX_DETAIL_CHARS: usize = 240;
+
+/// A worker's ability to open archives.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+pub struct Unpacker {
+    /// The worker's [`ARCHIVE_FORMATS_VERSION`](crate::ARCHIVE_FORMATS_VERSION).
+    pub formats_version: u32,
+    /// An opaque identifier, which is equal for workers with the same password list.
+    pub passwords_id: u32,
+}
+
+/// The settings that determine how much of an archive can be opened.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct UnpackSettings {
+    pub limits: ArchiveLimits,
+    pub max_member_bytes: u64,
+    pub unpacker: Unpacker,
+}
+
+/// An archive that has a problem or on which a rule failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ListedArchive {
+    pub members: u64,
+    pub expanded_bytes: u64,
+    /// Empty if the archive is listed only because a rule failed.
+    pub problems: BTreeSet<ArchiveProblem>,
+    /// A description for people that names the affected members. Untrusted text, which may be empty.
+    pub detail: String,
+    /// The settings that it was scanned with.
+    pub settings: UnpackSettings,
+}
+
+/// The archives of one segment, for one ruleset version.
+///
+/// Archives that may be rescanned individually are listed, so that their share of the totals can be replaced. All
+/// others are only summed.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(from = "Stored", into = "Stored")]
+pub struct SegmentArchives {
+    /// Number of archives that are not listed.
+    pub files: u64,
+    /// Number of their members.
+    pub members: u64,
+    /// Number of bytes unpacked from them.
+    pub expanded_bytes: u64,
+    pub listed: BTreeMap<FileOrdinal, ListedArchive>,
+}
+
+impl SegmentArchives {
+    /// Records the scan of a file that is listed or has not been counted yet. `report` is `None` if the file is not an
+    /// archive or could not be scanned.
+    pub fn record(
+        &mut self,
+        file: FileOrdinal,
+        report: Option<&ArchiveReport>,
+        has_rule_failures: bool,
+        settings: UnpackSettings,
+    ) {
+        self.listed.remove(&file);
+        let Some(&ArchiveReport { members, expanded_bytes, ref problems }) = report else { return };
+        if problems.is_empty() && !has_rule_failures {
+            self.files = self.files.saturating_add(1);
+            self.members = self.members.saturating_add(members);
+            self.expanded_bytes = self.expanded_bytes.saturating_add(expanded_bytes);
+            return;
+        }
+        let detail = problems.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ");
+        let has_detail = problems.iter().any(|part| !part.member.is_empty() || !part.detail.is_empty());
+        let detail = if has_detail { shorten(&detail) } else { String::new() };
+        let problems = problems.iter().map(|part| part.problem).collect();
+        self.listed.insert(file, ListedArchive { members, expanded_bytes, problems, detail, settings });
+    }
+
+    /// Keeps the details of the first 8 archives that have one, and shortens them.
+    pub fn limit_details(&mut self) {
+        let details = self.listed.values_mut().map(|archive| &mut archive.detail).filter(|detail| !detail.is_empty());
+        for (position, detail) in details.enumerate() {
+            *detail = if position < MAX_DETAILS { shorten(detail) } else { String::new() };
+        }
+    }
+
+    /// Returns whether the segment has no archives.
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns the archives that were not fully scanned, in ascending order.
+    pub fn incomplete(&self) -> impl Iterator<Item = (FileOrdinal, &ListedArchive)> {
+        self.listed.iter().filter(|(_, archive)| !archive.problems.is_empty()).map(|(file, archive)| (*file, archive))
+    }
+
+    pub fn is_incomplete(&self, file: FileOrdinal) -> bool {
+        self.listed.get(&file).is_some_and(|archive| !archive.problems.is_empty())
+    }
+
+    pub fn totals(&self) -> ArchiveTotals {
+        let Self { files, members, expanded_bytes, ref listed } = *self;
+        let mut totals = ArchiveTotals { files, members, expanded_bytes, ..ArchiveTotals::new(true) };
+        for archive in listed.values() {
+            totals.add_file(archive.members, archive.expanded_bytes, archive.problems.iter().copied());
+        }
+        totals
+    }
+}
+
+/// Removes the middle of a long detail, because it ends with the problem.
+fn shorten(detail: &str) -> String {
+    let length = detail.chars().count();
+    if length <= MAX_DETAIL_CHARS {
+        return detail.to_owned();
+    }
+    let half = MAX_DETAIL_CHARS / 2;
+    detail.chars().take(half - 1).chain(['…']).chain(detail.chars().skip(length - half)).collect()
+}
+
+/// The serialized form. Listed archives are grouped by their settings, which are usually the same for all of them.
+#[derive(Serialize, Deserialize)]
+struct Stored(u64, u64, u64, Vec<(UnpackSettings, Vec<StoredArchive>)>);
+
+#[derive(Serialize, Deserialize)]
+struct StoredArchive(FileOrdinal, u64, u64, BTreeSet<ArchiveProblem>, String);
+
+impl From<SegmentArchives> for Stored {
+    fn from(SegmentArchives { files, members, expanded_bytes, listed }: SegmentArchives) -> Self {
+        let mut groups: Vec<(UnpackSettings, Vec<StoredArchive>)> = Vec::new();
+        for (file, ListedArchive { members, expanded_bytes, problems, detail, settings }) in listed {
+            let archive = StoredArchive(file, members, expanded_bytes, problems, detail);
+            match groups.iter_mut().find(|(known, _)| *known == settings) {
+                Some((_, archives)) => archives.push(archive),
+                None => groups.push((settings, vec![archive])),
+            }
+        }
+        Self(files, members, expanded_bytes, groups)
+    }
+}
+
+impl From<Stored> for SegmentArchives {
+    fn from(Stored(files, members, expanded_bytes, groups): Stored) -> Self {
+        let mut listed = BTreeMap::new();
+        for (settings, archives) in groups {
+            for StoredArchive(file, members, expanded_bytes, problems, detail) in archives {
+                listed.insert(file, ListedArchive { members, expanded_bytes, problems, detail, settings });
+            }
+        }
+        Self { files, members, expanded_bytes, listed }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Unopened;
+
+    fn settings(passwords_id: u32) -> UnpackSettings {
+        let unpacker = Unpacker { formats_version: 1, passwords_id };
+        UnpackSettings { limits: ArchiveLimits::DEFAULT, max_member_bytes: 100, unpacker }
+    }
+
+    fn encrypted(member: &str) -> ArchiveReport {
+        let member = vec![member.to_owned()];
+        let problems = vec![Unopened { problem: ArchiveProblem::Encrypted, member, detail: String::new() }];
+        ArchiveReport { members: 1, expanded_bytes: 10, problems }
+    }
+
+    #[test]
+    fn rescan_replaces_the_share_of_a_listed_archive() {
+        let complete = ArchiveReport { members: 5, expanded_bytes: 50, problems: Vec::new() };
+        let mut archives = SegmentArchives::default();
+        archives.record(FileOrdinal(0), Some(&complete), false, settings(1));
+        archives.record(FileOrdinal(1), Some(&complete), true, settings(1));
+        archives.record(FileOrdinal(2), Some(&encrypted("a")), false, settings(1));
+        archives.record(FileOrdinal(3), Some(&encrypted("b")), false, settings(2));
+        let counts = |totals: ArchiveTotals| (totals.files, totals.members, totals.incomplete);
+        assert_eq!(counts(archives.totals()), (4, 12, 2));
+        let text = serde_json::to_string(&archives).unwrap();
+        assert_eq!(text.matches("passwords_id").count(), 2, "{text}");
+        assert_eq!(serde_json::from_str::<SegmentArchives>(&text).unwrap(), archives);
+
+        archives.record(FileOrdinal(1), Some(&complete), false, settings(3));
+        archives.record(FileOrdinal(2), Some(&complete), false, settings(3));
+        archives.record(FileOrdinal(3), None, false, settings(3));
+        assert_eq!(counts(archives.totals()), (3, 15, 0));
+        assert!(archives.listed.is_empty());
+    }
+
+    #[test]
+    fn details_are_bounded_in_number_and_length() {
+        let mut archives = SegmentArchives::default();
+        for file in 0..20 {
+            archives.record(FileOrdinal(file), Some(&encrypted(&"é".repeat(1_000))), false, settings(1));
+        }
+        archives.limit_details();
+        let details: Vec<_> = archives.listed.values().map(|it| &it.detail).filter(|it| !it.is_empty()).collect();
+        assert_eq!((details.len(), details[0].chars().count()), (MAX_DETAILS, MAX_DETAIL_CHARS));
+        assert!(details[0].ends_with("é: encrypted"));
+        assert_eq!(archives.incomplete().count(), 20);
+    }
+}

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use types::{
     CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, RuleFailures, RulesetId,
-    RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    RulesetKey, RulesetVersion, SegmentArchives, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant,
+    Timestamp,
 };
 
 use crate::{APPROVALS_FORMAT, ApprovalCommand, Priority, Reasons, RulesetState, Share};
@@ -13,7 +14,10 @@ use crate::{APPROVALS_FORMAT, ApprovalCommand, Priority, Reasons, RulesetState, 
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 6;
+pub const NEWEST_FORMAT: u32 = 7;
+
+/// The log format that introduced corpora with archives on, their results and their rescans.
+pub const ARCHIVES_FORMAT: u32 = 7;
 
 /// The log position and time of a committed command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -129,6 +133,13 @@ pub enum Command {
         /// Makes the next listing due now.
         list_now: bool,
     },
+    /// Rescans some archives that were not fully scanned. Other results are kept. Format 7.
+    RescanArchives {
+        corpus: CorpusId,
+        ruleset: RulesetId,
+        /// Segments that are already pending, and files that are not incomplete archives, are ignored.
+        segments: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
+    },
 }
 
 /// The scope of a rescan.
@@ -140,14 +151,16 @@ pub enum RescanScope {
         /// that detect the same problem.
         before: Timestamp,
     },
-    /// Rescans the excepted files of each segment that has an exception of one of these kinds. Other results are kept.
+    /// Rescans the excepted files of each segment that has an exception of one of these kinds. Other results are kept,
+    /// and so are those of incomplete archives.
     Exceptions {
         kinds: Vec<Exception>,
         /// Whether this is an automatic retry rather than a user's request.
         #[serde(rename = "by_itself")]
         automatic: bool,
     },
-    /// Rescans files that have an exception or on which some rules failed. Other results are kept. Format 5.
+    /// Rescans files that have an exception or on which some rules failed, and incomplete archives. Other results are
+    /// kept. Format 5.
     #[serde(rename = "Unanswered")]
     Incomplete,
     /// Rescans the excepted files of every segment that has a missing file. A file is missing if a scan did not find it
@@ -162,6 +175,20 @@ impl Command {
     /// support its format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::RescanArchives { .. } => ARCHIVES_FORMAT,
+            Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
+                if spec.archives.is_some() =>
+            {
+                ARCHIVES_FORMAT
+            }
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_archives()) => {
+                ARCHIVES_FORMAT
+            }
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.has_archives() || others.iter().any(|it| it.outcome.has_archives()) =>
+            {
+                ARCHIVES_FORMAT
+            }
             Self::Rescan { scope: RescanScope::Missing, .. }
             | Self::SettleListing { result: ListingResult::DoneWithMounts { .. }, .. } => 6,
             Self::Repair { .. } => 6,
@@ -209,6 +236,7 @@ impl Command {
             | Self::Approvals(_)
             | Self::Rescan { .. }
             | Self::Repair { .. }
+            | Self::RescanArchives { .. }
             | Self::SettleCompact { .. }
             | Self::SetShare { .. }
             | Self::RecordEnded { .. }
@@ -260,6 +288,9 @@ impl Command {
             }
             Self::Rescan { hunts, scope: _ } | Self::RecordEnded { hunts } => BASE_BYTES + hunts.len() * 12,
             Self::Repair { rescan, .. } => BASE_BYTES + rescan.iter().map(|(_, it)| 8 + it.len() * 5).sum::<usize>(),
+            Self::RescanArchives { segments, .. } => {
+                BASE_BYTES + segments.iter().map(|(_, files)| 8 + files.len() * 3).sum::<usize>()
+            }
             Self::DeleteExpired { hunts, versions } => BASE_BYTES + (hunts.len() + versions.len()) * 12,
             Self::SettleListing { .. }
             | Self::SetRulesetState { .. }
@@ -281,6 +312,10 @@ impl RulesetResult {
 }
 
 impl AttemptResult {
+    fn has_archives(&self) -> bool {
+        matches!(self, Self::Done(done) if done.archives.is_some())
+    }
+
     fn has_reasons(&self) -> bool {
         matches!(self, Self::Done(done) if !done.reasons.is_empty())
     }
@@ -289,11 +324,19 @@ impl AttemptResult {
         match self {
             Self::Done(done) => {
                 let named: usize = done.rule_failures.rules.iter().map(|(rule, error)| rule.len() + error.len()).sum();
-                96 + done.excepted.len() * 20 + named + done.reasons.estimated_size()
+                let archives = done.archives.as_ref().map_or(0, estimated_archives_size);
+                96 + done.excepted.len() * 20 + named + done.reasons.estimated_size() + archives
             }
             Self::Failed { reason } | Self::TransientFailure { reason } => 64 + reason.len(),
         }
     }
+}
+
+/// Counts the settings wherever they change, which is an upper bound because equal ones are stored once.
+fn estimated_archives_size(archives: &SegmentArchives) -> usize {
+    let listed = || archives.listed.values();
+    let changes = listed().zip(listed().skip(1)).filter(|(first, second)| first.settings != second.settings).count();
+    192 * (1 + changes) + listed().map(|archive| 24 + archive.problems.len() * 18 + archive.detail.len()).sum::<usize>()
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -372,6 +415,9 @@ pub struct ScanDone {
     /// The reasons for the unreadable files in `excepted`. Format 6.
     #[serde(default, skip_serializing_if = "Reasons::is_empty")]
     pub reasons: Reasons,
+    /// The segment's archives, or `None` if archives were not opened. Format 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archives: Option<SegmentArchives>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

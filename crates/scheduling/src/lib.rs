@@ -18,6 +18,7 @@
 //! the end of an expired session.
 
 mod approval;
+mod archive_rescans;
 mod attempts;
 mod audit;
 mod command;
@@ -41,13 +42,14 @@ mod view;
 mod tests;
 
 pub use approval::{APPROVALS_FORMAT, Approval, ApprovalCommand, ApprovalKey, Author, Clearance};
+pub use archive_rescans::ArchiveRescans;
 pub use attempts::Attempts;
 pub use audit::{
     AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditPosition, AuditRecord,
 };
 pub use command::{
-    AttemptResult, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RescanScope, RulesetResult,
-    ScanDone, SegmentGrant, Stamp, Target, Work,
+    ARCHIVES_FORMAT, AttemptResult, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RescanScope,
+    RulesetResult, ScanDone, SegmentGrant, Stamp, Target, Work,
 };
 pub use corpus::Corpus;
 pub use coverage::{Coverage, FindingsObject, Hunt};

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use types::{
-    CorpusId, CorpusKey, OutcomeCounts, RuleFailures, RulesetId, RulesetKey, RulesetVersion, SegmentOrdinal, Skipped,
-    Tenant, Timestamp,
+    ArchiveTotals, CorpusId, CorpusKey, OutcomeCounts, RuleFailures, RulesetId, RulesetKey, RulesetVersion,
+    SegmentOrdinal, Skipped, Tenant, Timestamp,
 };
 
 use crate::{Corpus, Ruleset, RulesetState, Share, State, Version, planner::CorpusBacklog};
@@ -42,6 +42,7 @@ pub struct HuntView {
     pub scanned_bytes: u64,
     pub findings: u64,
     pub rule_failures: RuleFailures,
+    pub archives: ArchiveTotals,
     pub listed_once: bool,
     /// Entries skipped by the corpus's last complete listing.
     pub skipped: Skipped,
@@ -249,6 +250,7 @@ impl State {
                             scanned_bytes: hunt.scanned_bytes,
                             findings: hunt.findings,
                             rule_failures: hunt.rule_failures.clone(),
+                            archives: hunt.archives.clone(),
                             listed_once: corpus.listing.last_done_at.is_some(),
                             skipped: corpus.listing.skipped,
                             listing_error: corpus.listing.last_error.clone(),

@@ -3,6 +3,7 @@
 //! The *latest done version* of each segment is stored as one bitmap per version. Small maps hold the less common data,
 //! such as findings, exceptions and failed attempts.
 
+mod archives;
 mod missing;
 
 use std::{collections::BTreeMap, sync::Arc};
@@ -10,11 +11,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::{
-    Exception, FileOrdinal, LeaseId, Outcome, OutcomeCounts, RuleFailures, RulesetVersion, SegmentDescriptor,
-    SegmentOrdinal, Timestamp,
+    ArchiveTotals, Exception, FileOrdinal, LeaseId, Outcome, OutcomeCounts, RuleFailures, RulesetVersion,
+    SegmentArchives, SegmentDescriptor, SegmentOrdinal, Timestamp,
 };
 
 use crate::{Attempts, Corpus, Reasons, ScanDone, attempts::AttemptTable};
+pub(crate) use archives::ArchiveRescan;
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 pub struct Coverage {
@@ -55,8 +57,17 @@ pub struct Coverage {
     #[serde(skip)]
     missing: BTreeMap<SegmentOrdinal, usize>,
     /// The reasons for the unreadable files in `excepted`. No entry is empty.
-    #[serde(default, skip_serializing_if = "has_no_reasons")]
+    #[serde(default, skip_serializing_if = "is_empty")]
     reasons: Arc<BTreeMap<SegmentOrdinal, Reasons>>,
+    /// Whether the results were produced with archives on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    opens_archives: bool,
+    /// The archives of each segment that has any, at its latest done version.
+    #[serde(default, skip_serializing_if = "is_empty")]
+    archives: Arc<BTreeMap<SegmentOrdinal, SegmentArchives>>,
+    /// The incomplete archives to rescan, for some of the segments in `marked_for_rescan`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    archive_rescans: BTreeMap<SegmentOrdinal, ArchiveRescan>,
 }
 
 /// Identifies the object that holds a segment's findings. Its key includes the lease, so an attempt that lost its lease
@@ -85,9 +96,15 @@ pub struct Hunt {
     pub findings: u64,
     #[serde(rename = "gaps", default, skip_serializing_if = "RuleFailures::is_empty")]
     pub rule_failures: RuleFailures,
+    #[serde(default, skip_serializing_if = "is_off")]
+    pub archives: ArchiveTotals,
 }
 
 impl Hunt {
+    fn new(now: Timestamp, opens_archives: bool) -> Self {
+        Self { started_at: now, archives: ArchiveTotals::new(opens_archives), ..Self::default() }
+    }
+
     fn is_complete(&self, corpus: &Corpus) -> bool {
         corpus.listing.last_done_at.is_some() && self.outcomes.total() == corpus.files
     }
@@ -97,8 +114,12 @@ fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-fn has_no_reasons(reasons: &BTreeMap<SegmentOrdinal, Reasons>) -> bool {
-    reasons.is_empty()
+fn is_empty<T>(by_segment: &BTreeMap<SegmentOrdinal, T>) -> bool {
+    by_segment.is_empty()
+}
+
+fn is_off(archives: &ArchiveTotals) -> bool {
+    *archives == ArchiveTotals::default()
 }
 
 fn is_never(at: &Timestamp) -> bool {
@@ -106,8 +127,8 @@ fn is_never(at: &Timestamp) -> bool {
 }
 
 impl Coverage {
-    pub(crate) fn starting_at(first_fresh: SegmentOrdinal) -> Self {
-        Self { first_fresh, ..Self::default() }
+    pub(crate) fn starting_at(first_fresh: SegmentOrdinal, opens_archives: bool) -> Self {
+        Self { first_fresh, opens_archives, ..Self::default() }
     }
 
     pub fn done_version(&self, segment: SegmentOrdinal) -> Option<RulesetVersion> {
@@ -218,7 +239,7 @@ impl Coverage {
     }
 
     pub(crate) fn open_hunt(&mut self, version: RulesetVersion, now: Timestamp) {
-        self.hunts.entry(version).or_insert_with(|| Hunt { started_at: now, ..Hunt::default() });
+        self.hunts.entry(version).or_insert_with(|| Hunt::new(now, self.opens_archives));
     }
 
     /// Returns the versions that results or findings refer to, possibly with duplicates.
@@ -265,26 +286,28 @@ impl Coverage {
         self.missing.clear();
         self.rule_failures.clear();
         self.reasons = Arc::default();
+        self.archives = Arc::default();
+        self.archive_rescans.clear();
         self.attempts = AttemptTable::default();
         self.abandoned.clear();
         self.first_fresh = corpus.next_ordinal(); // so that the rescan does not delay new files
         if let Some(hunt) = self.hunts.get_mut(&version) {
-            *hunt = Hunt { started_at: now, ..Hunt::default() };
+            *hunt = Hunt::new(now, self.opens_archives);
         }
         u32::try_from(done_segments.len()).unwrap_or(u32::MAX)
     }
 
     /// Marks the segments with an exception of one of these kinds for a rescan. Returns the number of segments marked.
     pub(crate) fn rescan_excepted(&mut self, version: RulesetVersion, corpus: &Corpus, kinds: &[Exception]) -> u32 {
-        let is_affected = |files: &BTreeMap<_, Exception>| files.values().any(|exception| kinds.contains(exception));
-        let segments =
-            self.excepted.iter().filter(|(_, files)| is_affected(files)).map(|(segment, _)| segment.0).collect();
+        let segments = self.segments_with(kinds).map(|segment| segment.0).collect();
         self.mark_for_rescan(segments, version, corpus)
     }
 
-    /// Marks the segments with an exception or a failed rule for a rescan. Returns the number of segments marked.
+    /// Marks the segments with an exception, a failed rule or an incomplete archive for a rescan. Returns the number of
+    /// segments marked.
     pub(crate) fn rescan_incomplete(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
-        let segments = self.excepted.keys().chain(self.rule_failures.keys()).map(|segment| segment.0).collect();
+        let mut segments = self.include_all_archives(version);
+        segments.extend(self.excepted.keys().chain(self.rule_failures.keys()).map(|segment| segment.0));
         self.mark_for_rescan(segments, version, corpus)
     }
 
@@ -298,6 +321,7 @@ impl Coverage {
     ) -> u32 {
         let Some(done) = self.done.get(&version) else { return 0 };
         segments &= done;
+        self.include_exceptions(&segments);
         segments -= &self.marked_for_rescan;
         let was_saturated = self.hunts.get(&version).is_some_and(|hunt| hunt.bytes == u64::MAX);
         for segment in &segments {
@@ -320,6 +344,7 @@ impl Coverage {
     /// Cancels a segment's rescan and adds its existing result back to the totals.
     pub(crate) fn cancel_rescan(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus) {
         self.marked_for_rescan.remove(segment.0);
+        self.archive_rescans.remove(&segment);
         self.attempts.remove(segment);
         self.adjust_totals(segment, version, corpus, true);
     }
@@ -334,13 +359,16 @@ impl Coverage {
         let outcomes = [(Outcome::Matched, u64::from(matched)), (Outcome::Clean, clean)];
         let outcomes =
             outcomes.into_iter().chain(excepted.into_iter().map(|exception| (Outcome::Excepted(exception), 1)));
+        let archives = self.archives.get(&segment).map(SegmentArchives::totals).unwrap_or_default();
         if add {
+            hunt.archives.merge(&archives);
             outcomes.for_each(|(outcome, files)| hunt.outcomes.add(outcome, files));
             hunt.segments += 1;
             hunt.bytes = hunt.bytes.saturating_add(descriptor.bytes);
             hunt.findings += u64::from(findings);
             hunt.rule_failures.files += rule_failures;
         } else {
+            hunt.archives.subtract(&archives);
             outcomes.for_each(|(outcome, files)| hunt.outcomes.subtract(outcome, files));
             hunt.segments -= 1;
             hunt.bytes = hunt.bytes.saturating_sub(descriptor.bytes);
@@ -362,11 +390,13 @@ impl Coverage {
         lease: LeaseId,
         done: &ScanDone,
     ) {
-        let &ScanDone { matched, findings, ref excepted, scanned_bytes, ref reasons, ref rule_failures } = done;
+        let &ScanDone { matched, findings, ref excepted, scanned_bytes, ref reasons, ref rule_failures, ref archives } =
+            done;
         self.move_to(ordinal, version);
         self.attempts.remove(ordinal);
         self.abandoned.remove(&ordinal);
         self.marked_for_rescan.remove(ordinal.0);
+        self.archive_rescans.remove(&ordinal);
 
         let hunt = self.hunts.entry(version).or_default();
         let clean = u64::from(segment.files) - u64::from(matched) - excepted.len() as u64;
@@ -381,6 +411,12 @@ impl Coverage {
         hunt.findings += u64::from(findings);
         hunt.rule_failures.add(rule_failures);
 
+        if let Some(archives) = archives.as_ref().filter(|archives| !archives.is_empty()) {
+            hunt.archives.merge(&archives.totals());
+            Arc::make_mut(&mut self.archives).insert(ordinal, archives.clone());
+        } else if self.archives.contains_key(&ordinal) {
+            Arc::make_mut(&mut self.archives).remove(&ordinal);
+        }
         if rule_failures.is_empty() {
             self.rule_failures.remove(&ordinal);
         } else {

@@ -1,4 +1,7 @@
-//! Invariant: in every receipt, the outcomes and pending files sum to the stored files.
+//! Invariant: in every receipt, the outcomes and pending files sum to the stored files, and the archive totals are those
+//! of the done segments.
+
+use types::ArchiveTotals;
 
 use super::Step;
 
@@ -17,5 +20,14 @@ pub(super) fn check(step: &Step<'_>) {
         let pending: u64 = segments.iter().map(|ordinal| u64::from(corpus.segments()[ordinal as usize].files)).sum();
         assert_eq!(hunt.pending_files, pending);
         assert_eq!(hunt.caught_up_at.is_some(), pending == 0 && hunt.missing_files == 0 && hunt.listed_once);
+        let mut archives = ArchiveTotals::new(coverage.opens_archives());
+        let done = coverage.archives().filter(|(segment, _)| !segments.contains(segment.0));
+        done.for_each(|(_, segment)| archives.merge(&segment.totals()));
+        assert_eq!(hunt.archives, archives);
+        assert!(
+            archives.incomplete <= hunt.outcomes.matched + hunt.outcomes.excepted(),
+            "an incomplete archive is clean"
+        );
+        assert!(!step.after.hunts_in(ruleset, corpus) || archives.enabled == corpus.spec.archives.is_some());
     }
 }

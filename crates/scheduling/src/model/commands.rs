@@ -2,16 +2,16 @@
 
 use types::{
     CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, MAX_DATASETS, NodeId,
-    RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant,
+    RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
 };
 
 use super::{
     CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SegmentKey, SessionRow, Validity, VersionRow,
-    all_segments, all_versions,
+    all_segments, all_versions, archives,
 };
 use crate::{
     AttemptResult, Command, Event, Grant, ListingResult, Rejection, RescanScope, RulesetResult, RulesetState, ScanDone,
-    SegmentGrant, Share, Stamp, Target, Version, Work,
+    SegmentGrant, Share, Stamp, Target, Version, Work, coverage::ArchiveRescan,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -61,6 +61,9 @@ impl Model {
                 Ok(Vec::new())
             }
             Command::Repair { corpus, rescan, list_now } => self.repair(corpus, rescan, list_now),
+            Command::RescanArchives { corpus, ruleset, segments } => {
+                Ok(self.rescan_archives(corpus, ruleset, segments))
+            }
             Command::DeleteExpired { hunts, versions } => {
                 let hunts: Vec<_> =
                     hunts.into_iter().filter_map(|(corpus, ruleset)| self.delete_hunt(corpus, ruleset)).collect();
@@ -73,6 +76,7 @@ impl Model {
         let ended = std::mem::take(&mut self.ended);
         self.ended = ended.into_iter().filter(|((corpus, ruleset), _)| self.has_ended(*corpus, *ruleset)).collect();
         self.open_hunts();
+        let events = events.map(|events| [events, self.restart_switched_hunts()].concat());
         self.update_caught_up();
         events.unwrap_or_else(|rejection| vec![Event::Rejected { rejection }])
     }
@@ -128,6 +132,7 @@ impl Model {
         self.hunts.retain(|(corpus, ..), _| *corpus != id);
         self.results.retain(|(corpus, ..), _| *corpus != id);
         self.attempts.retain(|(corpus, ..), _| *corpus != id);
+        self.opens_archives.retain(|(corpus, _), _| *corpus != id);
         events.push(Event::CorpusDeleted { corpus: id });
         events
     }
@@ -178,55 +183,60 @@ impl Model {
         if !self.has_hunted(corpus, ruleset) {
             return Vec::new();
         }
+        if let RescanScope::Everything { before } = scope {
+            if self.results_since(corpus, ruleset) >= *before {
+                return Vec::new();
+            }
+            let until = if before.0 == u64::MAX { self.now } else { self.now.max(*before) };
+            return self.discard_results(corpus, ruleset, until);
+        }
         self.changed.insert((corpus, ruleset));
-        let current = self.current(ruleset);
-        let mut events = Vec::new();
-        let mut segments = 0;
-        match scope {
-            RescanScope::Everything { before } => {
-                if self.results_since(corpus, ruleset) >= *before {
-                    return Vec::new();
+        let (current, mut segments) = (self.current(ruleset), 0);
+        let results = self.results.range_mut(all_segments(corpus, ruleset));
+        for (segment, row) in results.flat_map(|(key, rows)| rows.iter_mut().map(move |row| (key.2, row))) {
+            let files = archives::incomplete(&row.done);
+            let has_one = match scope {
+                RescanScope::Missing => row.done.excepted.iter().any(|(file, exception)| {
+                    *exception == Exception::Gone && !self.gone.contains(&(corpus, segment, *file))
+                }),
+                RescanScope::Exceptions { kinds, .. } => {
+                    row.done.excepted.iter().any(|(file, it)| kinds.contains(it) && !files.contains(file))
                 }
-                let until = if before.0 == u64::MAX { self.now } else { self.now.max(*before) };
-                self.reset_at.insert((corpus, ruleset), until);
-                events = self.end_leases(|work| is_scan_for(work, corpus, ruleset));
-                self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
-                for row in self.results.range_mut(all_segments(corpus, ruleset)).flat_map(|(_, rows)| rows) {
-                    let is_current = row.version == current;
-                    segments += u32::from(is_current && row.validity == Validity::Valid);
-                    row.validity = match row.validity {
-                        Validity::Valid => Validity::Discarded { counts: !is_current },
-                        Validity::PendingRescan => Validity::Discarded { counts: false },
-                        Validity::Discarded { counts } => Validity::Discarded { counts: counts && !is_current },
-                    };
-                    if is_current {
-                        row.done.scanned_bytes = 0;
-                    }
+                RescanScope::Everything { .. } | RescanScope::Incomplete => {
+                    !row.done.excepted.is_empty() || row.done.rule_failures.files > 0 || !files.is_empty()
                 }
-                if let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, current)) {
-                    *hunt = HuntRow::new(self.now);
+            };
+            if row.version == current && has_one {
+                if *scope == RescanScope::Incomplete && !files.is_empty() {
+                    row.archive_rescan = Some(ArchiveRescan { files, with_exceptions: true });
                 }
+                segments += u32::from(row.mark_for_rescan());
             }
-            RescanScope::Exceptions { .. } | RescanScope::Incomplete | RescanScope::Missing => {
-                let results = self.results.range_mut(all_segments(corpus, ruleset));
-                for (segment, row) in results.flat_map(|(key, rows)| rows.iter_mut().map(move |row| (key.2, row))) {
-                    let has_one = match scope {
-                        RescanScope::Missing => row.done.excepted.iter().any(|(file, exception)| {
-                            *exception == Exception::Gone && !self.gone.contains(&(corpus, segment, *file))
-                        }),
-                        RescanScope::Exceptions { kinds, .. } => {
-                            row.done.excepted.iter().any(|(_, it)| kinds.contains(it))
-                        }
-                        RescanScope::Everything { .. } | RescanScope::Incomplete => {
-                            !row.done.excepted.is_empty() || row.done.rule_failures.files > 0
-                        }
-                    };
-                    if row.version == current && row.validity == Validity::Valid && has_one {
-                        row.validity = Validity::PendingRescan;
-                        segments += 1;
-                    }
-                }
+        }
+        vec![Event::RescanScheduled { corpus, ruleset, segments }]
+    }
+
+    /// Starts a full rescan, which discards the results from before `until`.
+    pub(super) fn discard_results(&mut self, corpus: CorpusId, ruleset: RulesetId, until: Timestamp) -> Vec<Event> {
+        self.changed.insert((corpus, ruleset));
+        self.reset_at.insert((corpus, ruleset), until);
+        let mut events = self.end_leases(|work| is_scan_for(work, corpus, ruleset));
+        self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
+        let (current, mut segments) = (self.current(ruleset), 0);
+        for row in self.results.range_mut(all_segments(corpus, ruleset)).flat_map(|(_, rows)| rows) {
+            let is_current = row.version == current;
+            segments += u32::from(is_current && row.validity == Validity::Valid);
+            row.validity = match row.validity {
+                Validity::Valid => Validity::Discarded { counts: !is_current },
+                Validity::PendingRescan => Validity::Discarded { counts: false },
+                Validity::Discarded { counts } => Validity::Discarded { counts: counts && !is_current },
+            };
+            if is_current {
+                row.done.scanned_bytes = 0;
             }
+        }
+        if let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, current)) {
+            *hunt = HuntRow::new(self.now, self.opens_archives[&(corpus, ruleset)]);
         }
         events.push(Event::RescanScheduled { corpus, ruleset, segments });
         events
@@ -251,10 +261,7 @@ impl Model {
             let (current, mut segments) = (self.current(ruleset), 0);
             for segment in wanted {
                 for row in self.results.get_mut(&(corpus, ruleset, segment)).into_iter().flatten() {
-                    if row.version == current && row.validity == Validity::Valid {
-                        row.validity = Validity::PendingRescan;
-                        segments += 1;
-                    }
+                    segments += u32::from(row.version == current && row.mark_for_rescan());
                 }
             }
             events.push(Event::RescanScheduled { corpus, ruleset, segments });
@@ -270,6 +277,7 @@ impl Model {
         self.results.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         self.reset_at.remove(&(corpus, ruleset));
+        self.opens_archives.remove(&(corpus, ruleset));
         Some(Event::HuntDeleted { corpus, ruleset })
     }
 
@@ -445,6 +453,10 @@ impl Model {
             events.extend(match outcomes.as_slice() {
                 [] => Vec::new(),
                 [AttemptResult::Done(done)] => match self.inconsistency(corpus, segment, done) {
+                    None if !self.follows_setting((corpus, target.ruleset), segment, done) => {
+                        let reason = "the worker did not follow the corpus's archive setting; upgrade the worker";
+                        self.fail(id, corpus, segment, target, reason, 0)
+                    }
                     None => self.commit_result(id, corpus, segment, target, done.clone()),
                     Some(what) => {
                         let reason = format!("the worker's settlement does not add up: {what}");
@@ -472,7 +484,7 @@ impl Model {
         } else if done.matched > done.findings {
             Some("fewer findings than matched files")
         } else {
-            None
+            archives::inconsistency(files, done)
         }
     }
 
@@ -487,7 +499,7 @@ impl Model {
         let Target { ruleset, to: version, .. } = target;
         self.attempts.remove(&(corpus, ruleset, segment));
         // A replaced row of the same version now counts only toward the scanned bytes.
-        let row = ResultRow { version, lease, done, validity: Validity::Valid };
+        let row = ResultRow { version, lease, done, validity: Validity::Valid, archive_rescan: None };
         self.results.entry((corpus, ruleset, segment)).or_default().push(row);
         self.changed.insert((corpus, ruleset));
         self.update_caught_up_of((corpus, ruleset, version)); // this may complete a superseded version

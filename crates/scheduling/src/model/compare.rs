@@ -132,6 +132,11 @@ impl Model {
                     &self.has_hunted(corpus, ruleset),
                 );
                 let Some(coverage) = coverage else { continue };
+                differences.compare(
+                    format_args!("ruleset {ruleset:?} opens archives in corpus {corpus:?}"),
+                    &Some(&coverage.opens_archives()),
+                    &self.opens_archives.get(&(corpus, ruleset)),
+                );
                 for (segment, _) in self.segments_of(corpus) {
                     let key = (corpus, ruleset, segment);
                     let last = self.last_result(key).filter(|row| row.done.findings > 0);
@@ -144,6 +149,12 @@ impl Model {
                     let result = self.result_row(key);
                     let reasons = result.map(|row| &row.done.reasons).filter(|reasons| !reasons.is_empty());
                     differences.compare(format_args!("reasons {key:?}"), &coverage.reasons_of(segment), &reasons);
+                    let archives = result.and_then(|row| row.done.archives.as_ref()).filter(|it| !it.is_empty());
+                    differences.compare(
+                        format_args!("archives {key:?}"),
+                        &(coverage.archives_of(segment), coverage.archive_rescan_of(segment)),
+                        &(archives, result.and_then(|row| row.archive_rescan.as_ref())),
+                    );
                     let excepted: Vec<_> = result.map(|row| row.done.excepted.clone()).unwrap_or_default();
                     let actual = (
                         coverage.done_version(segment),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use types::{CorpusId, Exception, Outcome, RuleFailures, RulesetId, SegmentOrdinal, Timestamp};
+use types::{ArchiveTotals, CorpusId, Exception, Outcome, RuleFailures, RulesetId, SegmentOrdinal, Timestamp};
 
 use super::{HuntKey, HuntRow, Model, ResultRow, Totals, Validity, all_hunts, all_segments};
 use crate::{HuntState, HuntView, RulesetState, ScanDone};
@@ -29,15 +29,16 @@ impl Model {
         } else {
             HuntState::Running
         };
-        let mut totals = hunt.before;
+        let mut totals = hunt.before.clone();
         for (segment, row) in self.results_of(key) {
             let descriptor = self.segments[&(corpus_id, segment)];
             outcomes_of(&row.done, descriptor.files).for_each(|(outcome, files)| totals.outcomes.add(outcome, files));
             totals.bytes = totals.bytes.saturating_add(descriptor.bytes);
             totals.findings += u64::from(row.done.findings);
             totals.rule_failures += row.done.rule_failures.files;
+            row.done.archives.iter().for_each(|archives| totals.archives.merge(&archives.totals()));
         }
-        let Totals { outcomes, bytes: done_bytes, scanned_bytes, findings, rule_failures } = totals;
+        let Totals { outcomes, bytes: done_bytes, scanned_bytes, findings, rule_failures, archives } = totals;
         HuntView {
             ruleset: ruleset.key.clone(),
             version: self.versions[&(ruleset_id, number)].version.clone(),
@@ -55,6 +56,7 @@ impl Model {
                 .fold(scanned_bytes, |sum, (_, row)| sum.saturating_add(row.done.scanned_bytes)),
             findings,
             rule_failures: RuleFailures { files: rule_failures, ..RuleFailures::default() },
+            archives,
             listed_once: corpus.last_done_at.is_some(),
             skipped: corpus.skipped,
             listing_error: corpus.last_error.clone(),
@@ -114,7 +116,9 @@ impl Model {
             }
         }
         for key in missing {
-            self.hunts.insert(key, HuntRow::new(self.now));
+            let setting = self.corpora[&key.0].spec.archives.is_some();
+            let opens_archives = *self.opens_archives.entry((key.0, key.1)).or_insert(setting);
+            self.hunts.insert(key, HuntRow::new(self.now, opens_archives));
             self.changed.insert((key.0, key.1));
         }
     }
@@ -155,12 +159,12 @@ impl Model {
 }
 
 impl HuntRow {
-    pub(super) fn new(now: Timestamp) -> Self {
+    pub(super) fn new(now: Timestamp, opens_archives: bool) -> Self {
         Self {
             started_at: now,
             caught_up_at: None,
             is_deleted: false,
-            before: Totals::default(),
+            before: Totals { archives: ArchiveTotals::new(opens_archives), ..Totals::default() },
             search_from: SegmentOrdinal(0),
         }
     }

@@ -1,6 +1,6 @@
 //! Initializes the reference model from a state, because the log before a snapshot is truncated.
 
-use types::{FileOrdinal, LeaseId, RuleFailures, RulesetVersion, SegmentOrdinal};
+use types::{ArchiveTotals, FileOrdinal, LeaseId, RuleFailures, RulesetVersion, SegmentOrdinal};
 
 use super::{
     CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SessionRow, Totals, Validity, VersionRow,
@@ -46,9 +46,10 @@ impl Model {
                     model.hunts.insert((id, ruleset, version), row);
                 }
                 if let Some(first) = coverage.first_started_at() {
-                    let row = HuntRow { is_deleted: true, ..HuntRow::new(first) };
+                    let row = HuntRow { is_deleted: true, ..HuntRow::new(first, false) };
                     model.hunts.insert((id, ruleset, RulesetVersion(0)), row);
                 }
+                model.opens_archives.insert((id, ruleset), coverage.opens_archives());
                 model.reset_at.insert((id, ruleset), coverage.reset_at());
                 for segment in (0..corpus.next_ordinal().0).map(SegmentOrdinal) {
                     let segment_key = (id, ruleset, segment);
@@ -103,15 +104,17 @@ fn result_row(coverage: &Coverage, segment: SegmentOrdinal) -> Option<ResultRow>
         findings: found.map_or(0, |found| found.findings),
         excepted: coverage.excepted_of(segment).collect(),
         scanned_bytes: 0,
+        archives: coverage.archives_of(segment).cloned(),
         reasons: coverage.reasons_of(segment).cloned().unwrap_or_default(),
         rule_failures: RuleFailures { files: coverage.rule_failures_of(segment), ..RuleFailures::default() },
     };
     let lease = found.map_or(LeaseId { index: 0, slot: 0 }, |found| found.lease);
-    Some(ResultRow { version, lease, done, validity })
+    Some(ResultRow { version, lease, done, validity, archive_rescan: coverage.archive_rescan_of(segment).cloned() })
 }
 
 fn hunt_row(corpus: &Corpus, coverage: &Coverage, version: RulesetVersion, hunt: &Hunt, is_current: bool) -> HuntRow {
-    let mut before = Totals { scanned_bytes: hunt.scanned_bytes, ..Totals::default() };
+    let archives = if is_current { ArchiveTotals::new(hunt.archives.enabled) } else { hunt.archives.clone() };
+    let mut before = Totals { scanned_bytes: hunt.scanned_bytes, archives, ..Totals::default() };
     if !is_current {
         (before.outcomes, before.bytes) = (hunt.outcomes, hunt.bytes);
         (before.findings, before.rule_failures) = (hunt.findings, hunt.rule_failures.files);
@@ -124,7 +127,8 @@ fn hunt_row(corpus: &Corpus, coverage: &Coverage, version: RulesetVersion, hunt:
             before.bytes = before.bytes.saturating_sub(descriptor.bytes);
             before.findings -= u64::from(row.done.findings);
             before.rule_failures -= row.done.rule_failures.files;
+            row.done.archives.iter().for_each(|archives| before.archives.subtract(&archives.totals()));
         }
     }
-    HuntRow { caught_up_at: hunt.caught_up_at, before, ..HuntRow::new(hunt.started_at) }
+    HuntRow { caught_up_at: hunt.caught_up_at, before, ..HuntRow::new(hunt.started_at, hunt.archives.enabled) }
 }

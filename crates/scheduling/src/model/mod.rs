@@ -8,6 +8,7 @@
 //! bitmaps and running totals is recomputed from these rows on each query. Impossible states panic.
 
 mod approvals;
+mod archives;
 mod commands;
 mod compare;
 mod hunts;
@@ -16,11 +17,13 @@ mod init;
 use std::collections::{BTreeMap, BTreeSet};
 
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, FileOrdinal, LeaseId, OutcomeCounts, RulesetId,
-    RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    ArchiveTotals, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, FileOrdinal, LeaseId, OutcomeCounts,
+    RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
 };
 
-use crate::{Approval, ApprovalKey, Attempts, Backlog, RulesetState, ScanDone, Share, Version, Work};
+use crate::{
+    Approval, ApprovalKey, Attempts, Backlog, RulesetState, ScanDone, Share, Version, Work, coverage::ArchiveRescan,
+};
 
 pub(crate) struct CorpusRow {
     pub(crate) key: CorpusKey,
@@ -58,13 +61,14 @@ struct HuntRow {
     search_from: SegmentOrdinal,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct Totals {
     outcomes: OutcomeCounts,
     bytes: u64,
     scanned_bytes: u64,
     findings: u64,
     rule_failures: u64,
+    archives: ArchiveTotals,
 }
 
 struct ResultRow {
@@ -72,6 +76,7 @@ struct ResultRow {
     lease: LeaseId,
     done: ScanDone,
     validity: Validity,
+    archive_rescan: Option<ArchiveRescan>,
 }
 
 /// The validity of a result after rescan requests.
@@ -123,6 +128,8 @@ pub struct Model {
     pub(crate) attempts: BTreeMap<SegmentKey, Attempts>,
     /// Time of each hunt's last full rescan.
     reset_at: BTreeMap<(CorpusId, RulesetId), Timestamp>,
+    /// For each ruleset that has hunted in a corpus, whether its results were produced with archives on.
+    opens_archives: BTreeMap<(CorpusId, RulesetId), bool>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
     pub(crate) shares: BTreeMap<Tenant, Share>,

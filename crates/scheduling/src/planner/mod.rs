@@ -93,6 +93,8 @@ pub struct Planner {
     running: BTreeMap<LeaseId, Running>,
     /// Sessions that serve only one tenant.
     dedicated: BTreeMap<SessionId, Tenant>,
+    /// Sessions whose workers cannot open archives.
+    outdated: BTreeSet<SessionId>,
     /// Cached pending work, or `None` after an event invalidated it.
     backlog: Option<BacklogCache>,
     reachability: Reachability,
@@ -180,7 +182,15 @@ impl Planner {
         let jobs = state.jobs() + reservations.len() + sessions.len() as u64;
         let mut listings = Listings::new(state, reservations, now, &self.early, waiting, jobs);
         let (reachability, dedicated) = (std::mem::take(&mut self.reachability), std::mem::take(&mut self.dedicated));
-        let avoids = |session, corpus| reachability.avoids(state, now, free, &dedicated, session, corpus);
+        let outdated = std::mem::take(&mut self.outdated);
+        let avoids = |session, id| {
+            let Some(corpus) = state.corpus(id) else { return false };
+            let can_serve = |session| {
+                dedicated.get(&session).is_none_or(|tenant| *tenant == corpus.key.tenant)
+                    && (corpus.spec.archives.is_none() || !outdated.contains(&session))
+            };
+            !can_serve(session) || reachability.avoids(state, now, free, can_serve, session, id)
+        };
         // Dedicated sessions go first, which leaves the shared ones to tenants that have no others.
         let mut grants = self.plan_dedicated(state, &by_owner, &mut tenant_work, &mut listings, avoids);
         let mut without_work = BTreeSet::new();
@@ -208,8 +218,18 @@ impl Planner {
             grants.push(Grant { session, work });
         }
         self.backlog = Some(pending);
-        (self.reachability, self.dedicated) = (reachability, dedicated);
+        (self.reachability, self.dedicated, self.outdated) = (reachability, dedicated, outdated);
         grants
+    }
+
+    /// Records whether a session's worker can open archives, which is the default. If not, it gets no jobs of corpora
+    /// that have archives on.
+    pub fn set_opens_archives(&mut self, session: SessionId, opens_archives: bool) {
+        if opens_archives {
+            self.outdated.remove(&session);
+        } else {
+            self.outdated.insert(session);
+        }
     }
 
     /// Sets the corpora to list ahead of their schedule, once each.
@@ -233,7 +253,10 @@ impl Planner {
             Event::ListingSettled { corpus } => {
                 self.early.remove(corpus);
             }
-            Event::SessionEnded { session } => self.dedicate(*session, None),
+            Event::SessionEnded { session } => {
+                self.dedicate(*session, None);
+                self.outdated.remove(session);
+            }
             Event::CorpusPut { .. }
             | Event::CorpusDeleted { .. }
             | Event::CorpusSuspended { .. }

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp};
+use types::{CorpusId, Exception, LeaseId, SessionId, Timestamp};
 
 use super::FreeSlots;
 use crate::{AttemptResult, Command, ListingResult, State, Work};
@@ -72,22 +72,20 @@ impl Reachability {
     ///
     /// This is the case if `session` failed to reach the corpus, and another worker with a free slot either has not
     /// failed or failed longer ago. While `session` is in backoff, the jobs also wait for a busy worker that has not
-    /// failed. If there is no such other worker, `session` still gets the jobs.
+    /// failed. If there is no such other worker, `session` still gets the jobs. `can_serve` returns whether a worker
+    /// may get jobs of the corpus at all.
     pub(super) fn avoids(
         &self,
         state: &State,
         now: Timestamp,
         free: &[FreeSlots],
-        dedicated: &BTreeMap<SessionId, Tenant>,
+        can_serve: impl Fn(SessionId) -> bool,
         session: SessionId,
         corpus: CorpusId,
     ) -> bool {
         let Some(suspects) = self.suspects.get(&corpus) else { return false };
         let Some(own) = suspects.get(&session) else { return false };
-        let tenant = state.corpus(corpus).map(|corpus| &corpus.key.tenant);
-        let is_peer = |other: SessionId| {
-            state.session(other).is_some() && dedicated.get(&other).is_none_or(|own| Some(own) == tenant)
-        };
+        let is_peer = |other: SessionId| state.session(other).is_some() && can_serve(other);
         let is_better = |other| suspects.get(&other).is_none_or(|other| other.last_failure < own.last_failure);
         let is_healthy = |other| is_peer(other) && !suspects.contains_key(&other);
         free.iter().any(|other| other.slots > 0 && is_peer(other.session) && is_better(other.session))

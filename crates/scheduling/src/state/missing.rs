@@ -31,11 +31,12 @@ impl<'de> Deserialize<'de> for State {
 }
 
 impl State {
-    /// Returns the files of a segment for which none of the rulesets has a result. Returns `None` if the segment was
-    /// never scanned.
+    /// Returns the files of a segment for which none of the rulesets has a result. An incomplete archive was read, so it
+    /// has one. Returns `None` if the segment was never scanned.
     pub fn files_without_result(&self, corpus: CorpusId, segment: SegmentOrdinal) -> Option<Vec<FileOrdinal>> {
         let scanned = self.coverage_of(corpus).filter(|(_, coverage)| coverage.done_version(segment).is_some());
-        let excepted = scanned.map(|(_, coverage)| coverage.excepted_of(segment).map(|(file, _)| file.0).collect());
+        let excepted =
+            scanned.map(|(_, coverage)| coverage.plain_exceptions_of(segment).map(|(file, _)| file.0).collect());
         let common = excepted.reduce(|common: RoaringBitmap, files| common & files)?;
         Some(common.iter().map(FileOrdinal).collect())
     }

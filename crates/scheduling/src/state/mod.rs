@@ -1,6 +1,7 @@
 //! The replicated state, and the dispatch of commands to their handlers.
 
 mod approvals;
+mod archives;
 mod audit;
 mod grant;
 mod listing;
@@ -81,6 +82,13 @@ impl State {
         self.now = self.now.max(stamp.at); // a new leader with a slow clock must not move time back
         let mut events = Vec::new();
         let format = command.format();
+        let may_switch_archives = matches!(
+            command,
+            Command::PutCorpus { .. }
+                | Command::Approvals(_)
+                | Command::PutRuleset { .. }
+                | Command::SetRulesetState { .. }
+        );
         let result = match command {
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec, &mut events),
             Command::DeleteCorpus { key } => {
@@ -116,11 +124,18 @@ impl State {
                 Ok(())
             }
             Command::Repair { corpus, rescan, list_now } => self.repair(corpus, &rescan, list_now, &mut events),
+            Command::RescanArchives { corpus, ruleset, segments } => {
+                self.rescan_archives(corpus, ruleset, &segments, &mut events);
+                Ok(())
+            }
             Command::DeleteExpired { hunts, versions } => {
                 self.delete_expired(&hunts, &versions, &mut events);
                 Ok(())
             }
         };
+        if may_switch_archives {
+            self.restart_switched_hunts(&mut events);
+        }
         match result {
             Ok(()) if format >= 4 => self.format = self.format.max(format),
             Ok(()) => {}
@@ -314,10 +329,9 @@ impl State {
                     continue;
                 }
                 let version = ruleset.current().number;
-                let coverage = self
-                    .coverage
-                    .entry((*corpus_id, *ruleset_id))
-                    .or_insert_with(|| Arc::new(Coverage::starting_at(corpus.next_ordinal())));
+                let coverage = self.coverage.entry((*corpus_id, *ruleset_id)).or_insert_with(|| {
+                    Arc::new(Coverage::starting_at(corpus.next_ordinal(), corpus.spec.archives.is_some()))
+                });
                 if coverage.hunt(version).is_none() {
                     let coverage = Arc::make_mut(coverage);
                     coverage.open_hunt(version, self.now);

@@ -17,7 +17,7 @@ impl State {
     /// Returns the caught-up hunts whose automatic retry is due, and the scope of that retry.
     ///
     /// `wait_ms` is the delay between catching up and the first retry. It doubles with each consecutive retry. Runs in
-    /// O(hunts).
+    /// O(hunts), plus O(exceptions) for hunts with unreadable or abandoned files.
     pub fn due_retries(&self, now: Timestamp, wait_ms: u64) -> (Vec<(CorpusId, RulesetId)>, RescanScope) {
         let mut due = Vec::new();
         for (corpus_id, corpus) in self.corpora() {
@@ -26,9 +26,13 @@ impl State {
                     continue;
                 };
                 let Some(hunt) = coverage.hunt(ruleset.current().number) else { continue };
-                let is_retryable = TRANSIENT_EXCEPTIONS.iter().any(|exception| hunt.outcomes.count(*exception) > 0);
+                // The totals also count archives that are encrypted or damaged, which is not transient.
+                let is_retryable = || {
+                    TRANSIENT_EXCEPTIONS.iter().any(|exception| hunt.outcomes.count(*exception) > 0)
+                        && coverage.segments_with(&TRANSIENT_EXCEPTIONS).next().is_some()
+                };
                 let wait = wait_ms.saturating_mul(1 << coverage.automatic_retries().min(MAX_DOUBLINGS));
-                if is_retryable && hunt.caught_up_at.is_some_and(|at| at.plus_ms(wait) <= now) {
+                if hunt.caught_up_at.is_some_and(|at| at.plus_ms(wait) <= now) && is_retryable() {
                     due.push((corpus_id, ruleset_id));
                 }
             }
@@ -74,7 +78,7 @@ impl State {
     }
 
     /// Ends the hunt's running scans, because their results may reuse results that were discarded.
-    fn end_scans(&mut self, wanted: CorpusId, ruleset: RulesetId, events: &mut Vec<Event>) {
+    pub(super) fn end_scans(&mut self, wanted: CorpusId, ruleset: RulesetId, events: &mut Vec<Event>) {
         let is_affected = |lease: &Lease| match &lease.work {
             Work::Scan { corpus, targets, .. } => {
                 *corpus == wanted && targets.iter().any(|target| target.ruleset == ruleset)

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use types::{CorpusId, Exception, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOrdinal};
 
-use super::{FAILED_ATTEMPTS_LIMIT, State, truncate_error};
-use crate::{AttemptResult, Attempts, Event, Rejection, RulesetResult, ScanDone, Target, Work};
+use super::{FAILED_ATTEMPTS_LIMIT, State, archives, truncate_error};
+use crate::{AttemptResult, Attempts, Coverage, Event, Rejection, RulesetResult, ScanDone, Target, Work};
 
 /// Backoff after a failed attempt. It doubles with each counted failure, up to 32 s.
 const BACKOFF_MS: u64 = 1_000;
@@ -60,7 +60,11 @@ impl State {
                 let Some(descriptor) = self.corpus(corpus).and_then(|corpus| corpus.segment(segment)).copied() else {
                     return;
                 };
+                let opens_archives = self.coverage(corpus, target.ruleset).is_some_and(Coverage::opens_archives);
                 match check(&descriptor, done) {
+                    Ok(()) if !archives::follows_setting(opens_archives, &descriptor, done) => {
+                        self.fail(lease, corpus, segment, target, archives::WRONG_SETTING, false, events);
+                    }
                     Ok(()) => self.finish(lease, corpus, segment, target, done, events),
                     Err(what) => {
                         let reason = format!("the worker's settlement does not add up: {what}");
@@ -164,7 +168,7 @@ fn abandon_reason(attempts: &Attempts) -> String {
 
 /// Checks that a result is consistent with its segment, so that receipts always add up.
 fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static str> {
-    let ScanDone { matched, findings, excepted, scanned_bytes: _, reasons: _, rule_failures } = done;
+    let ScanDone { matched, findings, excepted, scanned_bytes: _, reasons: _, rule_failures, archives: _ } = done;
     if !excepted.is_sorted_by(|a, b| a.0 < b.0) || excepted.last().is_some_and(|(file, _)| file.0 >= segment.files) {
         return Err("excepted files are not ascending ordinals of the segment");
     }
@@ -177,5 +181,5 @@ fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static st
     if findings < matched {
         return Err("fewer findings than matched files");
     }
-    Ok(())
+    archives::check(segment, done)
 }

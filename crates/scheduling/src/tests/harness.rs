@@ -4,8 +4,9 @@
 use std::collections::BTreeMap;
 
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, Name, OutcomeCounts,
-    RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    ArchiveLimits, ArchiveProblem, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal,
+    LeaseId, ListedArchive, Name, OutcomeCounts, RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor,
+    SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp, UnpackSettings, Unpacker,
 };
 
 use crate::{
@@ -58,6 +59,7 @@ pub(super) struct Scenario {
     pub(super) state: State,
     pub(super) planner: Planner,
     pub(super) rechecks: crate::Rechecks,
+    pub(super) archive_rescans: crate::ArchiveRescans,
     index: u64,
     now: Timestamp,
     sessions: BTreeMap<String, SessionId>,
@@ -71,6 +73,7 @@ impl Scenario {
             state: State::default(),
             planner: Planner::default(),
             rechecks: crate::Rechecks::default(),
+            archive_rescans: crate::ArchiveRescans::default(),
             index: 0,
             now: Timestamp(1_000_000),
             sessions: BTreeMap::new(),
@@ -109,6 +112,7 @@ impl Scenario {
         for event in &events {
             self.planner.on_event(&self.state, event);
             self.rechecks.on_event(&self.state, event);
+            self.archive_rescans.on_event(&self.state, event);
         }
         events
     }
@@ -150,6 +154,7 @@ impl Scenario {
             datasets: Vec::new(),
             include: Vec::new(),
             exclude: Vec::new(),
+            archives: None,
         };
         match self.commit(Command::PutCorpus { key: corpus_key(key), spec }).as_slice() {
             [Event::CorpusPut { corpus, .. }] => *corpus,
@@ -171,7 +176,7 @@ impl Scenario {
 
     pub(super) fn set_state(&mut self, key: &str, state: RulesetState) {
         let events = self.commit(Command::SetRulesetState { key: ruleset_key(key), state });
-        assert!(matches!(events.as_slice(), [Event::RulesetStateSet { .. }]), "{events:?}");
+        assert!(matches!(events.as_slice(), [Event::RulesetStateSet { .. }, ..]), "{events:?}");
     }
 
     /// Returns a worker's session, opening it on first use.
@@ -361,6 +366,13 @@ pub(super) fn failed() -> AttemptResult {
 
 pub(super) fn transient_failure() -> AttemptResult {
     AttemptResult::TransientFailure { reason: "storage unavailable".to_owned() }
+}
+
+/// Returns an archive with 3 scanned members in a test corpus.
+pub(super) fn listed_archive(problems: &[ArchiveProblem], limits: ArchiveLimits, unpacker: Unpacker) -> ListedArchive {
+    let settings = UnpackSettings { limits, max_member_bytes: 1 << 30, unpacker };
+    let problems = problems.iter().copied().collect();
+    ListedArchive { members: 3, expanded_bytes: 300, problems, detail: String::new(), settings }
 }
 
 pub(super) fn found(matched: u32, findings: u32, excepted: &[(u32, Exception)]) -> AttemptResult {

@@ -7,11 +7,12 @@ use std::collections::VecDeque;
 
 use testkit::Rng;
 use types::{
-    CorpusId, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, Name,
-    RuleFailures, RulesetId, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Timestamp,
+    ArchiveLimits, ArchiveProblem, CorpusId, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId,
+    MAX_SEGMENT_FILES, Name, RuleFailures, RulesetId, RulesetVersion, SegmentArchives, SegmentDescriptor,
+    SegmentOrdinal, SessionId, Skipped, Timestamp, Unpacker,
 };
 
-use super::harness::{corpus_key, ruleset_key};
+use super::harness::{corpus_key, listed_archive, ruleset_key};
 use crate::{
     ApprovalCommand, AttemptResult, Author, Command, Event, FreeSlots, Grant, ListingResult, Planner, Priority,
     RescanScope, Reservations, RulesetResult, RulesetState, ScanDone, Share, Stamp, State, Target, Work,
@@ -208,6 +209,7 @@ fn put_corpus(rng: &mut Rng) -> Command {
         datasets: vec![Name::new("known").unwrap(); if rng.one_in(12) { 2 } else { 0 }],
         include: Vec::new(),
         exclude: Vec::new(),
+        archives: rng.one_in(2).then_some(ArchiveLimits::DEFAULT),
     };
     Command::PutCorpus { key: corpus_key(key), spec }
 }
@@ -254,6 +256,12 @@ fn rescan(state: &State, rng: &mut Rng) -> Command {
     let known =
         state.corpora().flat_map(|(corpus, _)| state.coverage_of(corpus).map(move |(ruleset, _)| (corpus, ruleset)));
     let known: Vec<_> = known.chain([(CorpusId(u32::MAX), RulesetId(1))]).collect();
+    if rng.one_in(4) {
+        let (corpus, ruleset) = rng.pick(&known);
+        let files = |rng: &mut Rng| (0..12).filter(|_| rng.one_in(2)).map(FileOrdinal).collect();
+        let segments = (0..8).map(|_| (SegmentOrdinal(rng.below_u32(6)), files(rng))).collect();
+        return Command::RescanArchives { corpus, ruleset, segments };
+    }
     if rng.one_in(4) {
         let (corpus, ruleset) = rng.pick(&known);
         let segments = (0..rng.below_u32(4)).map(|_| SegmentOrdinal(rng.below_u32(6))).collect();
@@ -320,7 +328,12 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
     let files = state.corpus(*corpus)?.segment(*segment)?.files;
     let mut results = Vec::new();
     for Target { ruleset, to, .. } in targets {
-        let result = RulesetResult { ruleset: *ruleset, to: *to, outcome: random_result(files, rng) };
+        let mut outcome = random_result(files, rng);
+        if let AttemptResult::Done(done) = &mut outcome {
+            let is_opened = state.coverage(*corpus, *ruleset)?.opens_archives() != rng.one_in(20);
+            done.archives = is_opened.then(|| random_archives(files, done, rng));
+        }
+        let result = RulesetResult { ruleset: *ruleset, to: *to, outcome };
         match rng.below_u32(24) {
             0 => {} // given back
             1 => results.extend([result.clone(), result]),
@@ -346,6 +359,24 @@ fn random_result(files: u32, rng: &mut Rng) -> AttemptResult {
     }
 }
 
+/// Returns archives for a result. They are occasionally inconsistent with it.
+fn random_archives(files: u32, done: &ScanDone, rng: &mut Rng) -> SegmentArchives {
+    let mut listed: Vec<_> = done.excepted.iter().map(|(file, _)| *file).filter(|_| rng.one_in(2)).collect();
+    if done.matched > 0 || rng.one_in(20) {
+        listed.push(FileOrdinal(if rng.one_in(20) { files } else { rng.below_u32(files) }));
+    }
+    let mut archives = SegmentArchives::default();
+    for file in listed {
+        let problems: Vec<_> = (0..rng.below_u32(3)).map(|_| rng.pick(&ArchiveProblem::ALL)).collect();
+        let unpacker = Unpacker { formats_version: 1, passwords_id: rng.below_u32(2) };
+        archives.listed.insert(file, listed_archive(&problems, ArchiveLimits::DEFAULT, unpacker));
+    }
+    if rng.one_in(2) {
+        (archives.files, archives.members, archives.expanded_bytes) = (1, 7, rng.next_u64());
+    }
+    archives
+}
+
 type Files = (u32, u32, Vec<(u32, Exception)>);
 
 fn done_result((matched, findings, excepted): Files, scanned_bytes: u64, rule_failures: u64) -> AttemptResult {
@@ -356,7 +387,7 @@ fn done_result((matched, findings, excepted): Files, scanned_bytes: u64, rule_fa
     let rule_failures = RuleFailures { files: rule_failures, rules };
     let mut reasons = crate::Reasons::default();
     reasons.add("archived", excepted.iter().filter(|(_, it)| *it == Exception::Unreadable).map(|(file, _)| *file));
-    AttemptResult::Done(ScanDone { matched, findings, excepted, scanned_bytes, reasons, rule_failures })
+    AttemptResult::Done(ScanDone { matched, findings, excepted, scanned_bytes, reasons, rule_failures, archives: None })
 }
 
 fn matching_files(matched: u32) -> Files {

@@ -19,6 +19,7 @@ fn put(key: &str, path: &str, by: Author) -> Command {
         datasets: Vec::new(),
         include: Vec::new(),
         exclude: Vec::new(),
+        archives: None,
     };
     Command::Approvals(ApprovalCommand::PutCorpus { key: corpus_key(key), spec, by })
 }

@@ -75,6 +75,7 @@ fn rejects_malformed_names_and_sources() {
             datasets: Vec::new(),
             include: Vec::new(),
             exclude: Vec::new(),
+            archives: None,
         };
         let put = Command::PutCorpus { key: corpus_key("files"), spec };
         assert!(matches!(scenario.rejection(put), Rejection::Malformed { .. }));
@@ -88,6 +89,7 @@ fn rejects_malformed_names_and_sources() {
             datasets,
             include: Vec::new(),
             exclude: Vec::new(),
+            archives: None,
         };
         let put = Command::PutCorpus { key: corpus_key("files"), spec };
         assert!(matches!(scenario.rejection(put), Rejection::Malformed { .. }));

@@ -144,6 +144,7 @@ fn corpus_url_is_immutable_and_new_interval_applies_immediately() {
         datasets: Vec::new(),
         include: Vec::new(),
         exclude: Vec::new(),
+        archives: None,
     };
     let moved = Command::PutCorpus { key: corpus_key("files"), spec };
     assert_eq!(scenario.rejection(moved), Rejection::UrlImmutable { url: "s3://elsewhere".to_owned() });
@@ -181,6 +182,7 @@ fn updating_a_corpus_replaces_its_datasets() {
             datasets: datasets.clone(),
             include: Vec::new(),
             exclude: Vec::new(),
+            archives: None,
         };
         scenario.commit(Command::PutCorpus { key: corpus_key("files"), spec });
         let corpus = scenario.state.corpus_id(&corpus_key("files")).unwrap();

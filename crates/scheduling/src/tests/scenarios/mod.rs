@@ -1,6 +1,7 @@
 //! Scenario tests, one file per topic.
 
 mod approvals;
+mod archives;
 mod attempts;
 mod compact;
 mod fair_share;

@@ -1,0 +1,202 @@
+//! Chooses the incomplete archives that a rescan could open further.
+//!
+//! | problem | rescanned when |
+//! |---|---|
+//! | a limit | the corpus's limit is higher than the one that the archive reached |
+//! | encrypted | no worker has the password list that was tried |
+//! | unsupported | every worker supports newer formats |
+//!
+//! Only workers that serve the corpus's tenant and open archives count. Under these conditions any of them produces a
+//! result that is not due again, so workers that disagree cause no loop, and a rollout causes one rescan at its end.
+//!
+//! This is leader policy and is not replicated. A new leader starts over from the settings recorded in the results.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::{
+    ArchiveLimits, ArchiveProblem, CorpusId, ListedArchive, RulesetId, SegmentOrdinal, SessionId, Tenant,
+    UnpackSettings, Unpacker,
+};
+
+use crate::{Command, Corpus, Event, State};
+
+/// Maximum number of segments per command. At 4096 files per segment, a command is at most about 3 MiB.
+const SEGMENTS_PER_COMMAND: usize = 256;
+/// Maximum number of requests for one segment under the same conditions, which ends rescans that keep failing. One is
+/// not enough, because a request has no effect if another rescan of its segment overtakes it.
+const MAX_REQUESTS: u8 = 2;
+
+/// Tracks the workers' abilities, and the results that have to be compared with them.
+#[derive(Debug, Default)]
+pub struct ArchiveRescans {
+    workers: BTreeMap<SessionId, Worker>,
+    /// The corpora that have archives on.
+    corpora: BTreeMap<CorpusId, Watch>,
+    /// Whether `corpora` reflects the current workers and settings.
+    is_current: bool,
+}
+
+#[derive(Debug)]
+struct Worker {
+    /// The only tenant that the worker serves, if it is restricted to one.
+    tenant: Option<Tenant>,
+    unpacker: Option<Unpacker>,
+}
+
+#[derive(Debug)]
+struct Watch {
+    conditions: Conditions,
+    /// Results that have not been compared with the conditions.
+    unchecked: BTreeMap<RulesetId, BTreeSet<SegmentOrdinal>>,
+    /// Number of rescans requested under the conditions.
+    requests: BTreeMap<(RulesetId, SegmentOrdinal), u8>,
+}
+
+/// The settings with which a corpus's archives would be scanned now.
+#[derive(Debug, PartialEq, Eq)]
+struct Conditions {
+    limits: ArchiveLimits,
+    max_member_bytes: u64,
+    unpackers: BTreeSet<Unpacker>,
+}
+
+impl ArchiveRescans {
+    /// Records the worker of a session. `unpacker` is `None` if the worker cannot open archives.
+    pub fn attach(&mut self, session: SessionId, tenant: Option<Tenant>, unpacker: Option<Unpacker>) {
+        self.workers.insert(session, Worker { tenant, unpacker });
+        self.is_current = false;
+    }
+
+    /// Updates the abilities of an attached worker.
+    pub fn announce(&mut self, session: SessionId, unpacker: Unpacker) {
+        if let Some(worker) = self.workers.get_mut(&session) {
+            worker.unpacker = Some(unpacker);
+            self.is_current = false;
+        }
+    }
+
+    /// Handles an event. Call it for every event, in log order, after the state has applied it.
+    pub fn on_event(&mut self, state: &State, event: &Event) {
+        if let Event::SegmentDone { corpus, segment, ruleset, .. } = event {
+            let archives = state.coverage(*corpus, *ruleset).and_then(|coverage| coverage.archives_of(*segment));
+            if let Some(watch) = self.corpora.get_mut(corpus).filter(|_| archives.is_some()) {
+                watch.unchecked.entry(*ruleset).or_default().insert(*segment);
+            }
+        } else if let Event::RulesetPut { ruleset, .. } | Event::RulesetStateSet { ruleset } = event {
+            // Its hunts may have been inactive when the conditions changed.
+            for (corpus, watch) in &mut self.corpora {
+                watch.unchecked.insert(*ruleset, segments_with_archives(state, *corpus, *ruleset));
+            }
+        } else if let Event::SessionEnded { session } = event {
+            self.workers.remove(session);
+            self.is_current = false;
+        } else if let Event::CorpusPut { .. } | Event::CorpusDeleted { .. } = event {
+            self.is_current = false;
+        }
+    }
+
+    /// Returns the rescans that are due. Each is returned once.
+    ///
+    /// Returns nothing while the worker of a session is unknown, as it is after a change of leader, because that worker
+    /// may have a password list that seems to be gone. Examines only new results, unless the conditions have changed.
+    pub fn take_due(&mut self, state: &State) -> Vec<Command> {
+        if !self.is_current {
+            if state.sessions().any(|(session, _)| !self.workers.contains_key(&session)) {
+                return Vec::new();
+            }
+            self.update_conditions(state);
+        }
+        self.corpora.iter_mut().flat_map(|(corpus, watch)| watch.take_due(state, *corpus)).collect()
+    }
+
+    /// Returns the rescans that a corpus's limits make due, whatever the workers are.
+    pub fn due_by_limits(state: &State, corpus: CorpusId) -> Vec<Command> {
+        let conditions = state.corpus(corpus).and_then(|corpus| Conditions::new(corpus, BTreeSet::new()));
+        conditions.map(|conditions| Watch::new(state, corpus, conditions).take_due(state, corpus)).unwrap_or_default()
+    }
+
+    fn update_conditions(&mut self, state: &State) {
+        let mut by_tenant: BTreeMap<Option<&Tenant>, BTreeSet<Unpacker>> = BTreeMap::new();
+        for worker in self.workers.values() {
+            by_tenant.entry(worker.tenant.as_ref()).or_default().extend(worker.unpacker);
+        }
+        let mut before = std::mem::take(&mut self.corpora);
+        for (id, corpus) in state.corpora() {
+            let serving = [None, Some(&corpus.key.tenant)].into_iter().filter_map(|tenant| by_tenant.get(&tenant));
+            let Some(conditions) = Conditions::new(corpus, serving.flatten().copied().collect()) else { continue };
+            let unchanged = before.remove(&id).filter(|watch| watch.conditions == conditions);
+            self.corpora.insert(id, unchanged.unwrap_or_else(|| Watch::new(state, id, conditions)));
+        }
+        self.is_current = true;
+    }
+}
+
+impl Watch {
+    fn new(state: &State, corpus: CorpusId, conditions: Conditions) -> Self {
+        let hunts = state.active_hunts(corpus);
+        let unchecked = hunts.map(|(ruleset, ..)| (ruleset, segments_with_archives(state, corpus, ruleset))).collect();
+        Self { conditions, unchecked, requests: BTreeMap::new() }
+    }
+
+    fn take_due(&mut self, state: &State, corpus: CorpusId) -> Vec<Command> {
+        let mut commands = Vec::new();
+        let mut unchecked = std::mem::take(&mut self.unchecked);
+        let Some(stored) = state.corpus(corpus).filter(|_| !unchecked.is_empty()) else { return commands };
+        for (ruleset, version, coverage) in state.active_hunts(corpus) {
+            let mut due = Vec::new();
+            // A pending segment is checked when it is done.
+            for segment in unchecked.remove(&ruleset).into_iter().flatten() {
+                let archives = coverage.archives_of(segment).filter(|_| !coverage.is_pending(segment, version));
+                let files: Vec<_> = (archives.into_iter().flat_map(|archives| archives.incomplete()))
+                    .filter(|(file, archive)| self.conditions.may_solve(archive) && !stored.is_gone(segment, *file))
+                    .map(|(file, _)| file)
+                    .collect();
+                if !files.is_empty() && self.count_request(ruleset, segment) {
+                    due.push((segment, files));
+                }
+            }
+            let command = |segments: &[_]| Command::RescanArchives { corpus, ruleset, segments: segments.to_vec() };
+            commands.extend(due.chunks(SEGMENTS_PER_COMMAND).map(command));
+        }
+        commands
+    }
+
+    /// Counts a request, and returns whether it is within [`MAX_REQUESTS`].
+    fn count_request(&mut self, ruleset: RulesetId, segment: SegmentOrdinal) -> bool {
+        let requests = self.requests.entry((ruleset, segment)).or_default();
+        *requests = requests.saturating_add(1);
+        *requests <= MAX_REQUESTS
+    }
+}
+
+impl Conditions {
+    /// Returns `None` if the corpus has archives off.
+    fn new(corpus: &Corpus, unpackers: BTreeSet<Unpacker>) -> Option<Self> {
+        Some(Self { limits: corpus.spec.archives?, max_member_bytes: corpus.spec.max_file_bytes, unpackers })
+    }
+
+    /// Returns whether a rescan may solve one of the archive's problems.
+    fn may_solve(&self, archive: &ListedArchive) -> bool {
+        let UnpackSettings { limits, max_member_bytes, unpacker: tried } = archive.settings;
+        let every_worker =
+            |differs: &dyn Fn(&Unpacker) -> bool| !self.unpackers.is_empty() && self.unpackers.iter().all(differs);
+        archive.problems.iter().any(|problem| match problem {
+            ArchiveProblem::Encrypted => every_worker(&|worker| worker.passwords_id != tried.passwords_id),
+            ArchiveProblem::Unsupported => every_worker(&|worker| worker.formats_version > tried.formats_version),
+            ArchiveProblem::DepthLimit => self.limits.max_depth > limits.max_depth,
+            ArchiveProblem::MemberLimit => self.limits.max_members > limits.max_members,
+            ArchiveProblem::TotalSizeLimit => self.limits.max_total_bytes > limits.max_total_bytes,
+            ArchiveProblem::MemberSizeLimit => self.max_member_bytes > max_member_bytes,
+            ArchiveProblem::Damaged
+            | ArchiveProblem::MemoryLimit
+            | ArchiveProblem::TimeLimit
+            | ArchiveProblem::FindingsLimit
+            | ArchiveProblem::ScanFailed => false,
+        })
+    }
+}
+
+fn segments_with_archives(state: &State, corpus: CorpusId, ruleset: RulesetId) -> BTreeSet<SegmentOrdinal> {
+    let archives = state.coverage(corpus, ruleset).into_iter().flat_map(|coverage| coverage.archives());
+    archives.filter(|(_, archives)| !archives.listed.is_empty()).map(|(segment, _)| segment).collect()
+}

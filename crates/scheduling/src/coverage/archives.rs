@@ -1,0 +1,131 @@
+//! Tracks the archives of each segment, and which of them a rescan covers.
+//!
+//! An archive that was not fully scanned would fail again in the same way. Unlike other exceptions, it is therefore
+//! rescanned at the same version only if a command names it.
+
+use std::collections::BTreeSet;
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::{Exception, FileOrdinal, RulesetVersion, SegmentArchives, SegmentOrdinal};
+
+use super::Coverage;
+use crate::{Corpus, Target};
+
+/// The incomplete archives that a segment's pending rescan covers.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ArchiveRescan {
+    /// Never empty.
+    pub(crate) files: BTreeSet<FileOrdinal>,
+    /// Whether the rescan also covers the segment's other exceptions.
+    pub(crate) with_exceptions: bool,
+}
+
+impl Coverage {
+    /// Returns whether the results were produced with archives on. This differs from the corpus's setting only while
+    /// the ruleset does not hunt in the corpus.
+    pub fn opens_archives(&self) -> bool {
+        self.opens_archives
+    }
+
+    /// Returns the segments that have archives at their latest done version.
+    pub fn archives(&self) -> impl Iterator<Item = (SegmentOrdinal, &SegmentArchives)> {
+        self.archives.iter().map(|(segment, archives)| (*segment, archives))
+    }
+
+    pub fn archives_of(&self, segment: SegmentOrdinal) -> Option<&SegmentArchives> {
+        self.archives.get(&segment)
+    }
+
+    /// Returns the files that a job must scan with all units, although the segment has a result at `target.from`.
+    pub fn files_to_repeat(&self, segment: SegmentOrdinal, target: &Target, corpus: &Corpus) -> BTreeSet<FileOrdinal> {
+        let files = |(file, _)| file;
+        let excepted: BTreeSet<_> = self.excepted_of(segment).map(files).collect();
+        let mut repeated: BTreeSet<_> = match self.archive_rescans.get(&segment) {
+            // The previous version's units may not have seen the members that can be opened now.
+            _ if target.from != Some(target.to) => self.incomplete_of(segment).chain(excepted.clone()).collect(),
+            None => self.plain_exceptions_of(segment).map(files).collect(),
+            Some(rescan) if rescan.with_exceptions => {
+                self.plain_exceptions_of(segment).map(files).chain(rescan.files.iter().copied()).collect()
+            }
+            Some(rescan) => rescan.files.clone(),
+        };
+        // A matched archive that no longer exists keeps its findings.
+        repeated.retain(|file| excepted.contains(file) || !corpus.is_gone(segment, *file));
+        repeated
+    }
+
+    /// Returns a segment's exceptions, except those of incomplete archives.
+    pub(crate) fn plain_exceptions_of(
+        &self,
+        segment: SegmentOrdinal,
+    ) -> impl Iterator<Item = (FileOrdinal, Exception)> {
+        let archives = self.archives_of(segment);
+        self.excepted_of(segment).filter(move |(file, _)| !archives.is_some_and(|it| it.is_incomplete(*file)))
+    }
+
+    /// Returns the segments that have an exception of one of these kinds, except those of incomplete archives.
+    pub(crate) fn segments_with(&self, kinds: &[Exception]) -> impl Iterator<Item = SegmentOrdinal> {
+        let segments = self.excepted.keys().copied();
+        segments.filter(|segment| self.plain_exceptions_of(*segment).any(|(_, exception)| kinds.contains(&exception)))
+    }
+
+    pub(crate) fn archive_rescan_of(&self, segment: SegmentOrdinal) -> Option<&ArchiveRescan> {
+        self.archive_rescans.get(&segment)
+    }
+
+    /// Changes whether archives are opened. The caller must then discard the results.
+    pub(crate) fn set_opens_archives(&mut self, opens_archives: bool) {
+        self.opens_archives = opens_archives;
+    }
+
+    /// Marks some incomplete archives for a rescan, and returns the number of segments marked. Ignores pending segments
+    /// and other files.
+    pub(crate) fn rescan_archives(
+        &mut self,
+        requested: &[(SegmentOrdinal, Vec<FileOrdinal>)],
+        version: RulesetVersion,
+        corpus: &Corpus,
+    ) -> u32 {
+        let mut segments = RoaringBitmap::new();
+        let mut rescans = Vec::new();
+        for (segment, files) in requested {
+            let Some(archives) = self.archives_of(*segment) else { continue };
+            let files: BTreeSet<_> = files.iter().copied().filter(|file| archives.is_incomplete(*file)).collect();
+            if !files.is_empty() && !self.is_pending(*segment, version) && segments.insert(segment.0) {
+                rescans.push((*segment, ArchiveRescan { files, with_exceptions: false }));
+            }
+        }
+        let marked = self.mark_for_rescan(segments, version, corpus);
+        self.archive_rescans.extend(rescans);
+        marked
+    }
+
+    /// Includes every incomplete archive at `version` in its segment's rescan. Returns those segments, which the caller
+    /// must mark.
+    pub(super) fn include_all_archives(&mut self, version: RulesetVersion) -> RoaringBitmap {
+        let mut segments = RoaringBitmap::new();
+        let Some(done) = self.done.get(&version) else { return segments };
+        for (segment, archives) in self.archives.iter().filter(|(segment, _)| done.contains(segment.0)) {
+            let files: BTreeSet<_> = archives.incomplete().map(|(file, _)| file).collect();
+            if !files.is_empty() {
+                self.archive_rescans.insert(*segment, ArchiveRescan { files, with_exceptions: true });
+                segments.insert(segment.0);
+            }
+        }
+        segments
+    }
+
+    /// Extends the pending rescans of archives in `segments` to the other exceptions.
+    pub(super) fn include_exceptions(&mut self, segments: &RoaringBitmap) {
+        for segment in segments {
+            if let Some(rescan) = self.archive_rescans.get_mut(&SegmentOrdinal(segment)) {
+                rescan.with_exceptions = true;
+            }
+        }
+    }
+
+    fn incomplete_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = FileOrdinal> {
+        self.archives_of(segment).into_iter().flat_map(SegmentArchives::incomplete).map(|(file, _)| file)
+    }
+}

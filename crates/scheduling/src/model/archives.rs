@@ -1,0 +1,94 @@
+//! The reference model's rules for archives.
+
+use std::collections::BTreeSet;
+
+use types::{CorpusId, FileOrdinal, RulesetId, SegmentOrdinal};
+
+use super::{Model, ResultRow, Validity};
+use crate::{Event, ScanDone, coverage::ArchiveRescan};
+
+impl Model {
+    pub(super) fn rescan_archives(
+        &mut self,
+        corpus: CorpusId,
+        ruleset: RulesetId,
+        requested: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
+    ) -> Vec<Event> {
+        if !self.has_hunted(corpus, ruleset) {
+            return Vec::new();
+        }
+        self.changed.insert((corpus, ruleset));
+        let (current, mut segments) = (self.current(ruleset), 0);
+        for (segment, wanted) in requested {
+            for row in self.results.get_mut(&(corpus, ruleset, segment)).into_iter().flatten() {
+                let mut files = incomplete(&row.done);
+                files.retain(|file| wanted.contains(file));
+                if row.version == current && row.validity == Validity::Valid && !files.is_empty() {
+                    row.validity = Validity::PendingRescan;
+                    row.archive_rescan = Some(ArchiveRescan { files, with_exceptions: false });
+                    segments += 1;
+                }
+            }
+        }
+        vec![Event::RescanScheduled { corpus, ruleset, segments }]
+    }
+
+    /// Restarts the active hunts whose results do not match their corpus's setting. Runs after every command.
+    pub(super) fn restart_switched_hunts(&mut self) -> Vec<Event> {
+        let mut events = Vec::new();
+        for ((corpus, ruleset), opens_archives) in self.opens_archives.clone() {
+            let setting = self.corpora[&corpus].spec.archives.is_some();
+            if opens_archives != setting && self.hunts_in(ruleset, corpus) {
+                self.opens_archives.insert((corpus, ruleset), setting);
+                events.extend(self.discard_results(corpus, ruleset, self.now));
+            }
+        }
+        events
+    }
+
+    pub(super) fn follows_setting(
+        &self,
+        hunt: (CorpusId, RulesetId),
+        segment: SegmentOrdinal,
+        done: &ScanDone,
+    ) -> bool {
+        let has_only_exceptions = done.excepted.len() == self.segments[&(hunt.0, segment)].files as usize;
+        done.archives.is_some() == self.opens_archives[&hunt] || done.archives.is_none() && has_only_exceptions
+    }
+}
+
+impl ResultRow {
+    /// Marks the row for a rescan of its exceptions. Returns whether it was valid before.
+    pub(super) fn mark_for_rescan(&mut self) -> bool {
+        if let Some(rescan) = &mut self.archive_rescan {
+            rescan.with_exceptions = true;
+        }
+        let was_valid = self.validity == Validity::Valid;
+        if was_valid {
+            self.validity = Validity::PendingRescan;
+        }
+        was_valid
+    }
+}
+
+/// Returns the archives that were not fully scanned.
+pub(super) fn incomplete(done: &ScanDone) -> BTreeSet<FileOrdinal> {
+    let listed = done.archives.iter().flat_map(|archives| &archives.listed);
+    listed.filter(|(_, archive)| !archive.problems.is_empty()).map(|(file, _)| *file).collect()
+}
+
+pub(super) fn inconsistency(files: u32, done: &ScanDone) -> Option<&'static str> {
+    let archives = done.archives.as_ref()?;
+    let mut not_excepted = incomplete(done);
+    for (file, _) in &done.excepted {
+        not_excepted.remove(file);
+    }
+    let count = u128::from(archives.files) + archives.listed.len() as u128;
+    if count > u128::from(files) || archives.listed.keys().any(|file| file.0 >= files) {
+        Some("archives are not files of the segment")
+    } else if not_excepted.len() as u64 > u64::from(done.matched) {
+        Some("an incomplete archive counts as clean")
+    } else {
+        None
+    }
+}

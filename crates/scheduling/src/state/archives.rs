@@ -1,0 +1,77 @@
+//! Applies rescans of archives, and restarts hunts when their corpus turns archives on or off.
+
+use std::sync::Arc;
+
+use types::{CorpusId, FileOrdinal, RulesetId, SegmentDescriptor, SegmentOrdinal};
+
+use super::State;
+use crate::{Event, ScanDone};
+
+/// The reason for rejecting a result from a worker of an older release. It is replicated state.
+pub(super) const WRONG_SETTING: &str = "the worker did not follow the corpus's archive setting; upgrade the worker";
+
+impl State {
+    pub(super) fn rescan_archives(
+        &mut self,
+        corpus: CorpusId,
+        ruleset: RulesetId,
+        requested: &[(SegmentOrdinal, Vec<FileOrdinal>)],
+        events: &mut Vec<Event>,
+    ) {
+        let (Some(stored), Some(version), Some(coverage)) = (
+            self.corpora.get(&corpus),
+            self.rulesets.get(&ruleset).map(|ruleset| ruleset.current().number),
+            self.coverage.get_mut(&(corpus, ruleset)).map(Arc::make_mut),
+        ) else {
+            return;
+        };
+        let segments = coverage.rescan_archives(requested, version, stored);
+        coverage.update_progress(version, stored, self.now);
+        events.push(Event::RescanScheduled { corpus, ruleset, segments });
+    }
+
+    /// Restarts the active hunts whose results do not match their corpus's setting.
+    ///
+    /// A paused or retired hunt keeps its receipt until it becomes active again.
+    pub(super) fn restart_switched_hunts(&mut self, events: &mut Vec<Event>) {
+        let switched = self.corpora().flat_map(|(id, corpus)| {
+            let hunts = self.active_hunts(id).filter(|(.., it)| it.opens_archives() != corpus.spec.archives.is_some());
+            hunts.map(move |(ruleset, version, _)| (id, ruleset, version))
+        });
+        for (corpus, ruleset, version) in switched.collect::<Vec<_>>() {
+            self.end_scans(corpus, ruleset, events);
+            let (Some(stored), Some(coverage)) =
+                (self.corpora.get(&corpus), self.coverage.get_mut(&(corpus, ruleset)).map(Arc::make_mut))
+            else {
+                continue;
+            };
+            coverage.set_opens_archives(stored.spec.archives.is_some());
+            let segments = coverage.discard_results(version, stored, self.now, self.now);
+            coverage.update_progress(version, stored, self.now);
+            events.push(Event::RescanScheduled { corpus, ruleset, segments });
+        }
+    }
+}
+
+/// Returns whether a result was produced with the right setting. A result that has only exceptions needs none.
+pub(super) fn follows_setting(opens_archives: bool, segment: &SegmentDescriptor, done: &ScanDone) -> bool {
+    match done.archives {
+        Some(_) => opens_archives,
+        None => !opens_archives || done.excepted.len() == segment.files as usize,
+    }
+}
+
+/// Checks that a result's archives are files of the segment, and that no incomplete one counts as clean.
+/// `done.excepted` must be sorted.
+pub(super) fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static str> {
+    let Some(archives) = &done.archives else { return Ok(()) };
+    let is_outside = archives.listed.last_key_value().is_some_and(|(file, _)| file.0 >= segment.files);
+    if is_outside || archives.files.saturating_add(archives.listed.len() as u64) > u64::from(segment.files) {
+        return Err("archives are not files of the segment");
+    }
+    let is_excepted = |file: &FileOrdinal| done.excepted.binary_search_by_key(file, |(file, _)| *file).is_ok();
+    if archives.incomplete().filter(|(file, _)| !is_excepted(file)).count() > done.matched as usize {
+        return Err("an incomplete archive counts as clean");
+    }
+    Ok(())
+}

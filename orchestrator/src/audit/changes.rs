@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use scheduling::{ApprovalCommand, Command, Priority, RescanScope, Ruleset, Share, State};
-use types::{CorpusId, CorpusSelection, CorpusSpec, Digest, RulesetId, RulesetVersion};
+use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, RulesetId, RulesetVersion};
 
 /// A name and a value.
 type Setting = (&'static str, String);
@@ -63,6 +63,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::AppendSegments { .. }
         | Command::SettleListing { .. }
         | Command::Repair { .. }
+        | Command::RescanArchives { .. }
         | Command::AllocateNode => String::new(),
     }
 }
@@ -98,7 +99,12 @@ fn corpus_settings(spec: &CorpusSpec) -> Vec<Setting> {
         ("datasets", list(&spec.datasets)),
         ("include", list(&spec.include)),
         ("exclude", list(&spec.exclude)),
+        ("archives", spec.archives.map_or_else(|| "off".to_owned(), archive_limits)),
     ]
+}
+
+fn archive_limits(ArchiveLimits { max_depth, max_members, max_total_bytes }: ArchiveLimits) -> String {
+    format!("[max_depth {max_depth}, max_members {max_members}, max_total_bytes {max_total_bytes}]")
 }
 
 fn share_settings(share: Share) -> Vec<Setting> {
@@ -107,7 +113,7 @@ fn share_settings(share: Share) -> Vec<Setting> {
 }
 
 fn created(settings: Vec<Setting>) -> String {
-    let settings = settings.into_iter().filter(|(_, value)| value != "[]");
+    let settings = settings.into_iter().filter(|(_, value)| value != "[]" && value != "off");
     settings.fold("created".to_owned(), |text, (name, value)| format!("{text}; {name} {value}"))
 }
 
@@ -159,6 +165,10 @@ mod tests {
         let spec = CorpusSpec { max_file_bytes: 9, exclude: vec!["*.exe".to_owned()], ..corpus.spec.clone() };
         assert_eq!(put(&corpus.key, &spec), "max_file_bytes 1 -> 9; exclude [] -> [*.exe]");
         assert_eq!(put(&corpus.key, &corpus.spec), "no change");
+        assert_eq!(
+            put(&corpus.key, &CorpusSpec { archives: Some(ArchiveLimits::DEFAULT), ..corpus.spec.clone() }),
+            "archives off -> [max_depth 8, max_members 100000, max_total_bytes 4294967296]"
+        );
         let new = CorpusKey { name: "new".parse().unwrap(), ..corpus.key.clone() };
         assert_eq!(
             put(&new, &CorpusSpec { listing_interval_ms: 5, ..spec }),

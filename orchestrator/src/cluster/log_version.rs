@@ -14,13 +14,15 @@ use std::{
 
 use futures::future::join_all;
 use protocol::v1::{self, cluster_client::ClusterClient};
-use scheduling::{NEWEST_FORMAT, State};
+use scheduling::{ARCHIVES_FORMAT, NEWEST_FORMAT, State};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 
 use super::{Member, Replica};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Limits how long a member that is down can delay a change that has a form for older members.
+const OPTIONAL_FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Log format required for results that list failed rules.
 const RULE_FAILURES_FORMAT: u32 = 2;
 /// Log format required for results that give reasons for unreadable files.
@@ -51,6 +53,11 @@ impl NegotiatedVersion {
 fn newest_in_log(in_state: u32, supported_by_all: u32) -> u32 {
     // Of the formats below 4, only 1 matters: releases that read 2 and 3 also read 4, and use it for their first grant.
     if in_state > 0 { in_state } else { supported_by_all.min(1) }
+}
+
+/// Returns the newest format that this node and the other members read. An unreachable member may run any release.
+fn oldest_format(others: impl IntoIterator<Item = Option<u32>>) -> u32 {
+    others.into_iter().map(Option::unwrap_or_default).fold(NEWEST_FORMAT, u32::min)
 }
 
 /// Queries the log formats that members can read.
@@ -86,6 +93,25 @@ impl LogVersions {
         Ok(())
     }
 
+    /// Returns whether every member promptly confirms that it can read `format`. Leader only.
+    pub(crate) async fn is_readable(&self, format: u32) -> bool {
+        matches!(timeout(OPTIONAL_FORMAT_TIMEOUT, self.require_format(format)).await, Ok(Ok(())))
+    }
+
+    /// Returns the newest format that every member can read, or 0 if that is unknown.
+    async fn common_format(&self) -> u32 {
+        let in_state = self.replica.view.read(State::format);
+        if in_state >= NEWEST_FORMAT {
+            return NEWEST_FORMAT;
+        }
+        if self.replica.ensure_leader().await.is_err() {
+            return 0;
+        }
+        let others = self.replica.members().into_iter().filter(|member| member.id != self.replica.identity.node_id);
+        let queries = others.map(|member| async move { self.query_format(&member).await });
+        oldest_format(join_all(queries).await).max(in_state)
+    }
+
     /// Checks that a joining node can read the existing log. Leader only. Fails with `FAILED_PRECONDITION` if it
     /// cannot, and with `UNAVAILABLE` if it is unreachable.
     pub(crate) async fn check_joining_node(&self, id: u64, address: &str) -> Result<(), Status> {
@@ -118,13 +144,14 @@ impl LogVersions {
     /// Removes the parts of a job result that an older member cannot read.
     pub(crate) fn downgrade_result(&self, settle: &mut v1::Settle) {
         let supports = |format| self.replica.view.read(|state| self.negotiated.supports(state, format));
-        if supports(REASONS_FORMAT) {
+        if supports(ARCHIVES_FORMAT) {
             return;
         }
-        let keeps_rule_failures = supports(RULE_FAILURES_FORMAT);
+        let (keeps_reasons, keeps_rule_failures) = (supports(REASONS_FORMAT), supports(RULE_FAILURES_FORMAT));
         for result in &mut settle.results {
             if let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict {
-                done.reasons.clear();
+                done.archives = None; // no corpus has archives on yet
+                done.reasons.retain(|_| keeps_reasons);
                 done.gaps = done.gaps.take().filter(|_| keeps_rule_failures);
             }
         }
@@ -137,10 +164,10 @@ impl LogVersions {
         (status.node_id == member.id).then_some(status.log_format)
     }
 
-    /// Keeps the [`NegotiatedVersion`] up to date, and calls `on_newest` after each poll in which all members support
-    /// the newest format. Members are polled until the log has an entry of that format, which every surviving member
-    /// can read. Never returns.
-    pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, on_newest: impl Fn() -> F) {
+    /// Keeps the [`NegotiatedVersion`] up to date, and calls `on_supported` after each poll in which all members support
+    /// `format`. Members are polled until the log has an entry of the newest format, which every surviving member can
+    /// read. Never returns.
+    pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, format: u32, on_supported: impl Fn() -> F) {
         let mut tick = interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
@@ -148,10 +175,10 @@ impl LogVersions {
             if !self.replica.raft.is_leader() {
                 tick.reset_after(LEADERSHIP_POLL_INTERVAL);
             }
-            let all_support_newest = self.replica.raft.is_leader() && self.require_format(NEWEST_FORMAT).await.is_ok();
-            self.negotiated.set(if all_support_newest { NEWEST_FORMAT } else { 0 });
-            if all_support_newest {
-                on_newest().await;
+            let common = if self.replica.raft.is_leader() { self.common_format().await } else { 0 };
+            self.negotiated.set(common);
+            if common >= format {
+                on_supported().await;
             }
         }
     }
@@ -167,6 +194,13 @@ mod tests {
         assert!(negotiated.supports(&state, 0) && !negotiated.supports(&state, 1));
         negotiated.set(NEWEST_FORMAT);
         assert!(negotiated.supports(&state, NEWEST_FORMAT));
+    }
+
+    #[test]
+    fn oldest_member_decides_the_format() {
+        assert_eq!(oldest_format([]), NEWEST_FORMAT);
+        assert_eq!(oldest_format([Some(NEWEST_FORMAT + 1), Some(6)]), 6);
+        assert_eq!(oldest_format([Some(NEWEST_FORMAT), None]), 0);
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The gRPC services. They validate requests and delegate to the driver or the state.
 
 mod approvals;
+mod archive_setting;
 mod cluster;
 mod findings;
 mod on_demand;

@@ -13,7 +13,7 @@ use scheduling::{RulesetState, State};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
-use types::{Digest, Name, Tenant};
+use types::{ArchiveLimits, Digest, Name, Tenant};
 
 use super::{first_message, worker::identify};
 use crate::{
@@ -61,7 +61,11 @@ impl on_demand_server::OnDemand for Service {
             self.0.read_audit.record_read(caller.audit_action("OnDemand/ScanFile"), &header.tenant, "", "").await?;
         }
         let tenant = header.tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let requests_archives = header.archives.is_some_and(|setting| setting.enabled);
         let order = self.0.replica.view.read(|state| build_order(state, &tenant, header, &self.0.storage.store))?;
+        let with_archives = order.corpora.iter().filter(|corpus| corpus.archives.is_some());
+        let with_archives: Vec<_> =
+            with_archives.filter_map(|corpus| Some(corpus.key.as_ref()?.name.clone())).collect();
         let sent_bytes = match &order.file {
             Some(scan_file_order::File::Sent(sent)) => sent.bytes,
             Some(_) | None => 0,
@@ -88,6 +92,12 @@ impl on_demand_server::OnDemand for Service {
         };
         match result {
             Some(scan_done_report::Result::Answer(response)) => {
+                if !assignment.opens_archives && (requests_archives || with_archives.contains(&response.corpus)) {
+                    return Err(Status::failed_precondition(format!(
+                        "worker {} runs an older release that cannot open archives; upgrade the workers",
+                        assignment.worker
+                    )));
+                }
                 Ok(Response::new(v1::ScanFileResponse { worker: assignment.worker.clone(), ..response }))
             }
             Some(scan_done_report::Result::Missing(message)) => Err(Status::not_found(message)),
@@ -103,14 +113,14 @@ impl on_demand_server::OnDemand for Service {
         self.0.replica.ensure_leader().await?;
         let (_, extensions, mut reports) = request.into_parts();
         let ready = first_message(&mut reports).await?.and_then(|first| first.report);
-        let Some(v1::scan_report::Report::Ready(v1::ScanReady { worker })) = ready else {
+        let Some(v1::scan_report::Report::Ready(v1::ScanReady { worker, opens_archives })) = ready else {
             return Err(Status::invalid_argument("expected ScanReady as the first message"));
         };
         let (_, tenant) = identify(&extensions, &worker)?;
         let (orders, inbox) = mpsc::channel(ORDER_QUEUE_CAPACITY);
         let node = Arc::clone(&self.0);
         self.0.tasks.spawn(async move {
-            let stream = node.on_demand.register(worker, tenant, orders);
+            let stream = node.on_demand.register(worker, tenant, opens_archives, orders);
             let receive = async {
                 while let Ok(Some(v1::ScanReport { report })) = reports.message().await {
                     if let Some(v1::scan_report::Report::Done(done)) = report {
@@ -183,7 +193,8 @@ fn build_order(
     header: v1::ScanFileWish,
     store: &store::Store,
 ) -> Result<v1::ScanFileOrder, Status> {
-    let v1::ScanFileWish { tenant: _, rulesets, file } = header;
+    let v1::ScanFileWish { tenant: _, rulesets, file, archives } = header;
+    let archives = archives.map_or(Ok(Some(ArchiveLimits::DEFAULT)), v1::ArchiveSetting::to_limits)?.map(Into::into);
     let file = match file.ok_or_else(ConvertError::missing("file"))? {
         scan_file_wish::File::Sent(sent) if sent.bytes > MAX_FILE_BYTES => {
             return Err(Status::invalid_argument(format!(
@@ -206,7 +217,7 @@ fn build_order(
     };
     let targets = targets(state, tenant, rulesets)?;
     let (storage_url, storage_marker) = (store.url().to_owned(), store.marker().unwrap_or_default().to_owned());
-    Ok(v1::ScanFileOrder { storage_url, storage_marker, targets, corpora, file: Some(file) })
+    Ok(v1::ScanFileOrder { storage_url, storage_marker, targets, corpora, file: Some(file), archives })
 }
 
 fn targets(state: &State, tenant: &Tenant, requested: Vec<String>) -> Result<Vec<v1::ScanTarget>, Status> {
@@ -250,7 +261,7 @@ mod tests {
     #[tokio::test]
     async fn endless_upload_times_out() {
         let (dispatcher, (orders, mut inbox)) = (Dispatcher::default(), mpsc::channel(ORDER_QUEUE_CAPACITY));
-        let _stream = dispatcher.register("w".to_owned(), None, orders);
+        let _stream = dispatcher.register("w".to_owned(), None, true, orders);
         let (assignment, _result) = dispatcher.assign(&Tenant::default(), &[]).await.unwrap();
         let empty_chunk = || Ok(v1::ScanFileRequest { part: Some(scan_file_request::Part::Chunk(Vec::new())) });
         let mut parts = stream::repeat_with(empty_chunk);

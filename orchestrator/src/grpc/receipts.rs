@@ -103,7 +103,7 @@ struct Reader {
 impl Reader {
     /// Returns the details of one segment, or `None` if every file has a result from every rule.
     async fn segment(&mut self, state: &State, result_id: ResultId) -> Option<v1::ReadExceptionsResponse> {
-        let segment = views::exceptions(state, self.store.url(), result_id)?;
+        let segment = views::exceptions(state, self.store.url(), result_id, self.with_gaps)?;
         let mut message = v1::ReadExceptionsResponse::default();
         let mut errors = BTreeSet::new();
         if self.with_gaps {
@@ -115,7 +115,8 @@ impl Reader {
             let gone: BTreeSet<u32> = corpus.gone_of(result_id.1).map(|file| file.0).collect();
             message.gaps.retain(|gap| excepted.contains(&gap.file) || !gone.contains(&gap.file));
         }
-        let files: BTreeSet<u32> = message.gaps.iter().map(|gap| gap.file).chain(excepted).collect();
+        let archives = segment.archives.iter().map(|archive| archive.file);
+        let files: BTreeSet<u32> = message.gaps.iter().map(|gap| gap.file).chain(excepted).chain(archives).collect();
         if !files.is_empty() {
             match self.manifest(&corpus.segment(result_id.1)?.manifest).await {
                 Ok(manifest) => {

@@ -9,12 +9,12 @@ use protocol::{
     ConvertError,
     v1::{self, scan_server},
 };
-use scheduling::{Command, Event, Priority, RescanScope, RulesetState, State, location};
+use scheduling::{Command, Event, Priority, RescanScope, RulesetState, location};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use types::{CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetId, RulesetKey, SegmentOrdinal, Timestamp};
 
-use super::{findings, ruleset, views};
+use super::{archive_setting, findings, ruleset, views};
 use crate::{audit, auth::admit, maintenance::rescan, node::Node, storage::artifacts};
 
 /// Default size limit of a corpus. Larger files get the outcome `too_large`.
@@ -49,8 +49,16 @@ impl scan_server::Scan for Service {
         request: Request<v1::PutCorpusRequest>,
     ) -> Result<Response<v1::PutCorpusResponse>, Status> {
         let (caller, request) = admit(request)?;
-        let v1::PutCorpusRequest { key, url, max_file_bytes, listing_interval_ms, datasets, include, exclude } =
-            request;
+        let v1::PutCorpusRequest {
+            key,
+            url,
+            max_file_bytes,
+            listing_interval_ms,
+            datasets,
+            include,
+            exclude,
+            archives,
+        } = request;
         check_patterns("include", &include)?;
         check_patterns("exclude", &exclude)?;
         let key = CorpusKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
@@ -60,6 +68,10 @@ impl scan_server::Scan for Service {
                 "files of more than {MAX_FILE_BYTES_LIMIT} bytes cannot be scanned; choose a smaller limit"
             )));
         }
+        // The setting that a corpus keeps must not be read from an outdated state.
+        self.0.replica.ensure_leader().await?;
+        let before = self.0.replica.view.read(|state| Some(state.corpus(state.corpus_id(&key)?)?.spec.clone()));
+        let archives = archive_setting::resolve(&self.0.log_versions, archives, before.as_ref()).await?;
         let or = |value: u64, default: u64| if value == 0 { default } else { value };
         let spec = CorpusSpec {
             url,
@@ -68,12 +80,12 @@ impl scan_server::Scan for Service {
             datasets: protocol::names("datasets", datasets)?,
             include,
             exclude,
+            archives,
         };
         let action = caller.audit_action("Scan/PutCorpus").about(&key.tenant, &key.name);
         let dataset_notes = self.0.dataset_warnings.for_datasets(&key.tenant, &spec.datasets);
-        let limit = spec.max_file_bytes;
-        let limit_before = |state: &State| Some(state.corpus(state.corpus_id(&key)?)?.spec.max_file_bytes);
-        let is_raised = self.0.replica.view.read(limit_before).is_some_and(|before| before < limit);
+        let is_raised = before.as_ref().is_some_and(|before| before.max_file_bytes < spec.max_file_bytes);
+        let has_other_limits = is_raised || before.is_some_and(|before| before.archives != archives);
         let command = self.0.approvals.put_corpus_command(&caller, &action, key, spec).await?;
         let events = self.0.proposer.propose(command, Some(action)).await?;
         let put = events.iter().find_map(|event| match event {
@@ -81,10 +93,13 @@ impl scan_server::Scan for Service {
             _ => None,
         });
         let (id, created) = put.ok_or_else(|| Status::internal("the command did not create or update the corpus"))?;
+        if has_other_limits {
+            self.0.rescans.rescan_archives(CorpusId(id)).await;
+        }
         if is_raised {
             self.0.rescans.rescan_too_large(CorpusId(id)).await;
         }
-        Ok(Response::new(v1::PutCorpusResponse { id, created, dataset_notes }))
+        Ok(Response::new(v1::PutCorpusResponse { id, created, dataset_notes, archives: Some(archives.into()) }))
     }
 
     async fn delete_corpus(
@@ -287,6 +302,7 @@ impl scan_server::Scan for Service {
         let (index, state) = self.0.replica.view.freeze();
         let mut response = views::hunts(index, &state, &tenant, include_superseded);
         views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
+        views::flag_outdated_workers(&state, &self.0.metrics.sessions, &mut response.hunts);
         Ok(Response::new(response))
     }
 
@@ -315,7 +331,8 @@ impl scan_server::Scan for Service {
                     return Some((Err(status), (node, applied, false)));
                 }
                 let (index, state) = node.replica.view.freeze();
-                let hunts = views::hunts(index, &state, &tenant, include_superseded);
+                let mut hunts = views::hunts(index, &state, &tenant, include_superseded);
+                views::flag_outdated_workers(&state, &node.metrics.sessions, &mut hunts.hunts);
                 Some((Ok(hunts), (node, applied, false)))
             }
         });
@@ -363,7 +380,7 @@ impl scan_server::Scan for Service {
         self.0.replica.ensure_leader().await?;
         let ((_, state), store) = (self.0.replica.view.freeze(), self.0.storage.store.clone());
         let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
-        let segments = ids.into_iter().filter_map(move |id| views::exceptions(&state, store.url(), id));
+        let segments = ids.into_iter().filter_map(move |id| views::exceptions(&state, store.url(), id, false));
         Ok(Response::new(stream::iter(segments.map(Ok)).boxed()))
     }
 

@@ -1,6 +1,9 @@
 //! Converts the state to response messages.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use protocol::v1;
 use scheduling::{
@@ -13,6 +16,7 @@ use types::{CorpusId, CorpusSelection, RuleFailures, RulesetId, SegmentOrdinal, 
 use crate::{
     cluster::Member,
     leader::{dataset_warnings::DatasetWarnings, job},
+    metrics::Sessions,
     node::Node,
 };
 
@@ -151,6 +155,7 @@ pub(crate) fn corpus(id: CorpusId, corpus: &Corpus, warnings: &DatasetWarnings) 
         include: corpus.spec.include.clone(),
         exclude: corpus.spec.exclude.clone(),
         dataset_notes: warnings.for_datasets(&corpus.key.tenant, &corpus.spec.datasets),
+        archives: corpus.spec.archives.map(Into::into),
     }
 }
 
@@ -214,6 +219,17 @@ pub(crate) fn explain_waits(state: &State, now: Timestamp, hunts: &mut [v1::Hunt
     }
 }
 
+/// Flags the running hunts that wait because none of their workers can open archives.
+pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &mut [v1::Hunt]) {
+    let mut by_tenant = BTreeMap::new();
+    for hunt in hunts.iter_mut().filter(|hunt| hunt.state() == v1::HuntState::Running) {
+        if let Some(corpus) = state.corpus(CorpusId(hunt.corpus_id)).filter(|corpus| corpus.spec.archives.is_some()) {
+            let are_outdated = || sessions.are_all_outdated(state.sessions().map(|(id, _)| id), &corpus.key.tenant);
+            hunt.needs_newer_workers = *by_tenant.entry(&corpus.key.tenant).or_insert_with(are_outdated);
+        }
+    }
+}
+
 fn hunt(hunt: HuntView) -> v1::Hunt {
     let state = match hunt.state {
         HuntState::Running => v1::HuntState::Running,
@@ -246,6 +262,8 @@ fn hunt(hunt: HuntView) -> v1::Hunt {
         gaps: rule_failures(hunt.rule_failures),
         retries: None,
         worker_share: None,
+        archives: Some(hunt.archives.into()),
+        needs_newer_workers: false,
     }
 }
 
@@ -316,8 +334,13 @@ pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) ->
 }
 
 /// Returns a segment's files that have no result, for the latest ruleset version that has finished scanning the
-/// segment.
-pub(crate) fn exceptions(state: &State, storage_url: &str, result_id: ResultId) -> Option<v1::SegmentExceptions> {
+/// segment. `with_findings` adds what only readers of findings may see: archives that matched, and member names.
+pub(crate) fn exceptions(
+    state: &State,
+    storage_url: &str,
+    result_id: ResultId,
+    with_findings: bool,
+) -> Option<v1::SegmentExceptions> {
     let (corpus_id, segment, ruleset_id) = result_id;
     let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);
     let coverage = state.coverage(corpus_id, ruleset_id)?;
@@ -335,7 +358,24 @@ pub(crate) fn exceptions(state: &State, storage_url: &str, result_id: ResultId) 
             .collect(),
         last_error: coverage.abandon_reason(segment).unwrap_or_default().to_owned(),
         storage_url: storage_url.to_owned(),
+        archives: incomplete_archives(coverage, segment, with_findings),
     })
+}
+
+fn incomplete_archives(
+    coverage: &Coverage,
+    segment: SegmentOrdinal,
+    with_findings: bool,
+) -> Vec<v1::IncompleteArchive> {
+    let Some(archives) = coverage.archives_of(segment) else { return Vec::new() };
+    let excepted: BTreeSet<_> = coverage.excepted_of(segment).map(|(file, _)| file).collect();
+    let visible = archives.incomplete().filter(|(file, _)| with_findings || excepted.contains(file));
+    let archives = visible.map(|(file, archive)| v1::IncompleteArchive {
+        file: file.0,
+        problems: archive.problems.iter().copied().map(protocol::problem_number).collect(),
+        detail: if with_findings { archive.detail.clone() } else { String::new() },
+    });
+    archives.collect()
 }
 
 /// Returns each tenant's fair-share settings and current number of jobs.

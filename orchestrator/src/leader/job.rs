@@ -46,6 +46,7 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
     let ruleset = state.ruleset(target.ruleset)?;
     let coverage = state.coverage(corpus, target.ruleset)?;
     let prior = coverage.findings_of(segment);
+    let repeated = coverage.files_to_repeat(segment, target, state.corpus(corpus)?);
     Some(v1::ScanTarget {
         ruleset_id: target.ruleset.0,
         ruleset: Some((&ruleset.key).into()),
@@ -53,7 +54,9 @@ fn scan_target(state: &State, corpus: CorpusId, segment: SegmentOrdinal, target:
         to: version_ref(ruleset, target.to),
         prior: prior.map(|object| v1::FindingsRef { version: object.version.0, lease: Some(object.lease.into()) }),
         prior_has_gaps: coverage.rule_failures_of(segment) > 0,
-        excepted: coverage.excepted_of(segment).map(|(file, _)| file.0).collect(),
+        excepted: repeated.iter().map(|file| file.0).collect(),
+        archives: coverage.archives_of(segment).cloned().map(Into::into),
+        kept: coverage.excepted_of(segment).filter(|(file, _)| !repeated.contains(file)).map(Into::into).collect(),
     })
 }
 
@@ -80,5 +83,6 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         include: corpus.spec.include.clone(),
         exclude: corpus.spec.exclude.clone(),
         mounts: corpus.listing.mounts.iter().take(1).cloned().map(Into::into).collect(),
+        archives: corpus.spec.archives.map(Into::into),
     })
 }

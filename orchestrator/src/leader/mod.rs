@@ -10,6 +10,7 @@
 //! Runs on every node and is idle on followers. It holds only soft state: a new leader rebuilds it from the replicated
 //! state and restarts every session's TTL.
 
+mod archives;
 pub(crate) mod dataset_warnings;
 pub(crate) mod job;
 mod listing;

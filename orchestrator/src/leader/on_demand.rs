@@ -52,6 +52,7 @@ struct Worker {
     name: String,
     /// The only tenant that the worker serves, if the worker is restricted to one.
     tenant: Option<Tenant>,
+    opens_archives: bool,
     orders: OrderSender,
     /// The current request's ID and the channel for its result.
     current: Option<(u64, oneshot::Sender<v1::scan_done_report::Result>)>,
@@ -77,21 +78,29 @@ pub(crate) struct Assignment<'d> {
     stream: u64,
     order: u64,
     pub(crate) worker: String,
+    pub(crate) opens_archives: bool,
     orders: OrderSender,
 }
 
 impl Dispatcher {
-    pub(crate) fn register(&self, name: String, tenant: Option<Tenant>, orders: OrderSender) -> Registration<'_> {
+    pub(crate) fn register(
+        &self,
+        name: String,
+        tenant: Option<Tenant>,
+        opens_archives: bool,
+        orders: OrderSender,
+    ) -> Registration<'_> {
         let mut inner = self.lock();
         inner.last_id += 1;
         let stream = inner.last_id;
-        inner.workers.insert(stream, Worker { name, tenant, orders, current: None, rules: Vec::new() });
+        inner.workers.insert(stream, Worker { name, tenant, opens_archives, orders, current: None, rules: Vec::new() });
         drop(inner);
         self.freed.notify_waiters();
         Registration { dispatcher: self, stream }
     }
 
-    /// Waits for a free worker that serves the tenant, preferring one whose scanner has compiled these rules.
+    /// Waits for a free worker that serves the tenant, preferring one whose scanner has compiled these rules. A worker
+    /// that cannot open archives is chosen only if no other serves the tenant.
     pub(crate) async fn assign(
         &self,
         tenant: &Tenant,
@@ -116,7 +125,9 @@ impl Dispatcher {
     fn try_assign(&self, tenant: &Tenant, rules: &[Digest]) -> Option<(Assignment<'_>, ResultReceiver)> {
         let mut inner = self.lock();
         let order = inner.last_id + 1;
-        let free = inner.workers.iter_mut().filter(|(_, worker)| worker.current.is_none() && worker.serves(tenant));
+        let opens_archives = inner.workers.values().any(|worker| worker.opens_archives && worker.serves(tenant));
+        let is_eligible = |worker: &Worker| worker.serves(tenant) && worker.opens_archives == opens_archives;
+        let free = inner.workers.iter_mut().filter(|(_, worker)| worker.current.is_none() && is_eligible(worker));
         let rank = |worker: &Worker| (worker.rules == rules, worker.tenant.is_some(), worker.rules.is_empty());
         let (stream, worker) = free.max_by_key(|(_, worker)| rank(worker))?;
         let (reply, receiver) = oneshot::channel();
@@ -124,7 +135,7 @@ impl Dispatcher {
         worker.rules = rules.to_vec();
         let (stream, worker, orders) = (*stream, worker.name.clone(), worker.orders.clone());
         inner.last_id = order;
-        Some((Assignment { dispatcher: self, stream, order, worker, orders }, receiver))
+        Some((Assignment { dispatcher: self, stream, order, worker, opens_archives, orders }, receiver))
     }
 
     /// Ignores poisoning: each change is a single assignment, so the data stays consistent.
@@ -202,7 +213,7 @@ mod tests {
 
     fn worker<'d>(dispatcher: &'d Dispatcher, name: &str) -> (Registration<'d>, mpsc::Receiver<v1::ScanOrder>) {
         let (orders, inbox) = mpsc::channel(8);
-        (dispatcher.register(name.to_owned(), None, orders), inbox)
+        (dispatcher.register(name.to_owned(), None, true, orders), inbox)
     }
 
     fn missing(order: u64) -> v1::ScanDoneReport {
@@ -243,11 +254,22 @@ mod tests {
     fn worker_of_one_tenant_scans_only_that_tenants_files() {
         let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
         let red: Tenant = "red".parse().unwrap();
-        let _dedicated = dispatcher.register("dedicated".to_owned(), Some(red.clone()), orders);
+        let _dedicated = dispatcher.register("dedicated".to_owned(), Some(red.clone()), true, orders);
         assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none());
         let _shared = worker(&dispatcher, "shared");
         assert_eq!(dispatcher.try_assign(&red, &[]).unwrap().0.worker, "dedicated");
         assert_eq!(dispatcher.try_assign(&Tenant::default(), &[]).unwrap().0.worker, "shared");
+    }
+
+    #[test]
+    fn older_worker_is_used_only_if_there_is_no_other() {
+        let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
+        let _older = dispatcher.register("older".to_owned(), None, false, orders);
+        assert!(!dispatcher.try_assign(&Tenant::default(), &[]).unwrap().0.opens_archives);
+        let _newer = worker(&dispatcher, "newer");
+        let (busy, _result) = dispatcher.try_assign(&Tenant::default(), &[]).unwrap();
+        assert_eq!(busy.worker, "newer");
+        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none());
     }
 
     #[tokio::test]

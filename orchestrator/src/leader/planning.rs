@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use scheduling::{Command, DueRechecks, Event, Grant, Planner, Rechecks, RescanScope, Reservations, State};
-use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp};
+use scheduling::{
+    ArchiveRescans, Command, DueRechecks, Event, Grant, Planner, Rechecks, RescanScope, Reservations, State,
+};
+use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp, Unpacker};
 
-use super::{listing, sessions::Sessions};
+use super::{archives, listing, sessions::Sessions};
 use crate::cluster::log_version::NegotiatedVersion;
 
 /// First log format with the compact encoding of grants and results.
@@ -15,6 +17,7 @@ pub(super) struct Planning {
     planner: Planner,
     reservations: Reservations,
     rechecks: Rechecks,
+    archive_rescans: ArchiveRescans,
     format: Arc<NegotiatedVersion>,
     /// True if the planner may be able to grant more than in its last run.
     replan: bool,
@@ -22,8 +25,8 @@ pub(super) struct Planning {
 
 impl Planning {
     pub(super) fn new(state: &State, format: Arc<NegotiatedVersion>) -> Self {
-        let (reservations, rechecks) = Default::default();
-        Self { planner: Planner::from_state(state), reservations, rechecks, format, replan: true }
+        let (reservations, rechecks, archive_rescans) = Default::default();
+        Self { planner: Planner::from_state(state), reservations, rechecks, archive_rescans, format, replan: true }
     }
 
     /// Makes the next call to `plan` run the planner.
@@ -31,9 +34,23 @@ impl Planning {
         self.replan = true;
     }
 
-    /// Restricts a session to the jobs of one tenant, or lifts the restriction.
-    pub(super) fn dedicate(&mut self, session: SessionId, tenant: Option<Tenant>) {
-        self.planner.dedicate(session, tenant);
+    /// Records which jobs a session's worker can run: those of one tenant or of all, and with or without archives.
+    pub(super) fn attach(&mut self, session: SessionId, tenant: Option<Tenant>, unpacker: Option<Unpacker>) {
+        self.planner.dedicate(session, tenant.clone());
+        self.planner.set_opens_archives(session, unpacker.is_some());
+        self.archive_rescans.attach(session, tenant, unpacker);
+    }
+
+    /// Updates the formats and passwords of a session's worker.
+    pub(super) fn announce(&mut self, session: SessionId, unpacker: Unpacker) {
+        self.planner.set_opens_archives(session, true);
+        self.archive_rescans.announce(session, unpacker);
+        self.replan = true;
+    }
+
+    /// Returns the rescans of archives that are due. Their format is in the log already if a corpus has archives on.
+    pub(super) fn archive_rescans(&mut self, state: &State) -> Vec<Command> {
+        self.archive_rescans.take_due(state)
     }
 
     /// Returns commands that assign jobs to free workers, each with its grants. Returns nothing if nothing has changed
@@ -88,6 +105,7 @@ impl Planning {
         if let Command::AppendSegments { gone, .. } = &mut command {
             self.rechecks.defer_recent(state, lease, gone);
         }
+        archives::keep_reasons(state, &mut command);
         self.compact(state, lease, listing::oldest_form(state, &self.format, command))
     }
 
@@ -121,6 +139,7 @@ impl Planning {
     pub(super) fn on_event(&mut self, state: &State, event: &Event) {
         self.planner.on_event(state, event);
         self.rechecks.on_event(state, event);
+        self.archive_rescans.on_event(state, event);
     }
 }
 

@@ -78,7 +78,8 @@ impl LeaderState {
         to_worker: ToWorker,
         reply: oneshot::Sender<Result<Attached, Error>>,
     ) {
-        let v1::Hello { worker, resume, holding, program_version: _, piece_format: _ } = &registration.hello;
+        let v1::Hello { worker, resume, holding, program_version: _, piece_format: _, unpacker: _ } =
+            &registration.hello;
         let resumed = resume.map(SessionId::from).filter(|session| !self.sessions.is_ending(*session));
         // Check the name too: after a restore, the same session ID may have been issued to another worker.
         let is_owned = |session: &&Session| session.worker == *worker;
@@ -132,7 +133,8 @@ impl LeaderState {
         });
         self.work_stealing.attach(attached.session, hello.piece_format, tenant.clone());
         self.metrics.sessions.set_tenant(attached.session, tenant.clone());
-        self.planning.dedicate(attached.session, tenant);
+        self.metrics.sessions.set_opens_archives(attached.session, hello.unpacker.is_some());
+        self.planning.attach(attached.session, tenant, hello.unpacker.map(Into::into));
         self.sessions.attach(attached, to_worker, Instant::now());
         self.sessions.send(attached.session, welcome);
         drop(reply.send(Ok(attached))); // if the stream broke, the worker resumes later
@@ -146,6 +148,10 @@ impl LeaderState {
         match message {
             worker_message::Message::Ask(v1::Ask { jobs }) => self.add_credits(from.session, jobs),
             worker_message::Message::Goodbye(v1::Goodbye {}) => self.end_sessions([from.session]),
+            worker_message::Message::Unpacker(unpacker) => {
+                self.metrics.sessions.set_opens_archives(from.session, true);
+                self.planning.announce(from.session, unpacker.into());
+            }
             worker_message::Message::PieceOffer(offer) => {
                 let now = view.time();
                 view.read(|state| self.work_stealing.on_offer(state, now, &mut self.sessions, from.session, offer));
@@ -231,12 +237,14 @@ impl LeaderState {
         view.read(|state| self.work_stealing.tick(state, now, &mut self.sessions));
     }
 
-    /// Starts the listings and scans needed to recheck missing files.
+    /// Starts the listings and scans needed to recheck missing files, and the rescans of archives.
     pub(crate) fn recheck(&mut self, view: &StateView) {
         let now = view.time();
         if let Some(command) = view.read(|state| self.planning.recheck(state, now)) {
             self.queue.push_back((command, Origin::Driver));
         }
+        let rescans = view.read(|state| self.planning.archive_rescans(state));
+        self.queue.extend(rescans.into_iter().map(|command| (command, Origin::Driver)));
     }
 
     /// Builds the next log entry from the queued commands and from grants for free slots.

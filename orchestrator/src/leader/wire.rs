@@ -33,6 +33,7 @@ pub(super) fn request(message: Message) -> Option<Request> {
         | Message::Goodbye(_)
         | Message::PieceOffer(_)
         | Message::PieceDone(_)
+        | Message::Unpacker(_)
         | Message::SurveyedDatasets(_) => return None,
     };
     let command = command.map_err(|error| tonic::Status::from(error).message().to_owned());
@@ -94,6 +95,7 @@ fn ruleset_result(result: v1::RulesetResult) -> Result<RulesetResult, ConvertErr
                 excepted,
                 scanned_bytes: done.scanned_bytes,
                 rule_failures: done.gaps.map(rule_failures).unwrap_or_default(),
+                archives: done.archives.map(TryFrom::try_from).transpose()?,
             })
         }
         v1::ruleset_result::Verdict::Failed(reason) => AttemptResult::Failed { reason: truncate(reason) },

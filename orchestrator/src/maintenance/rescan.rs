@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use scheduling::{AuditAction, Command, Event, RescanScope, RulesetState, State};
+use scheduling::{ArchiveRescans, AuditAction, Command, Event, RescanScope, RulesetState, State};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 use types::{CorpusId, CorpusKey, Exception, RulesetId, RulesetKey};
@@ -70,6 +70,18 @@ impl Rescans {
         if let Err(status) = self.request(hunts, scope, None).await {
             let error = status.message();
             tracing::warn!(%corpus, error, "failed to rescan too_large files; run `dragnet hunt rescan --exceptions`");
+        }
+    }
+
+    /// Rescans the archives that reached a limit which was just raised. The driver would do so within a tick, but the
+    /// caller must not see the hunts as caught up until then.
+    pub(crate) async fn rescan_archives(&self, corpus: CorpusId) {
+        let (_, state) = self.replica.view.freeze();
+        for command in ArchiveRescans::due_by_limits(&state, corpus) {
+            if let Err(status) = self.proposer.propose(command, None).await {
+                tracing::debug!(%corpus, error = status.message(), "failed to rescan archives; the driver will do so");
+                return;
+            }
         }
     }
 

@@ -9,7 +9,8 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
     registry::Registry,
 };
-use scheduling::{PendingWork, WorkClass};
+use scheduling::{HuntState, PendingWork, State, WorkClass};
+use types::{ArchiveProblem, ArchiveTotals};
 
 use crate::node::Node;
 
@@ -106,6 +107,7 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
         "Objects that this node found missing or corrupt",
         node.storage.damage.found_total(),
     )?;
+    archives(&state, out)?;
     let pending = limit_tenants(state.pending_work());
     let mut family = |name: &str, help: &str, value: fn(&PendingWork) -> u64| {
         let series: Vec<_> = pending
@@ -117,6 +119,16 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     family("backlog_segments", "Pending segments that are not leased", |work| work.segments)?;
     family("backlog_files", "Files in pending segments that are not leased", |work| work.files)?;
     family("backlog_bytes", "Bytes in pending segments that are not leased", |work| work.bytes)
+}
+
+fn archives(state: &State, out: &mut MetricWriter<'_>) -> fmt::Result {
+    let mut totals = ArchiveTotals::default();
+    let active = state.hunts().filter(|hunt| matches!(hunt.state, HuntState::Running | HuntState::CaughtUp));
+    active.for_each(|hunt| totals.merge(&hunt.archives));
+    out.gauge("archives", "Stored archives that were opened, summed over active hunts", totals.files)?;
+    let files = |problem| totals.problems.get(&problem).copied().unwrap_or(0);
+    let series = ArchiveProblem::ALL.map(|problem| ([("problem", problem.as_str())], files(problem)));
+    out.family("incomplete_archives", "Stored archives that were not fully scanned, summed over active hunts", &series)
 }
 
 /// Keeps the first [`MAX_TENANTS`] tenants by name, and sums the rest as `other`.

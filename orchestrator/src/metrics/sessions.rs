@@ -1,7 +1,7 @@
 //! Tracks the throughput of each worker session on the leader.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -19,6 +19,8 @@ pub(crate) struct Sessions {
     totals: Mutex<BTreeMap<SessionId, Totals>>,
     /// The tenant of each session whose worker serves a single tenant.
     tenants: Mutex<BTreeMap<SessionId, Tenant>>,
+    /// The sessions whose workers cannot open archives.
+    outdated: Mutex<BTreeSet<SessionId>>,
 }
 
 #[derive(Debug)]
@@ -59,6 +61,7 @@ impl Sessions {
     pub(crate) fn remove(&self, session: SessionId) {
         self.lock().remove(&session);
         self.set_tenant(session, None);
+        self.outdated().remove(&session);
     }
 
     pub(crate) fn set_tenant(&self, session: SessionId, tenant: Option<Tenant>) {
@@ -76,10 +79,30 @@ impl Sessions {
         self.tenants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn set_opens_archives(&self, session: SessionId, opens_archives: bool) {
+        if opens_archives {
+            self.outdated().remove(&session);
+        } else {
+            self.outdated().insert(session);
+        }
+    }
+
+    /// Returns whether some of `sessions` serve the tenant, and none of those can open archives.
+    pub(crate) fn are_all_outdated(&self, sessions: impl Iterator<Item = SessionId>, tenant: &Tenant) -> bool {
+        let (tenants, outdated) = (self.tenants(), self.outdated());
+        let mut serving = sessions.filter(|session| tenants.get(session).is_none_or(|own| own == tenant)).peekable();
+        !outdated.is_empty() && serving.peek().is_some() && serving.all(|session| outdated.contains(&session))
+    }
+
+    fn outdated(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+        self.outdated.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Resets all sessions after a change of leadership.
     pub(crate) fn clear(&self) {
         self.lock().clear();
         self.tenants().clear();
+        self.outdated().clear();
     }
 
     pub(crate) fn throughput(&self, session: SessionId) -> Throughput {

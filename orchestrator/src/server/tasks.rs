@@ -55,7 +55,9 @@ impl Tasks {
                 fatal = snapshot_policy::snapshot_loop(&replica, &config) => Err(Error::raft(fatal)),
             }
         });
-        self.spawn_job(node, |node| async move { node.log_versions.negotiate_loop(|| node.approvals.migrate()).await });
+        self.spawn_job(node, |node| async move {
+            node.log_versions.negotiate_loop(scheduling::APPROVALS_FORMAT, || node.approvals.migrate()).await
+        });
         self.spawn_job(node, |node| async move { node.membership.finish_changes().await });
         self.spawn_job(node, |node| async move { node.audit.run(&node.storage.store).await });
     }

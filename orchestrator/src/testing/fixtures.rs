@@ -48,6 +48,7 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
             datasets: Vec::new(),
             include: Vec::new(),
             exclude: Vec::new(),
+            archives: None,
         };
         let key = CorpusKey { tenant: owner.clone(), name: name.clone() };
         let Some(Event::CorpusPut { corpus, .. }) = commit(Command::PutCorpus { key, spec }) else { panic!() };

@@ -24,6 +24,8 @@ pub(crate) fn script(cluster: &Cluster, name: &str, ledger: &Arc<Mutex<Ledger>>)
         segments: SEGMENTS,
         files: FILES,
         exception: v1::FileException::TimedOut,
+        unpacker: Some(v1::Unpacker { formats_version: 1, passwords_id: 0 }),
+        archive_problem: None,
         ledger: Arc::clone(ledger),
     }
 }

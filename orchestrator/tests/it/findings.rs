@@ -23,6 +23,8 @@ async fn with_findings() -> (Cluster, FakeWorker, Vec<v1::FindingsObject>) {
         segments: 2,
         files: 3,
         exception: v1::FileException::TimedOut,
+        unpacker: Some(v1::Unpacker { formats_version: 1, passwords_id: 0 }),
+        archive_problem: None,
         ledger: std::sync::Arc::default(),
     };
     let worker = FakeWorker::start(script);

@@ -35,6 +35,8 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
         cluster.put_ruleset(&format!("rules-{number}"), &format!("rule r{number} {{condition: true}}")).await;
         check_complete(&cluster, &ledger, number + 1).await;
         let result = try_new_commands(&cluster).await;
+        let is_off = cluster.corpora().await.iter().all(|corpus| corpus.archives.is_none());
+        assert!(is_off, "a corpus from before the upgrade keeps its behaviour");
         cluster.check_replicas_agree().await;
         let Some(next) = usize::try_from(number).ok().filter(|next| *next < 3) else {
             return assert_eq!(result, [true; 2], "every member now supports the new commands");

@@ -32,6 +32,10 @@ pub(crate) struct Script {
     pub(crate) files: u32,
     /// The outcome of the first file of each segment.
     pub(crate) exception: v1::FileException,
+    /// `None` for a worker of a release that cannot open archives.
+    pub(crate) unpacker: Option<v1::Unpacker>,
+    /// The problem of the second file of each segment, which is an archive that matches.
+    pub(crate) archive_problem: Option<v1::ArchiveProblem>,
     pub(crate) ledger: Arc<Mutex<Ledger>>,
 }
 
@@ -88,6 +92,7 @@ async fn run_stream(
         holding: unacknowledged.values().map(|(_, job)| job.lease).collect(),
         program_version: "test".to_owned(),
         piece_format: String::new(),
+        unpacker: script.unpacker,
     });
     send(&to_leader, hello).await;
     let mut client = WorkerClient::new(channel(address).unwrap());
@@ -164,8 +169,13 @@ impl JobHolder {
     /// Opens a session with the leader at `address` and waits for a job.
     pub(crate) async fn start(address: &str) -> Self {
         let (to_leader, outgoing) = mpsc::channel(16);
-        let hello =
-            v1::Hello { worker: "holder".to_owned(), program_version: "test".to_owned(), ..v1::Hello::default() };
+        let unpacker = Some(v1::Unpacker { formats_version: 1, passwords_id: 0 });
+        let hello = v1::Hello {
+            worker: "holder".to_owned(),
+            program_version: "test".to_owned(),
+            unpacker,
+            ..v1::Hello::default()
+        };
         send(&to_leader, worker_message::Message::Hello(hello)).await;
         send(&to_leader, worker_message::Message::Ask(v1::Ask { jobs: 1 })).await;
         let mut client = WorkerClient::new(channel(address).unwrap());
@@ -205,14 +215,29 @@ async fn send(to_leader: &mpsc::Sender<v1::WorkerMessage>, message: worker_messa
     drop(to_leader.send(v1::WorkerMessage { message: Some(message) }).await); // a broken stream ends the loop above
 }
 
+fn archives(script: &Script, corpus: &v1::CorpusRef) -> Option<v1::SegmentArchives> {
+    let limits = corpus.archives?;
+    let listed = script.archive_problem.map(|problem| v1::ListedArchive {
+        file: 1,
+        members: 2,
+        expanded_bytes: 20,
+        problems: vec![problem.into()],
+        detail: "inner.zip".to_owned(),
+        limits: Some(limits),
+        max_member_bytes: corpus.max_file_bytes,
+        unpacker: script.unpacker,
+    });
+    Some(v1::SegmentArchives { listed: listed.into_iter().collect(), ..v1::SegmentArchives::default() })
+}
+
 fn settle(script: &Script, grant: v1::Grant, request: &mut u64) -> Vec<(u64, worker_message::Message, Job)> {
     let lease = grant.lease.unwrap();
     *request += 1;
     match grant.job.unwrap() {
         v1::grant::Job::Scan(scan) => {
-            let (corpus, segment) = (scan.corpus.unwrap().id, scan.segment.unwrap());
+            let (corpus, segment) = (scan.corpus.unwrap(), scan.segment.unwrap());
             let keys =
-                scan.targets.iter().map(|t| (corpus, segment.ordinal, t.ruleset_id, t.to.as_ref().unwrap().number));
+                scan.targets.iter().map(|t| (corpus.id, segment.ordinal, t.ruleset_id, t.to.as_ref().unwrap().number));
             let keys = keys.collect();
             let results = scan.targets.iter().map(|target| v1::RulesetResult {
                 ruleset_id: target.ruleset_id,
@@ -222,6 +247,7 @@ fn settle(script: &Script, grant: v1::Grant, request: &mut u64) -> Vec<(u64, wor
                     findings: 2,
                     excepted: vec![v1::ExceptedFile { file: 0, exception: script.exception.into() }],
                     reasons: Vec::new(),
+                    archives: archives(script, &corpus),
                     scanned_bytes: segment.bytes,
                     gaps: Some(v1::Gaps {
                         files: 1,

@@ -88,6 +88,7 @@ mod tests {
                 datasets: Vec::new(),
                 include: Vec::new(),
                 exclude: Vec::new(),
+                archives: None,
             };
             let action =
                 caller.map(|it| AuditAction::new(it.to_owned(), "Scan/PutCorpus").about(&key.tenant, &key.name));

@@ -5,11 +5,10 @@
 
 mod adoption;
 
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
 
 use auth::identity::Role;
 use scheduling::{APPROVALS_FORMAT, ApprovalCommand, AuditAction, Author, Command, Event, Stamp, State};
-use tokio::time::timeout;
 use tonic::Status;
 use types::{CorpusKey, CorpusSpec};
 
@@ -18,9 +17,6 @@ use crate::{
     cluster::{LogVersions, Replica},
     leader::{Proposer, rejection_status},
 };
-
-/// Limits how long a member that is down can delay the change of a corpus.
-const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Authorizes the creation, update and deletion of corpora.
 pub(crate) struct Approvals {
@@ -83,10 +79,7 @@ impl Approvals {
                 return Err(rejection_status(rejection));
             }
         }
-        let is_readable = async || {
-            matches!(timeout(FORMAT_TIMEOUT, self.log_versions.require_format(APPROVALS_FORMAT)).await, Ok(Ok(())))
-        };
-        let is_written = self.uses_approvals() && is_readable().await;
+        let is_written = self.uses_approvals() && self.log_versions.is_readable(APPROVALS_FORMAT).await;
         if is_written {
             self.adopt_corpora().await?;
             return Ok(Command::Approvals(command));

@@ -62,6 +62,7 @@ pub(super) const TABLES: &[Table] = &[
             "datasets",
             "include",
             "exclude",
+            "archives",
         ],
         rows: corpora,
     },
@@ -129,6 +130,12 @@ pub(super) const TABLES: &[Table] = &[
             "scanned_bytes#",
             "started_at_ms#",
             "caught_up_at_ms#",
+            "archives_enabled#",
+            "archive_files#",
+            "archive_members#",
+            "archive_expanded_bytes#",
+            "archive_incomplete#",
+            "archive_problems",
         ],
         rows: hunts,
     },
@@ -158,7 +165,18 @@ pub(super) const TABLES: &[Table] = &[
     Table {
         name: "exceptions",
         about: "files without a scan result",
-        columns: &["tenant", "ruleset", "version#", "corpus", "segment#", "file#", "reason", "last_error", "manifest"],
+        columns: &[
+            "tenant",
+            "ruleset",
+            "version#",
+            "corpus",
+            "segment#",
+            "file#",
+            "reason",
+            "last_error",
+            "manifest",
+            "archive_problems",
+        ],
         rows: exceptions,
     },
     Table {
@@ -240,6 +258,7 @@ fn corpora(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             text(json!(spec.datasets)),
             text(json!(spec.include)),
             text(json!(spec.exclude)),
+            or_null(spec.archives, |limits| text(json!(limits))),
         ])?;
     }
     ControlFlow::Continue(())
@@ -351,6 +370,12 @@ fn hunts(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(hunt.scanned_bytes),
             integer(hunt.started_at.0),
             or_null(hunt.caught_up_at, |at| integer(at.0)),
+            integer(hunt.archives.enabled),
+            integer(hunt.archives.files),
+            integer(hunt.archives.members),
+            integer(hunt.archives.expanded_bytes),
+            integer(hunt.archives.incomplete),
+            text(json!(hunt.archives.problems)),
         ])?;
     }
     ControlFlow::Continue(())
@@ -402,6 +427,8 @@ fn exceptions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             for (segment, files) in coverage.excepted() {
                 for (file, exception) in files {
                     let reason = coverage.reasons_of(segment).and_then(|reasons| reasons.get(*file));
+                    let archive = coverage.archives_of(segment).and_then(|archives| archives.listed.get(file));
+                    let problems = archive.map(|archive| &archive.problems).filter(|problems| !problems.is_empty());
                     emit(vec![
                         text(&corpus.key.tenant),
                         text(&ruleset.key.name),
@@ -412,6 +439,7 @@ fn exceptions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
                         text(exception),
                         or_null(reason.or(coverage.abandon_reason(segment)), text),
                         or_null(corpus.segment(segment), |segment| text(segment.manifest)),
+                        or_null(problems, |problems| text(json!(problems))),
                     ])?;
                 }
             }

@@ -106,6 +106,7 @@ fn maintain_hunt(state: &State) -> Vec<Command> {
             datasets: Vec::new(),
             include: Vec::new(),
             exclude: Vec::new(),
+            archives: None,
         };
         commands.push(Command::PutCorpus { key: corpus_key(), spec });
     }

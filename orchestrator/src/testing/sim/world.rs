@@ -322,6 +322,7 @@ impl World {
                     datasets: Vec::new(),
                     include: Vec::new(),
                     exclude: Vec::new(),
+                    archives: None,
                 },
                 key: CorpusKey { tenant, name },
             },

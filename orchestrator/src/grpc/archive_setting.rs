@@ -1,0 +1,33 @@
+//! Decides whether a corpus that is added or updated opens archives.
+
+use protocol::v1;
+use scheduling::ARCHIVES_FORMAT;
+use tonic::{Code, Status};
+use types::{ArchiveLimits, CorpusSpec};
+
+use crate::cluster::LogVersions;
+
+/// Returns the limits for a corpus, or `None` if it does not open archives. `before` is `None` for a new corpus.
+pub(super) async fn resolve(
+    log_versions: &LogVersions,
+    requested: Option<v1::ArchiveSetting>,
+    before: Option<&CorpusSpec>,
+) -> Result<Option<ArchiveLimits>, Status> {
+    match (requested.map(v1::ArchiveSetting::to_limits).transpose()?, before) {
+        (Some(None), _) => Ok(None),
+        (Some(Some(limits)), _) => {
+            log_versions.require_format(ARCHIVES_FORMAT).await.map_err(explain)?;
+            Ok(Some(limits))
+        }
+        (None, Some(before)) => Ok(before.archives),
+        (None, None) => Ok(log_versions.is_readable(ARCHIVES_FORMAT).await.then_some(ArchiveLimits::DEFAULT)),
+    }
+}
+
+fn explain(status: Status) -> Status {
+    let is_redirect = status.metadata().contains_key(protocol::LEADER_METADATA);
+    if status.code() != Code::FailedPrecondition || is_redirect {
+        return status;
+    }
+    Status::failed_precondition(format!("cannot turn archives on: {}", status.message()))
+}

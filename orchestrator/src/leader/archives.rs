@@ -1,0 +1,85 @@
+//! Completes the result of a rescan that covered only some of a segment's exceptions.
+
+use scheduling::{AttemptResult, Command, State, Work};
+use types::Exception;
+
+/// Copies the reasons for the unreadable files that the job did not open again. Its worker does not know them.
+pub(super) fn keep_reasons(state: &State, command: &mut Command) -> Option<()> {
+    let Command::SettleAttempt { lease, results } = command else { return None };
+    let Work::Scan { corpus, segment, targets } = &state.lease(*lease)?.work else { return None };
+    let stored = state.corpus(*corpus).filter(|corpus| corpus.spec.archives.is_some())?;
+    for result in results {
+        let AttemptResult::Done(done) = &mut result.outcome else { continue };
+        let Some(coverage) = state.coverage(*corpus, result.ruleset) else { continue };
+        let Some(reasons) = coverage.reasons_of(*segment) else { continue };
+        let Some(target) = targets.iter().find(|target| target.ruleset == result.ruleset) else { continue };
+        let repeated = coverage.files_to_repeat(*segment, target, stored);
+        for (reason, files) in reasons.iter() {
+            let kept = files.difference(&repeated).copied();
+            let is_unreadable = |file: &_| done.excepted.binary_search(&(*file, Exception::Unreadable)).is_ok();
+            done.reasons.add(reason, kept.filter(is_unreadable));
+        }
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduling::{Grant, Reasons, RulesetResult, ScanDone, Stamp, Target};
+    use types::{
+        ArchiveLimits, ArchiveProblem, ArchiveReport, CorpusId, CorpusSpec, Digest, FileOrdinal, LeaseId, RulesetId,
+        RulesetVersion, SegmentArchives, SegmentDescriptor, SegmentOrdinal, Unopened, UnpackSettings, Unpacker,
+    };
+
+    use super::*;
+    use crate::{
+        leader::job,
+        testing::fixtures::{SESSION, state_with},
+    };
+
+    #[test]
+    fn rescan_of_an_archive_keeps_the_other_exception_and_its_reason() {
+        let (corpus, ruleset, segment, to) = (CorpusId(1), RulesetId(1), SegmentOrdinal(0), RulesetVersion(1));
+        let (mut state, mut index) = (state_with(&[("default", 0)]), 100);
+        let mut commit = |state: &mut State, command| {
+            index += 1;
+            state.apply(Stamp { index, at: state.now(), first_slot: 0 }, command);
+            LeaseId { index, slot: 0 }
+        };
+        let grant = |work| Command::GrantLeases { grants: vec![Grant { session: SESSION, work }] };
+        let scan = |from| grant(Work::Scan { corpus, segment, targets: vec![Target { ruleset, from, to }] });
+        let (limits, stored) = (ArchiveLimits::DEFAULT, state.corpus(corpus).unwrap().clone());
+        let spec = CorpusSpec { archives: Some(limits), ..stored.spec };
+        commit(&mut state, Command::PutCorpus { key: stored.key, spec });
+        let lease = commit(&mut state, grant(Work::List { corpus }));
+        let segments = vec![SegmentDescriptor { manifest: Digest::of(b""), files: 2, bytes: 2 }];
+        commit(&mut state, Command::AppendSegments { lease, segments, gone: Vec::new() });
+
+        let [archive, plain] = [0, 1].map(FileOrdinal);
+        let mut report = ArchiveReport::default();
+        report.add(Unopened { problem: ArchiveProblem::Encrypted, member: Vec::new(), detail: String::new() });
+        let (mut archives, unpacker) = (SegmentArchives::default(), Unpacker { formats_version: 1, passwords_id: 0 });
+        archives.record(archive, Some(&report), false, UnpackSettings { limits, max_member_bytes: 1, unpacker });
+        let settle = |lease, reasons| {
+            let excepted = vec![(archive, Exception::Unreadable), (plain, Exception::Unreadable)];
+            let done = ScanDone { excepted, reasons, archives: Some(archives.clone()), ..ScanDone::default() };
+            Command::SettleAttempt {
+                lease,
+                results: vec![RulesetResult { ruleset, to, outcome: AttemptResult::Done(done) }],
+            }
+        };
+        let mut reasons = Reasons::default();
+        reasons.add("access denied", [plain]);
+        let lease = commit(&mut state, scan(None));
+        commit(&mut state, settle(lease, reasons.clone()));
+        commit(&mut state, Command::RescanArchives { corpus, ruleset, segments: vec![(segment, vec![archive])] });
+        let lease = commit(&mut state, scan(Some(to)));
+
+        let Some(protocol::v1::grant::Job::Scan(job)) = job::grant(&state, lease).unwrap().job else { panic!() };
+        assert_eq!(job.targets[0].excepted, [archive.0]);
+        assert_eq!(job.targets[0].kept, [(plain, Exception::Unreadable).into()]);
+        let mut result = settle(lease, Reasons::default());
+        keep_reasons(&state, &mut result);
+        assert_eq!(result, settle(lease, reasons));
+    }
+}

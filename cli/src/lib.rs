@@ -10,6 +10,7 @@
 //! Cluster commands make no scheduling decisions and commit no results. They query the leader, read the objects that
 //! the leader lists, and print the results.
 
+pub mod archive_args;
 pub mod args;
 pub mod commands;
 pub mod dirs;

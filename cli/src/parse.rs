@@ -2,6 +2,7 @@
 
 use std::num::{NonZeroU64, NonZeroUsize};
 
+use types::ArchiveLimits;
 pub use types::parse::{address, positive_duration, positive_size};
 
 use crate::render::{bytes, count};
@@ -19,6 +20,12 @@ pub fn file_limit(text: &str) -> Result<u64, String> {
         return Err(format!("must be at most 2GB ({max} bytes or {about})"));
     }
     Ok(limit)
+}
+
+/// Parses a limit on the bytes unpacked from one file.
+pub fn archive_size(text: &str) -> Result<u64, String> {
+    let (size, max) = (positive_size(text).map_err(|error| error.to_string())?, ArchiveLimits::MAX.max_total_bytes);
+    if size > max { Err(format!("must be at most {}", bytes(max))) } else { Ok(size) }
 }
 
 /// Parses a positive integer.

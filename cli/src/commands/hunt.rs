@@ -18,12 +18,14 @@ use futures::StreamExt as _;
 use protocol::v1;
 use serde::Serialize;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
-use types::Name;
+use types::{ArchiveTotals, Name};
 
 use super::Context;
 use crate::{
     parse,
-    render::{Align, HuntBars, Out, Progress, Speed, Table, bytes, count, elapsed, one_line, percent, plural},
+    render::{
+        Align, HuntBars, Out, Progress, Speed, Table, archives, bytes, count, elapsed, one_line, percent, plural,
+    },
     signals::Interrupt,
 };
 
@@ -87,7 +89,7 @@ pub struct Rescan {
     /// Rescan only this corpus
     #[arg(long, value_name = "NAME")]
     corpus: Option<Name>,
-    /// Rescan only files for which some or all rules have no result
+    /// Rescan only files for which some or all rules have no result, and archives that were not fully scanned
     #[arg(long)]
     exceptions: bool,
 }
@@ -191,6 +193,11 @@ async fn list(args: &List, ctx: &mut Context) -> Result<()> {
             ctx.out
                 .line(format!("{ruleset} in {corpus}: {}: dragnet receipt {ruleset} --exceptions", failures.text()))?;
         }
+        if let Some(totals) = hunt.archives.clone().map(ArchiveTotals::from).filter(|totals| totals.incomplete > 0) {
+            let (files, problems) = (plural(totals.incomplete, "archive"), archives::problems(&totals));
+            let hint = format!("dragnet receipt {ruleset} --exceptions");
+            ctx.out.line(format!("{ruleset} in {corpus}: {files} not fully scanned ({problems}): {hint}"))?;
+        }
     }
     Ok(())
 }
@@ -292,6 +299,9 @@ fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
     for (corpus, error) in failing_listings(hunts) {
         text.push_str(&format!("; listing corpus {corpus} failed: {error}"));
     }
+    if hunts.iter().any(|hunt| hunt.needs_newer_workers) {
+        text.push_str("; the workers are too old to open archives");
+    }
     (remaining > 0).then_some(text)
 }
 
@@ -385,6 +395,7 @@ fn progress_line(hunt: &v1::Hunt, speed: &Speed, elapsed: Duration) -> String {
     let state = match (is_caught_up(hunt), hunt.listing_error.is_empty()) {
         (true, true) => "caught up".to_owned(),
         (_, false) => "listing failed".to_owned(),
+        (false, true) if hunt.needs_newer_workers => "the workers are too old to open archives".to_owned(),
         (false, true) => speed.text(&progress),
     };
     let version =

@@ -1,5 +1,6 @@
 //! Output formatting (numbers, times, tables, bytes and progress) and the output streams.
 
+pub mod archives;
 mod bar;
 mod bytes;
 mod escape;

@@ -2,7 +2,7 @@
 
 use client::receipt::Receipt;
 
-use super::{bytes, count, elapsed, plural, skipped, utc};
+use super::{archives, bytes, count, elapsed, plural, skipped, utc};
 
 /// Formats a receipt as text: a heading, then the file count of each outcome and the total.
 pub fn text(receipt: &Receipt<'_>) -> String {
@@ -18,6 +18,8 @@ pub fn text(receipt: &Receipt<'_>) -> String {
         ),
     ];
     lines.extend(sum(&receipt.terms(), receipt.stored_files, "stored"));
+    let how_to_enable = format!("to open them: dragnet corpus set {} --archives", receipt.corpus);
+    lines.extend(archives::line(&receipt.archives, &how_to_enable));
     if receipt.missing_files > 0 {
         let missing = plural(receipt.missing_files, "file");
         lines.push(format!("  not confirmed gone: {missing}; files that the next listing finds are rescanned"));
@@ -92,6 +94,7 @@ mod tests {
             findings: 24,
             started_at_ms: 1_795_355_063_000,
             caught_up_at_ms: Some(1_795_355_073_000),
+            archives: Some(types::ArchiveTotals::new(true).into()),
             ..v1::Hunt::default()
         }
     }
@@ -146,6 +149,13 @@ mod tests {
         assert!(text(&receipt).ends_with(expected), "{}", text(&receipt));
         let object = serde_json::to_value(receipt).unwrap();
         assert_eq!(object["without_some_rules"]["rules"][0]["rule"], "slow");
+    }
+
+    #[test]
+    fn receipt_says_how_to_open_archives() {
+        let hunt = v1::Hunt { archives: None, ..hunt() };
+        let expected = "adds up\n  archives  not opened; to open them: dragnet corpus set programs --archives";
+        assert!(text(&Receipt::from_hunt(&hunt).unwrap()).ends_with(expected));
     }
 
     #[test]

@@ -78,6 +78,7 @@ impl EtaEstimator {
         let share = hunt.worker_share.unwrap_or_else(|| self.assumed_share());
         let waits_because = match (self.workers, hunt.listed_once) {
             (0, _) => Some("no worker is connected".to_owned()),
+            _ if hunt.needs_newer_workers => Some("the workers are too old to open archives".to_owned()),
             _ if hunt.retries.is_some() => Some("attempts failed".to_owned()),
             _ if hunt.pending_files == 0 && hunt.missing_files > 0 => Some(format!(
                 "checking whether {} really gone",
@@ -89,8 +90,11 @@ impl EtaEstimator {
             (_, false) if hunt.pending_files == 0 => Some("its files are being listed".to_owned()),
             _ => queue_reasons(files_ahead, share),
         };
-        let can_estimate =
-            self.files_per_second > 0.0 && hunt.listed_once && hunt.retries.is_none() && hunt.missing_files == 0;
+        let can_estimate = self.files_per_second > 0.0
+            && hunt.listed_once
+            && hunt.retries.is_none()
+            && hunt.missing_files == 0
+            && !hunt.needs_newer_workers;
         Some(HuntEta {
             waits_because,
             done_in_s: self.time_for(files, share).filter(|_| can_estimate).map(|remaining| remaining.as_secs()),

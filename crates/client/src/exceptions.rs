@@ -1,4 +1,4 @@
-//! Reads exceptions: files that have no scan result, and files on which some rules failed.
+//! Reads exceptions: files that have no scan result, files on which some rules failed, and incomplete archives.
 //!
 //! The leader sends the file names. A leader that runs an older release does not send them. The client then reads the
 //! names from object storage, if it is allowed to access the storage.
@@ -9,7 +9,7 @@ use corpus::Manifest;
 use protocol::{ConvertError, v1};
 use store::Store;
 use tonic::Streaming;
-use types::{Exception, FileOrdinal};
+use types::{ArchiveProblem, Exception, FileOrdinal};
 
 use crate::{Cluster, Error, ErrorKind, Result, RuleFailure, names::key_name, storage, text::error_chain};
 
@@ -24,7 +24,7 @@ pub struct FileException<'a> {
     pub file: u32,
     /// The file's path in the corpus, or `None` if the segment's manifest cannot be read.
     pub key: Option<&'a [u8]>,
-    /// The file's outcome, or `None` if it has findings although some rules failed.
+    /// The file's outcome, or `None` if it has findings although some rules failed or it was not fully unpacked.
     pub exception: Option<Exception>,
     /// The reason why the corpus's storage did not return this file.
     pub storage_error: Option<&'a str>,
@@ -32,6 +32,10 @@ pub struct FileException<'a> {
     pub segment_error: Option<&'a str>,
     /// The rules that failed on the file, if other rules produced a result for it.
     pub rules: Vec<RuleFailure<'a>>,
+    /// The reasons why the file was not fully scanned, if it is an archive.
+    pub archive_problems: Vec<ArchiveProblem>,
+    /// A description of those problems that names the affected members, if the cluster kept one. Untrusted text.
+    pub archive_detail: Option<&'a str>,
 }
 
 /// A stream of the segments that have exceptions.
@@ -118,9 +122,13 @@ pub fn files(details: &v1::ReadExceptionsResponse) -> Result<Vec<FileException<'
         let (FileOrdinal(file), exception) = excepted.try_into()?;
         files.insert(file, (Some(exception), Vec::new()));
     }
+    let archives: BTreeMap<_, _> = listed.archives.iter().map(|archive| (archive.file, archive)).collect();
+    for file in archives.keys() {
+        files.entry(*file).or_default();
+    }
     for v1::RuleGap { file, rule, why } in &details.gaps {
         let (exception, rules) = files.entry(*file).or_default();
-        if exception.is_none_or(can_result_from_rule_failure) {
+        if archives.contains_key(file) || exception.is_none_or(can_result_from_rule_failure) {
             rules.push(RuleFailure { rule, why });
         }
     }
@@ -136,6 +144,10 @@ pub fn files(details: &v1::ReadExceptionsResponse) -> Result<Vec<FileException<'
         storage_error: storage_error(file).map(|reason| reason.reason.as_str()),
         segment_error: Some(listed.last_error.as_str()).filter(|error| !error.is_empty()),
         rules,
+        archive_problems: (archives.get(&file).into_iter().flat_map(|archive| &archive.problems))
+            .map(|number| protocol::problem_from_number(*number))
+            .collect(),
+        archive_detail: archives.get(&file).map(|archive| archive.detail.as_str()).filter(|detail| !detail.is_empty()),
     });
     Ok(files.collect())
 }

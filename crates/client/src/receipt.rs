@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use protocol::{ConvertError, v1};
 use serde::Serialize;
-use types::{Digest, OutcomeCounts, Skipped};
+use types::{ArchiveTotals, Digest, OutcomeCounts, Skipped};
 
 use crate::{Result, RuleFailures};
 
@@ -36,6 +36,8 @@ pub struct Receipt<'a> {
     /// to the receipt's total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_some_rules: Option<RuleFailures<'a>>,
+    /// The archives among the files that have an outcome. They are not added to the receipt's total either.
+    pub archives: ArchiveTotals,
 }
 
 impl<'a> Receipt<'a> {
@@ -64,6 +66,7 @@ impl<'a> Receipt<'a> {
             not_listed: hunt.skipped.unwrap_or_default().into(),
             listing_error: Some(hunt.listing_error.as_str()).filter(|error| !error.is_empty()),
             without_some_rules: RuleFailures::from_proto(hunt.gaps.as_ref()),
+            archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),
         })
     }
 
@@ -174,5 +177,6 @@ mod tests {
         let sum: u64 = terms.iter().map(|term| object[term].as_u64().unwrap()).sum();
         assert_eq!(object["stored_files"], sum);
         assert_eq!(object["digest"], "ab".repeat(32));
+        assert_eq!(object["archives"]["enabled"], false, "an older leader opens no archives");
     }
 }

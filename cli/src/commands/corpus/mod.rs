@@ -1,5 +1,6 @@
-//! `dragnet corpus`: adds, lists, shows and removes corpora.
+//! `dragnet corpus`: adds, changes, lists, shows and removes corpora.
 
+mod archives;
 mod upload;
 
 use std::{
@@ -15,13 +16,13 @@ use client::names;
 use protocol::v1;
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
-use types::{Name, Skipped};
+use types::{ArchiveLimits, Name, Skipped};
 use url::Url;
 
 use super::Context;
 use crate::{
     parse,
-    render::{Align, Table, bytes, count, one_line, plural, skipped, utc},
+    render::{Align, Table, archives::setting, bytes, count, one_line, plural, skipped, utc},
     report::notify,
 };
 
@@ -32,6 +33,8 @@ const DATASET_WARNING_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum Command {
     /// Add a directory or bucket prefix as a corpus, or update a corpus's settings
     Add(Add),
+    /// Turn archives on or off for a corpus, or change their limits, and keep its other settings
+    Set(archives::Set),
     /// List corpora
     #[command(after_help = "Examples:\n  dragnet corpus list\n  dragnet corpus list --json | jq .files")]
     List,
@@ -91,6 +94,8 @@ pub struct Add {
     /// Exclude files whose relative path matches, even if they also match --include. May be repeated
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
+    #[command(flatten)]
+    archives: archives::ArchiveArgs,
 }
 
 /// A corpus as `--json` prints it.
@@ -110,6 +115,8 @@ struct Row<'a> {
     dataset_notes: Vec<DatasetWarning<'a>>,
     include: &'a [String],
     exclude: &'a [String],
+    /// Null if archives are not opened.
+    archives: Option<ArchiveLimits>,
     skipped: Skipped,
     listing_now: bool,
     last_listed_at_ms: Option<u64>,
@@ -136,16 +143,25 @@ async fn wait_for_stable_warnings(
     let started = Instant::now();
     while notes.iter().any(|note| note.passing) && started.elapsed() < DATASET_WARNING_TIMEOUT {
         sleep(DATASET_WARNING_TIMEOUT / 20).await;
-        let corpora = ctx.cluster.corpora().await?;
-        let corpus = corpora.into_iter().find(|corpus| names::has_name(corpus.key.as_ref(), name.as_str()));
-        notes = corpus.map(|corpus| corpus.dataset_notes).unwrap_or_default();
+        notes = find(name, ctx).await?.map(|corpus| corpus.dataset_notes).unwrap_or_default();
     }
     Ok(notes)
+}
+
+async fn find(name: &Name, ctx: &Context) -> Result<Option<v1::Corpus>> {
+    Ok(ctx.cluster.corpora().await?.into_iter().find(|corpus| names::has_name(corpus.key.as_ref(), name.as_str())))
+}
+
+async fn find_existing(name: &Name, ctx: &Context) -> Result<v1::Corpus> {
+    find(name, ctx)
+        .await?
+        .with_context(|| format!("there is no corpus {name}; `dragnet corpus list` shows all corpora"))
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Add(args) => add(args, ctx).await,
+        Command::Set(args) => archives::set(args, ctx).await,
         Command::List => list(ctx).await,
         Command::Show { name } => show(&name, ctx).await,
         Command::Remove { name } => remove(&name, ctx).await,
@@ -154,7 +170,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 async fn add(args: Add, ctx: &mut Context) -> Result<()> {
-    let Add { name, location, max_file_size, list_every, datasets, include, exclude } = args;
+    let Add { name, location, max_file_size, list_every, datasets, include, exclude, archives } = args;
     let url = match bucket_url(&location) {
         Some(url) => url,
         None => {
@@ -174,8 +190,13 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         datasets: datasets.iter().map(ToString::to_string).collect(),
         include,
         exclude,
+        archives: archives.request(&name, ctx).await?,
     };
     let response = ctx.cluster.put_corpus(request).await?;
+    let limits = archives.confirmed(&response)?;
+    if let Some(warning) = archives.warning(&name, &response) {
+        notify(warning);
+    }
     let warnings = wait_for_stable_warnings(&name, response.dataset_notes, ctx).await?;
     for DatasetWarning { dataset, note } in dataset_warnings(&warnings) {
         notify(format!("warning: dataset {dataset}: {note}"));
@@ -184,7 +205,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         let created = response.created;
         let response = serde_json::json!({
             "name": name, "id": response.id, "url": url, "created": created, "datasets": datasets,
-            "dataset_notes": dataset_warnings(&warnings)
+            "dataset_notes": dataset_warnings(&warnings), "archives": limits
         });
         return ctx.out.object(&response);
     }
@@ -270,6 +291,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
         ("skipped", right),
         ("listing", Align::Left),
         ("datasets", Align::Left),
+        ("archives", Align::Left),
         ("location", Align::Left),
     ]);
     for corpus in &corpora {
@@ -283,6 +305,7 @@ async fn list(ctx: &mut Context) -> Result<()> {
             count(skipped.total()),
             listing_status(corpus),
             if datasets.is_empty() { "-".to_owned() } else { join_names(datasets) },
+            if corpus.archives.is_some() { "on" } else { "off" }.to_owned(),
             url.to_owned(),
         ]);
     }
@@ -290,11 +313,8 @@ async fn list(ctx: &mut Context) -> Result<()> {
 }
 
 async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
-    let corpora = ctx.cluster.corpora().await?;
-    let found = corpora.iter().find(|corpus| row(corpus).name == name.as_str());
-    let corpus =
-        found.with_context(|| format!("there is no corpus {name}; `dragnet corpus list` shows all corpora"))?;
-    let row = row(corpus);
+    let corpus = find_existing(name, ctx).await?;
+    let row = row(&corpus);
     if ctx.out.is_json() {
         return ctx.out.object(&row);
     }
@@ -313,6 +333,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         ),
         format!("gone         {} {gone} deleted or changed after being listed", count(row.gone_files)),
         format!("size limit   {} per file", bytes(row.max_file_bytes)),
+        format!("archives     {}", setting(row.archives)),
         format!("listed       {last}, every {interval:?}{}", if row.listing_now { "; in progress" } else { "" }),
         format!("datasets     {}", if row.datasets.is_empty() { "none".to_owned() } else { join_names(row.datasets) }),
         format!("skipped      {}", if skipped.is_empty() { "nothing" } else { &skipped }),
@@ -364,6 +385,7 @@ fn row(corpus: &v1::Corpus) -> Row<'_> {
         dataset_notes: dataset_warnings(&corpus.dataset_notes),
         include: &corpus.include,
         exclude: &corpus.exclude,
+        archives: archives::limits_of(corpus),
         skipped: corpus.skipped.unwrap_or_default().into(),
         listing_now: corpus.listing_now,
         last_listed_at_ms: corpus.last_listed_at_ms,

@@ -1,4 +1,4 @@
-//! `dragnet receipt --exceptions`: lists files without a result, and matched files on which some rules failed.
+//! `dragnet receipt --exceptions`: lists files without a result, and matched files that were not fully scanned.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use client::{
 };
 use protocol::v1;
 use serde::Serialize;
-use types::{Exception, Name};
+use types::{ArchiveProblem, Exception, Name};
 
 use crate::{
     commands::Context,
@@ -18,7 +18,7 @@ use crate::{
     report::notify,
 };
 
-/// The reason shown for a file on which some rules matched and other rules failed.
+/// The reason shown for a file that matched but was not fully scanned.
 const MATCHED: &str = "matched";
 /// Maximum number of distinct errors to print. The rest are only counted.
 const MAX_ERRORS: usize = 10;
@@ -40,6 +40,11 @@ struct Row<'a> {
     /// The rules that failed on the file, if other rules produced a result for it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     rules: Vec<RuleFailure<'a>>,
+    /// The reasons why an archive was not fully scanned.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    archive_problems: Vec<ArchiveProblem>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    archive_detail: Option<&'a str>,
 }
 
 #[derive(Debug, Default)]
@@ -47,6 +52,8 @@ struct Totals {
     excepted: u64,
     /// Number of files on which some rules matched and other rules failed.
     matched: u64,
+    /// Number of archives that matched and were not fully scanned.
+    matched_archives: u64,
     /// Number of segments whose details could not be read.
     incomplete: u64,
 }
@@ -69,7 +76,7 @@ pub(super) async fn list(name: Option<&Name>, corpus: Option<&Name>, ctx: &mut C
     }
     let omitted_reason = exceptions.why_rule_failures_omitted();
     if let Some(reason) = omitted_reason {
-        notify(format!("note: rules that failed on matched files are not shown: {reason}"));
+        notify(format!("note: matched files that were not fully scanned are not shown: {reason}"));
     }
     if !ctx.out.is_json() {
         summarize(&totals, omitted_reason.is_none() && totals.incomplete == 0, &mut ctx.out)?;
@@ -82,9 +89,13 @@ pub(super) async fn list(name: Option<&Name>, corpus: Option<&Name>, ctx: &mut C
 
 fn summarize(totals: &Totals, is_complete: bool, out: &mut Out) -> Result<()> {
     match (totals.excepted, is_complete) {
+        (0, _) if totals.matched_archives > 0 => {}
         (0, true) => out.line("every scanned file has a result")?,
         (0, false) => out.line("no exceptions are recorded, but some rules may have failed on some files")?,
         (files, _) => out.line(format!("{} without a result", plural(files, "file")))?,
+    }
+    if totals.matched_archives > 0 {
+        out.line(format!("{} matched but not fully scanned", plural(totals.matched_archives, "archive")))?;
     }
     match totals.matched {
         0 => Ok(()),
@@ -97,7 +108,8 @@ fn print_segment(details: &v1::ReadExceptionsResponse, totals: &mut Totals, out:
     for file in exceptions::files(details)? {
         match file.exception {
             Some(_) => totals.excepted += 1,
-            None => totals.matched += 1,
+            None if file.archive_problems.is_empty() => totals.matched += 1,
+            None => totals.matched_archives += 1,
         }
         if out.is_json() { print_json(file, out)? } else { out.line(format_file(&file))? }
     }
@@ -116,6 +128,8 @@ fn print_json(file: FileException<'_>, out: &mut Out) -> Result<()> {
         segment: file.segment,
         last_error: file.storage_error.or(file.segment_error),
         rules: file.rules,
+        archive_problems: file.archive_problems,
+        archive_detail: file.archive_detail,
     })
 }
 
@@ -124,11 +138,52 @@ fn format_file(file: &FileException<'_>) -> String {
     let name = file.key.map_or_else(|| format!("<file {} of segment {segment}>", file.file), corpus::display_key);
     let error = file.storage_error.or(file.segment_error.filter(|_| exception == Some(Exception::Abandoned)));
     let failures = file.rules.iter().map(|RuleFailure { rule, why }| format!("rule {rule} failed: {why}"));
-    let causes = failures.chain(error.map(str::to_owned)).collect::<Vec<_>>().join("; ");
+    let causes =
+        archive_cause(file).into_iter().chain(failures).chain(error.map(str::to_owned)).collect::<Vec<_>>().join("; ");
     let causes = if causes.is_empty() { causes } else { format!(": {}", one_line(&causes)) };
     format!("{:<10}  {corpus}/{name}  ({ruleset} v{version}){causes}", reason(exception))
 }
 
+fn archive_cause(file: &FileException<'_>) -> Option<String> {
+    let problems: Vec<_> = file.archive_problems.iter().map(ToString::to_string).collect();
+    let detail = file.archive_detail.map(|detail| format!(": {}", corpus::display_key(detail.as_bytes())));
+    let detail = detail.unwrap_or_default();
+    (!problems.is_empty()).then(|| format!("archive not fully scanned ({}){detail}", problems.join(", ")))
+}
+
 fn reason(exception: Option<Exception>) -> String {
     exception.map_or_else(|| MATCHED.to_owned(), |exception| exception.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn incomplete_archives_are_listed_whether_or_not_they_matched() {
+        let key = |name: &str| Some(v1::Key { tenant: String::new(), name: name.to_owned() });
+        let archive = |file, problem: v1::ArchiveProblem, detail: &str| v1::IncompleteArchive {
+            file,
+            problems: vec![problem.into()],
+            detail: detail.to_owned(),
+        };
+        let segment = v1::SegmentExceptions {
+            ruleset: key("rules"),
+            corpus: key("files"),
+            version: Some(v1::VersionRef { number: 1, digest: Vec::new() }),
+            segment: Some(v1::Segment::default()),
+            files: vec![v1::ExceptedFile { file: 0, exception: v1::FileException::TooLarge.into() }],
+            archives: vec![
+                archive(0, v1::ArchiveProblem::DepthLimit, ""),
+                archive(1, v1::ArchiveProblem::Encrypted, "x\u{1b}[2J: encrypted"),
+            ],
+            ..v1::SegmentExceptions::default()
+        };
+        let names = [(0, b"a.zip".to_vec()), (1, b"b.zip".to_vec())].into();
+        let details = v1::ReadExceptionsResponse { segment: Some(segment), names, ..Default::default() };
+        let lines: Vec<_> = exceptions::files(&details).unwrap().iter().map(format_file).collect();
+        assert_eq!(lines[0], "too_large   files/a.zip  (rules v1): archive not fully scanned (depth limit)");
+        assert!(lines[1].starts_with("matched     files/b.zip  (rules v1): archive not fully scanned (encrypted): x"));
+        assert!(!lines[1].contains('\u{1b}'), "{}", lines[1]);
+    }
 }

@@ -25,7 +25,7 @@ pub struct Args {
     /// Show only this corpus
     #[arg(long, value_name = "NAME")]
     corpus: Option<Name>,
-    /// Instead of the receipt, list the files that have no scan result
+    /// Instead of the receipt, list the files that have no scan result, and archives that were not fully scanned
     #[arg(long)]
     exceptions: bool,
 }

@@ -260,7 +260,7 @@ mod tests {
         assert_eq!(summary.findings(), 4);
         let rows: Vec<_> =
             summary.table().lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
-        assert_eq!(rows, ["ruleset rule severity files archive members", "web eval high 2 3"]);
+        assert_eq!(rows, ["RULESET RULE SEVERITY FILES ARCHIVE MEMBERS", "web eval high 2 3"]);
     }
 
     #[test]

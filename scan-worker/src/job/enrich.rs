@@ -79,6 +79,10 @@ impl Runner {
         files.hashes = Some(hashes);
         match (hashed, has_members) {
             (TaskResult { transient_failure: Some(reason), .. }, true) => Err(ScanError::Transient(reason)),
+            // Files get no result if scanners keep crashing while they load the empty program.
+            (TaskResult { results, .. }, true) if results.is_empty() => {
+                Err(ScanError::Transient("the scanners failed to hash any file before the scan".to_owned()))
+            }
             (TaskResult { results, .. }, true) => Ok(results.into_iter().map(member_hashes).collect()),
             (TaskResult { transient_failure, .. }, false) => {
                 if let Some(reason) = transient_failure {

@@ -21,7 +21,7 @@ const ENOUGH_MEMBER_HASHES: usize = 100_000;
 
 /// The result of a task.
 ///
-/// A task that hashes members may end before all its files have a result, but it has a result for at least one.
+/// A task that hashes members may end before all its files have a result.
 #[derive(Debug, Default)]
 pub struct TaskResult {
     pub results: Vec<FileResult>,

@@ -3,9 +3,12 @@
 use corpus::{FileEntry, Manifest, Source};
 use scanner::wire::{MAX_MEMBER_HASHES, Unpack};
 use tokio::sync::oneshot;
-use types::{ArchiveLimits, Digest, FileOrdinal, Tenant};
+use types::{ArchiveLimits, ArchiveProblem, Digest, FileOrdinal, RulesetSource, Tenant, Unopened};
 
-use super::{plan::Pass, *};
+use super::{
+    plan::{Pass, PassTarget},
+    *,
+};
 use crate::origin::Origin;
 
 const FILE_BYTES: u64 = 1 << 20;
@@ -18,14 +21,24 @@ fn lease(index: u64) -> LeaseId {
 
 /// Queues a task that hashes `files` files and their members.
 fn submit(pool: &Handle, index: u64, files: u32) -> oneshot::Receiver<TaskResult> {
+    submit_with_targets(pool, index, files, Vec::new())
+}
+
+fn submit_with_targets(
+    pool: &Handle,
+    index: u64,
+    files: u32,
+    parts: Vec<TargetParts>,
+) -> oneshot::Receiver<TaskResult> {
     let entry = FileEntry { key: b"file".to_vec(), size: FILE_BYTES, etag: String::new() };
     let manifest = Arc::new(Manifest { files: vec![entry; files as usize], discriminator: 0 });
     let source = Origin::Directory(Source::open("file:///").unwrap());
-    let pass = Pass { pass_targets: Vec::new(), files: (0..files).map(FileOrdinal).collect() };
+    let pass_targets = (0..parts.len()).map(|target| PassTarget { target, full: false }).collect();
+    let pass = Pass { pass_targets, files: (0..files).map(FileOrdinal).collect() };
     let owner = TaskOwner { tenant: Tenant::default(), meter: Meter::default(), lease: Some(lease(index)) };
     let unpack = Unpack { hash_members: true, ..Unpack::new(ArchiveLimits::DEFAULT, FILE_BYTES, Arc::default()) };
     let files = SegmentFiles { unpack: Some(unpack), ..SegmentFiles::new(source, manifest, None, FILE_BYTES) };
-    let (task, scanned) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
+    let (task, scanned) = Task::new(owner, files, parts, vec![pass], FindingsBudget::default());
     pool.submit(task);
     scanned
 }
@@ -104,4 +117,32 @@ fn task_that_hashes_members_ends_early_with_a_bounded_result() {
     }
     let files: Vec<_> = scanned.try_recv().unwrap().results.iter().map(|result| result.file.0).collect();
     assert_eq!(files, [0, 2]);
+}
+
+#[test]
+fn archive_is_retried_with_each_ruleset_if_a_rule_may_have_caused_its_problem() {
+    let text = "rule r { condition: true }".to_owned();
+    let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text }]);
+    let delta = Arc::new(Part::new(String::new(), None, artifact.digest(), rules::program(&artifact, None)));
+    for (problem, targets_per_result) in [
+        (ArchiveProblem::TimeLimit, vec![1, 1]),
+        (ArchiveProblem::FindingsLimit, vec![1, 1]),
+        (ArchiveProblem::ScanFailed, vec![1, 1]),
+        (ArchiveProblem::Encrypted, vec![2]),
+    ] {
+        let pool = Handle { queue: Arc::default() };
+        let parts = vec![TargetParts { delta: Arc::clone(&delta), full: None }; 2];
+        let mut scanned = submit_with_targets(&pool, 1, 1, parts);
+        let take_batch = || next_batch(&pool.queue.lock().tasks, false, ONE_FILE);
+        while let Some(Batch { task, pass, pass_targets, files, .. }) = take_batch() {
+            let mut archive = Box::<ScannedArchive>::default();
+            archive.report.add(Unopened { problem, member: Vec::new(), detail: String::new() });
+            let (hits, rule_failures, archive) = (Vec::new(), Vec::new(), Some(archive));
+            let outcome = FileOutcome::Scanned { bytes: FILE_BYTES, sha256: None, hits, rule_failures, archive };
+            task.record_results(pass, vec![FileResult { file: files[0], pass_targets, outcome }]);
+        }
+        let results = scanned.try_recv().unwrap().results;
+        let targets: Vec<_> = results.iter().map(|result| result.pass_targets.len()).collect();
+        assert_eq!(targets, targets_per_result, "{problem}");
+    }
 }

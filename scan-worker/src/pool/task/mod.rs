@@ -13,7 +13,7 @@ use std::{
 
 use scanner::wire::{CompileFailure, MAX_BYTES_PER_BATCH, MAX_FILES_PER_BATCH};
 use tokio::sync::oneshot;
-use types::{Exception, FileOrdinal, LeaseId, Tenant};
+use types::{FileOrdinal, LeaseId, Tenant};
 
 use super::{
     files::SegmentFiles,
@@ -225,14 +225,13 @@ impl Task {
 
     /// Records results for files that were in flight.
     ///
-    /// A file that timed out or crashed with several rulesets is retried with each separately, so that one ruleset's
-    /// bad rule does not affect the others.
+    /// A file that timed out, crashed or had too many findings in its members with several rulesets is retried with
+    /// each separately, so that one ruleset's bad rule does not affect the others.
     pub(super) fn record_results(&self, pass: usize, results: Vec<FileResult>) {
         let mut state = self.lock();
         state.in_flight -= results.len();
         for result in results {
-            let hit_limit = matches!(result.outcome, FileOutcome::Excepted(Exception::TimedOut | Exception::Crashed));
-            if hit_limit && result.pass_targets.len() > 1 {
+            if result.outcome.may_be_caused_by_rules() && result.pass_targets.len() > 1 {
                 state.split(pass, vec![result.file], &self.parts);
             } else {
                 state.store_result(result, self);

@@ -6,7 +6,7 @@ use std::{
 };
 
 use scanner::wire::{Hit, MAX_MEMBER_HASHES, RuleFailure};
-use types::{Digest, Exception, FileOrdinal};
+use types::{ArchiveProblem, Digest, Exception, FileOrdinal};
 
 use super::{PassTarget, State, Task};
 use crate::{
@@ -74,6 +74,20 @@ pub enum FileOutcome {
         archive: Option<Box<ScannedArchive>>,
     },
     Excepted(Exception),
+}
+
+impl FileOutcome {
+    /// Returns whether the scan failed or ended early in a way that a single rule can cause for the whole program.
+    pub(super) fn may_be_caused_by_rules(&self) -> bool {
+        use ArchiveProblem::{FindingsLimit, ScanFailed, TimeLimit};
+        match self {
+            Self::Excepted(exception) => matches!(exception, Exception::TimedOut | Exception::Crashed),
+            Self::Scanned { archive, .. } => {
+                let mut problems = archive.iter().flat_map(|archive| &archive.report.problems);
+                problems.any(|unopened| matches!(unopened.problem, TimeLimit | FindingsLimit | ScanFailed))
+            }
+        }
+    }
 }
 
 impl From<&FileOutcome> for Outcome {

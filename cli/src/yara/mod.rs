@@ -283,6 +283,7 @@ fn plan(args: &Args, units: Arc<Units>, settings: Settings, prefilter: bool, is_
         scanners: if is_single_file { 1 } else { scanners },
         launcher: local_scan::launcher(timeout, settings, prefilter),
         hash: HashPolicy::Never,
+        unpack: None,
         deadline: (!is_single_file).then(|| Instant::now() + timeout),
     }
 }

@@ -33,7 +33,7 @@ use std::{
 use rules::Units;
 use scanner::{
     Launcher, ProcessError, Sandbox,
-    wire::{self, HashPolicy, Settings},
+    wire::{self, HashPolicy, Settings, Unpack},
 };
 use tokio::time::Instant;
 
@@ -62,6 +62,8 @@ pub struct ScanPlan {
     pub scanners: usize,
     pub launcher: Launcher,
     pub hash: HashPolicy,
+    /// `None` if archives are not opened.
+    pub unpack: Option<Unpack>,
     /// The time at which the scan stops, even if files remain.
     pub deadline: Option<Instant>,
 }

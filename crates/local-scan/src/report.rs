@@ -3,6 +3,7 @@
 use std::{io, os::unix::ffi::OsStrExt as _, path::PathBuf};
 
 use scanner::wire::{Hit, RuleFailure, ScanOutcome};
+use types::ArchiveReport;
 
 /// The scan result of one file.
 #[derive(Debug)]
@@ -40,6 +41,8 @@ pub enum Outcome {
         rule_failures: Vec<RuleFailure>,
         /// The trace output that [`scanner::wire::Settings::trace`] requests.
         output: Vec<u8>,
+        /// `None` unless archives are opened and the file is one.
+        archive: Option<ArchiveReport>,
     },
     Failed(ScanFailure),
 }
@@ -60,8 +63,8 @@ pub enum ScanFailure {
 impl From<ScanOutcome> for Outcome {
     fn from(outcome: ScanOutcome) -> Self {
         match outcome {
-            ScanOutcome::Scanned { size, sha256, hits, rule_failures, output } => {
-                Self::Scanned { size, sha256, hits, rule_failures, output }
+            ScanOutcome::Scanned { size, sha256, hits, rule_failures, unpacked, output } => {
+                Self::Scanned { size, sha256, hits, rule_failures, output, archive: unpacked.map(|it| it.report) }
             }
             ScanOutcome::TimedOut => Self::Failed(ScanFailure::TimedOut),
             ScanOutcome::Unreadable => Self::Failed(ScanFailure::Unreadable),

@@ -108,7 +108,8 @@ impl<'a> Slot<'a> {
                 Ok((file, size)) => {
                     let path = std::path::absolute(&queued.file.path).unwrap_or_else(|_| queued.file.path.clone());
                     let (file, path, hash) = (Arc::new(file), path.into_os_string().into_vec(), self.plan.hash);
-                    inputs.push(ScanInput { context: queued, file, size, path, hash, enrichment: None });
+                    let unpack = self.plan.unpack.clone();
+                    inputs.push(ScanInput { context: queued, file, size, path, hash, enrichment: None, unpack });
                 }
                 Err(error) => self.report_failure(queued, ScanFailure::NotOpened(error))?,
             }

@@ -281,6 +281,7 @@ fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
         scanners: 1,
         launcher: Launcher { executable: PROGRAM.into(), ..launcher },
         hash: HashPolicy::Never,
+        unpack: None,
         deadline: None,
     };
     let file = ListedFile { path: dir.path().join("bad"), size: 0 };

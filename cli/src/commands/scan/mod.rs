@@ -1,6 +1,8 @@
 //! `dragnet scan`: scans files once, locally or on a cluster.
 
+mod archives;
 mod fail_on;
+mod receipt;
 mod on_cluster;
 mod selection;
 
@@ -17,11 +19,10 @@ use anyhow::{Context as _, Result};
 use findings::{Finding, Match};
 use local_scan::{FileReport, ListedFile, ListingTotals, Outcome, ScanFailure, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
-use serde::Serialize;
 use tokio::time::Instant;
-use types::{Digest, Name, Skipped};
+use types::{ArchiveReport, ArchiveTotals, Digest, Name, Skipped};
 
-use self::{fail_on::FailOn, selection::Selection};
+use self::{archives::ArchiveArgs, receipt::{Receipt, Unscanned}, fail_on::FailOn, selection::Selection};
 use super::{
     Context,
     rules::{Options, compile_with_program},
@@ -29,7 +30,7 @@ use super::{
 use crate::{
     examples,
     render::{
-        Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, findings as shown, plural, rate, receipt, shell_quote,
+        Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, findings as shown, plural, rate, shell_quote,
     },
     report::notify,
     signals::{Interrupt, Interrupted},
@@ -41,7 +42,7 @@ const UNREADABLE: &str = "the file could not be read to its end, or was truncate
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Directories are scanned recursively. Symbolic links, special files and pseudo file systems such as /proc in them are \
+Directories are scanned recursively, and archives are unpacked in memory. Symbolic links, special files and pseudo file systems such as /proc in directories are \
 skipped and counted in the receipt. Files are scanned in sandboxed processes on all cores, so a file that crashes or \
 hangs a scanner does not affect the others. No dataset is queried. With --json, each line is a file with its rules, \
 as `dragnet findings --json` prints it, and the last line is the receipt.
@@ -73,6 +74,8 @@ pub struct Args {
     #[command(flatten)]
     selection: Selection,
     #[command(flatten)]
+    archives: ArchiveArgs,
+    #[command(flatten)]
     fail_on: FailOn,
     /// Scan on a cluster worker, with the cluster's active rulesets
     #[arg(long, conflicts_with_all = ["rules", "definitions", "skip_invalid", "follow_links", "no_cache", "threads", "timeout"])]
@@ -98,87 +101,6 @@ pub struct Args {
     no_prefilter: bool,
 }
 
-/// The outcome counts of a scan, as `--json` prints them.
-#[derive(Debug, Default, Serialize)]
-struct Receipt {
-    files: u64,
-    bytes: u64,
-    matched: u64,
-    clean: u64,
-    timed_out: u64,
-    crashed: u64,
-    unreadable: u64,
-    too_large: u64,
-    gone: u64,
-    not_found: u64,
-    ruleset_failed: u64,
-    /// Number of files that were never scanned. Nonzero only if the scan was interrupted.
-    not_scanned: u64,
-    interrupted: bool,
-    findings: u64,
-    /// Number of files on which some rules matched and other rules failed.
-    partly_scanned: u64,
-    /// Number of matches that the prefilter wrongly skipped, as detected by the self-check.
-    prefilter_false_negatives: u64,
-    not_listed: Skipped,
-    folders_unreadable: u64,
-    elapsed_ms: u64,
-}
-
-/// The reason why a file is neither matched nor clean. A file with several reasons is counted under the reason that is
-/// declared first here.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Unscanned {
-    /// No corpus has the file.
-    NotFound,
-    TooLarge,
-    /// A stored file changed or vanished after it was listed.
-    Gone,
-    Unreadable,
-    TimedOut,
-    Crashed,
-    /// A worker could not read or run a ruleset.
-    RulesetFailed,
-}
-
-impl Receipt {
-    fn count(&mut self, outcome: Unscanned) {
-        let counter = match outcome {
-            Unscanned::NotFound => &mut self.not_found,
-            Unscanned::TooLarge => &mut self.too_large,
-            Unscanned::Gone => &mut self.gone,
-            Unscanned::Unreadable => &mut self.unreadable,
-            Unscanned::TimedOut => &mut self.timed_out,
-            Unscanned::Crashed => &mut self.crashed,
-            Unscanned::RulesetFailed => &mut self.ruleset_failed,
-        };
-        *counter += 1;
-    }
-
-    /// Returns the file count of each outcome. Cluster-only outcomes are included only if they are nonzero.
-    fn terms(&self) -> impl Iterator<Item = (u64, &'static str)> + use<> {
-        let always = [
-            (self.matched, "matched"),
-            (self.clean, "clean"),
-            (self.timed_out, "timed out"),
-            (self.crashed, "crashed the scanner"),
-            (self.unreadable, "unreadable"),
-        ];
-        let on_cluster = [
-            (self.too_large, "too large"),
-            (self.gone, "gone before the scan"),
-            (self.not_found, "not found"),
-            (self.ruleset_failed, "not scanned because a ruleset failed"),
-        ];
-        always.into_iter().chain(on_cluster.into_iter().filter(|(files, _)| *files > 0))
-    }
-
-    /// Returns the number of files that have an outcome.
-    fn done(&self) -> u64 {
-        self.terms().map(|(files, _)| files).sum()
-    }
-}
-
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     let result = if args.on_cluster { on_cluster::run(&args, ctx).await } else { run_locally(&args, &mut ctx.out) };
     result.map_err(|error| args.fail_on.check_aborted(error))
@@ -192,6 +114,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         let metadata = fs::metadata(target).with_context(|| format!("cannot access {}", target.display()))?;
         listed.push((target.as_path(), metadata));
     }
+    let unpack = args.archives.unpack()?;
     let (name, (_, program)) = match rules {
         Some(path) => (super::rules::default_name(path).ok(), compile_with_program(path, options, out.is_json())?),
         None => {
@@ -211,6 +134,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             !no_prefilter,
         ),
         hash: HashPolicy::IfMatched,
+        unpack,
         deadline: None,
     };
     let interrupt = Interrupt::listen()?;
@@ -235,14 +159,16 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             reporter.warn(&warning);
         }
         let FileReport { index, path, outcome, false_negatives: _ } = report;
+        if let Outcome::Scanned { archive: Some(report), hits, .. } = &outcome {
+            reporter.archive(&path, report, !hits.is_empty());
+        }
         match outcome {
             // Some rules have no result, so the file cannot be counted as clean.
             Outcome::Scanned { hits, rule_failures, .. } if hits.is_empty() && !rule_failures.is_empty() => {
                 let reason = rule_failures.iter().map(|failure| format!("{}: {}", failure.rule, failure.reason));
                 reporter.scan_failed(&path, &ScanFailure::Engine(reason.collect::<Vec<_>>().join("; ")));
             }
-            Outcome::Scanned { size, sha256, hits, rule_failures, output: _ } => {
-                reporter.receipt.partly_scanned += u64::from(!rule_failures.is_empty());
+            Outcome::Scanned { size, sha256, hits, rule_failures, archive, output: _ } => {
                 for RuleFailure { rule, reason, .. } in &rule_failures {
                     reporter.warn(&format!("rule {rule} failed on {}: {reason}", escaped(&path)));
                 }
@@ -255,7 +181,13 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
                 let unit = |hit: &Hit| program.owners.get(&hit.namespace, &hit.rule);
                 let rows = hits.into_iter().filter_map(|hit| Some((unit(&hit)?, hit)));
                 let rows: Vec<_> = rows.map(|(unit, hit)| finding(&name, &file, unit, hit)).collect();
-                reporter.scanned(size, &rows)?;
+                match archive.as_ref().and_then(ArchiveReport::exception) {
+                    Some(exception) if rows.is_empty() => reporter.receipt.count(exception.into()),
+                    exception => {
+                        reporter.receipt.partly_scanned += u64::from(exception.is_some() || !rule_failures.is_empty());
+                        reporter.scanned(size, &rows)?;
+                    }
+                }
             }
             Outcome::Failed(failure) => reporter.scan_failed(&path, &failure),
         }
@@ -281,7 +213,7 @@ struct ScannedFile<'a> {
 }
 
 fn finding(ruleset: &str, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Finding {
-    let Hit { part: _, namespace, rule, tags, metadata, matches, truncated } = hit;
+    let Hit { part: _, namespace, rule, tags, metadata, matches, truncated, member } = hit;
     let found =
         |PatternMatch { pattern, offset, length, data, xor_key }| Match { pattern, offset, length, data, xor_key };
     let path = file.path.as_os_str().as_bytes();
@@ -296,6 +228,7 @@ fn finding(ruleset: &str, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Fin
         path: path.to_vec(),
         size: file.size,
         sha256: file.sha256,
+        member: member.map(|member| *member),
         namespace,
         rule,
         tags,
@@ -328,7 +261,8 @@ impl<'a> Reporter<'a> {
     fn new(out: &'a mut Out, args: &'a Args) -> Self {
         let (all_matches, fail_on) = (args.matches, &args.fail_on);
         let bar = out.has_bars().then(ScanBar::new);
-        let (by_rule, receipt, started) = (shown::RuleSummary::default(), Receipt::default(), Instant::now());
+        let receipt = Receipt { archives: ArchiveTotals::new(args.archives.limits().is_some()), ..Receipt::default() };
+        let (by_rule, started) = (shown::RuleSummary::default(), Instant::now());
         Self {
             out,
             all_matches,
@@ -356,6 +290,17 @@ impl<'a> Reporter<'a> {
             self.out.line(block)?;
         }
         if self.bar.is_some() { self.out.flush() } else { Ok(()) }
+    }
+
+    /// Adds an archive to the totals, and warns about the parts that were not scanned. Does not count its outcome.
+    fn archive(&mut self, path: &Path, report: &ArchiveReport, has_findings: bool) {
+        self.receipt.archives.add(report);
+        if !report.problems.is_empty() {
+            let problems: Vec<_> = report.problems.iter().map(ToString::to_string).collect();
+            let (path, problems) = (escaped(path), corpus::display_key(problems.join("; ").as_bytes()));
+            let effect = if has_findings { ", so it may have more findings" } else { "" };
+            self.warn(&format!("the archive {path} was not fully scanned{effect}: {problems}"));
+        }
     }
 
     fn clear_bar(&self) {
@@ -449,7 +394,10 @@ impl<'a> Reporter<'a> {
         if interrupted {
             terms.push((self.receipt.not_scanned, "not scanned"));
         }
-        for line in receipt::sum(&terms, files, "listed") {
+        for line in crate::render::receipt::sum(&terms, files, "listed") {
+            self.out.line(line)?;
+        }
+        if let Some(line) = crate::render::archives::line(&self.receipt.archives, "omit --no-archives") {
             self.out.line(line)?;
         }
         let not_listed = crate::render::skipped::text(self.receipt.not_listed);

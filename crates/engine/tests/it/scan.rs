@@ -12,7 +12,7 @@ fn hit_contains_rule_details_and_matches() {
     let text = r#"rule r : t1 t2 { meta: a = "x" b = -3 c = true a = "é"
         strings: $a = "ab" $p = "cd" private $b = /c.*/ condition: any of them }"#;
     let found = hits(&compiled(&[source("dir/n", text)]), b"ab cde ab");
-    let [Hit { part, namespace, rule, tags, metadata, matches, truncated }] = &found[..] else {
+    let [Hit { part, namespace, rule, tags, metadata, matches, truncated, member: None }] = &found[..] else {
         panic!("expected one hit, got {found:?}")
     };
     assert_eq!((*part, &namespace[..], &rule[..], *truncated), (0, "dir/n", "r", false));

@@ -322,7 +322,7 @@ mod tests {
 
     fn input(context: u32) -> ScanInput<u32> {
         let file = Arc::new(tempfile::tempfile().unwrap());
-        ScanInput { context, file, size: 0, path: Vec::new(), hash: HashPolicy::Never, enrichment: None }
+        ScanInput { context, file, size: 0, path: Vec::new(), hash: HashPolicy::Never, enrichment: None, unpack: None }
     }
 
     #[test]

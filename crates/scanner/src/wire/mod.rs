@@ -17,7 +17,7 @@ pub use engine::{Hit, MetadataValue, PatternMatch};
 pub use progress::Progress;
 pub use socket::{BlockingConnection, Connection, Error, Received};
 pub use trace::{ModuleData, Trace};
-pub use unpack::{Unpack, Unpacked};
+pub use unpack::{MAX_MEMBER_HASHES, Unpack, Unpacked};
 
 use std::{fs::File, os::unix::fs::MetadataExt as _, sync::Arc};
 

@@ -8,6 +8,9 @@ use types::{ArchiveLimits, ArchiveReport, Digest};
 use super::EnrichmentVars;
 use crate::Passwords;
 
+/// Maximum number of [`Unpacked::member_hashes`], which then take 17 MB of a reply.
+pub const MAX_MEMBER_HASHES: usize = 500_000;
+
 /// How to unpack a file if it is an archive.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Unpack {
@@ -33,6 +36,6 @@ impl Unpack {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Unpacked {
     pub report: ArchiveReport,
-    /// The distinct hashes of the members, if [`Unpack::hash_members`] was set.
+    /// The first [`MAX_MEMBER_HASHES`] distinct hashes of the members, if [`Unpack::hash_members`] was set.
     pub member_hashes: Vec<Digest>,
 }

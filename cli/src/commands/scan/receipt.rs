@@ -1,0 +1,99 @@
+//! The receipt of `dragnet scan`, which counts every listed file under one outcome.
+
+use serde::Serialize;
+use types::{ArchiveTotals, Exception, Skipped};
+
+/// The outcome counts of a scan, as `--json` prints them.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Receipt {
+    pub(super) files: u64,
+    pub(super) bytes: u64,
+    pub(super) matched: u64,
+    pub(super) clean: u64,
+    pub(super) timed_out: u64,
+    pub(super) crashed: u64,
+    pub(super) unreadable: u64,
+    pub(super) too_large: u64,
+    pub(super) gone: u64,
+    pub(super) not_found: u64,
+    pub(super) ruleset_failed: u64,
+    /// Number of files that were never scanned. Nonzero only if the scan was interrupted.
+    pub(super) not_scanned: u64,
+    pub(super) interrupted: bool,
+    pub(super) findings: u64,
+    /// Number of files with findings on which some rules failed, or of which some members were not scanned.
+    pub(super) partly_scanned: u64,
+    /// Number of matches that the prefilter wrongly skipped, as detected by the self-check.
+    pub(super) prefilter_false_negatives: u64,
+    pub(super) archives: ArchiveTotals,
+    pub(super) not_listed: Skipped,
+    pub(super) folders_unreadable: u64,
+    pub(super) elapsed_ms: u64,
+}
+
+/// The reason why a file is neither matched nor clean. A file with several reasons is counted under the reason that is
+/// declared first here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Unscanned {
+    /// No corpus has the file.
+    NotFound,
+    TooLarge,
+    /// A stored file changed or vanished after it was listed.
+    Gone,
+    Unreadable,
+    TimedOut,
+    Crashed,
+    /// A worker could not read or run a ruleset.
+    RulesetFailed,
+}
+
+impl From<Exception> for Unscanned {
+    fn from(exception: Exception) -> Self {
+        match exception {
+            Exception::TimedOut => Self::TimedOut,
+            Exception::Crashed => Self::Crashed,
+            Exception::TooLarge => Self::TooLarge,
+            Exception::Unreadable => Self::Unreadable,
+            Exception::Gone => Self::Gone,
+            Exception::Abandoned => Self::RulesetFailed,
+        }
+    }
+}
+
+impl Receipt {
+    pub(super) fn count(&mut self, outcome: Unscanned) {
+        let counter = match outcome {
+            Unscanned::NotFound => &mut self.not_found,
+            Unscanned::TooLarge => &mut self.too_large,
+            Unscanned::Gone => &mut self.gone,
+            Unscanned::Unreadable => &mut self.unreadable,
+            Unscanned::TimedOut => &mut self.timed_out,
+            Unscanned::Crashed => &mut self.crashed,
+            Unscanned::RulesetFailed => &mut self.ruleset_failed,
+        };
+        *counter += 1;
+    }
+
+    /// Returns the file count of each outcome. Rare outcomes are included only if they are nonzero.
+    pub(super) fn terms(&self) -> impl Iterator<Item = (u64, &'static str)> + use<> {
+        let always = [
+            (self.matched, "matched"),
+            (self.clean, "clean"),
+            (self.timed_out, "timed out"),
+            (self.crashed, "crashed the scanner"),
+            (self.unreadable, "unreadable"),
+        ];
+        let rare = [
+            (self.too_large, "too large"),
+            (self.gone, "gone before the scan"),
+            (self.not_found, "not found"),
+            (self.ruleset_failed, "not scanned because a ruleset failed"),
+        ];
+        always.into_iter().chain(rare.into_iter().filter(|(files, _)| *files > 0))
+    }
+
+    /// Returns the number of files that have an outcome.
+    pub(super) fn done(&self) -> u64 {
+        self.terms().map(|(files, _)| files).sum()
+    }
+}

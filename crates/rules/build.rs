@@ -1,4 +1,5 @@
-//! Hashes this crate's source into `DRAGNET_ANALYZER_VERSION`, so that any change invalidates cached preconditions.
+//! Hashes the source of this crate and of `types` into `DRAGNET_ANALYZER_VERSION`, so that any change invalidates
+//! cached results.
 
 use std::{
     fs,
@@ -9,9 +10,12 @@ use std::{
 
 fn main() -> io::Result<()> {
     let mut hasher = DefaultHasher::new();
-    hash(Path::new("src"), &mut hasher)?;
+    env!("CARGO_PKG_VERSION").hash(&mut hasher);
+    for dir in ["src", "../types/src"] {
+        hash(Path::new(dir), &mut hasher)?;
+        println!("cargo:rerun-if-changed={dir}");
+    }
     println!("cargo:rustc-env=DRAGNET_ANALYZER_VERSION={:016x}", hasher.finish());
-    println!("cargo:rerun-if-changed=src");
     Ok(())
 }
 

@@ -6,7 +6,7 @@
 //!                     many: the full program, or one program for them until the full program is compiled
 //! ```
 
-use std::{collections::BTreeSet, rc::Rc, sync::Arc};
+use std::{collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
 
 use prefilter::Prefilter;
 use rules::{Unit, Units};
@@ -120,6 +120,13 @@ impl Program {
         Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, self_check: SelfCheck::new(mode) }
     }
 
+    /// Compiles all units now if doing so on demand could use up a file's `timeout`.
+    pub fn prepare_for(&self, timeout: Duration) {
+        if !self.full.compiles_within(timeout) {
+            self.compile_full();
+        }
+    }
+
     /// Compiles the full program, unless that has been tried before.
     pub(crate) fn compile_full(&self) {
         // After a failure, small programs still give the results of the units that do compile.
@@ -157,7 +164,8 @@ impl Program {
 
     pub(crate) fn prefers_full_program(&self, candidates: usize) -> bool {
         let are_many = candidates > MAX_CANDIDATES || candidates > 1 && candidates * FULL_SCAN_RATIO > self.units();
-        are_many && self.mode != PrefilterMode::Strict
+        let is_compiled = candidates == self.units() && self.full.get().is_some();
+        (are_many || is_compiled) && self.mode != PrefilterMode::Strict
     }
 
     /// Returns whether `rule` belongs to one of `units`, as opposed to being only a dependency.

@@ -169,6 +169,8 @@ impl SourceIndex {
 impl Statement {
     fn parse(text: &str) -> Option<Self> {
         Some(match syntax::parse(text)? {
+            // With an escape, the name would not be recognized in conditions.
+            Item::Import { module } if module.contains('\\') => return None,
             Item::Import { module } => Self::Import(module.to_owned()),
             Item::Rule(rule) => Self::Rule(Summary::new(&rule)),
         })

@@ -86,6 +86,7 @@ fn cached_rules_are_not_accepted_in_a_context_where_they_fail() {
     let others = "import \"math\" rule slot { condition: true }";
     assert!(check(&mut cache, &valid, 1).0.is_some());
     check(&mut cache, others, 1);
+    check(&mut cache, &valid.replace("import \"pe\"", "import \"p\\x65\""), 1);
     for (text, level) in [
         (valid.replace("import \"pe\"", ""), 1),
         (valid.replace("import \"pe\"", "") + "import \"pe\"", 1),

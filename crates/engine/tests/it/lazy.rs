@@ -56,3 +56,16 @@ fn self_check_compiles_all_units_only_if_the_timeout_allows_it() {
         assert_eq!(scanner.take_false_negatives().len(), found);
     }
 }
+
+#[test]
+fn a_short_timeout_compiles_all_units_in_advance() {
+    let comment = "// padding\n".repeat(700_000);
+    let units = units(&format!("rule wrong {{ strings: $a = \"needle\" condition: $a }}\n{comment}"));
+    let mut written = serde_json::to_value(&units).unwrap();
+    written["units"][0]["precondition"] = "Never".into();
+    let program = lazy(serde_json::from_value(written).unwrap(), PrefilterMode::On { check_every: 1 }).unwrap();
+    // Only the program of all units finds the rule, and the timeout leaves no time to compile that.
+    let timeout = Duration::from_secs(2);
+    program.prepare_for(timeout);
+    assert_eq!(program.scanner().scan_mem(b"needle", &FileVars::new(b"file", 0), timeout).unwrap().len(), 1);
+}

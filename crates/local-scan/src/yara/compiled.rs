@@ -11,7 +11,9 @@ use crate::RuleCache;
 
 /// The file header. It has libyara's magic and a version that libyara never used, so the real `yara -C` gives a clear
 /// error.
-const HEADER: &[u8] = b"YARA\0dragnet 1\n";
+const HEADER: &[u8] = b"YARA\0dragnet 2\n";
+/// The header of a file without an analysis.
+const HEADER_1: &[u8] = b"YARA\0dragnet 1\n";
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompiledRules {
@@ -73,7 +75,7 @@ impl CompiledRules {
     ///
     /// The error is the line to print, which starts with the message that `yara` prints.
     pub fn decode(bytes: &[u8]) -> Result<(Self, Option<RuleCache>), &'static str> {
-        match bytes.strip_prefix(HEADER) {
+        match bytes.strip_prefix(HEADER).or_else(|| bytes.strip_prefix(HEADER_1)) {
             Some(body) => Self::decode_body(body).ok_or("corrupt compiled rules file."),
             None if is_compiled(bytes) => Err("rules were compiled with a different version of YARA; \
                                                compile their sources with `dragnet yarac`"),

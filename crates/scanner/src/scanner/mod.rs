@@ -144,6 +144,7 @@ fn load(
     let parts = parts.into_iter().map(|LoadPart { name, units }| ProgramPart { name, units }).collect();
     let create = if context.rules_are_checked { Program::lazy } else { Program::new };
     let loaded = create(parts, prefilter_mode).and_then(|program| {
+        program.prepare_for(context.file_timeout);
         Ok(LoadedProgram { program, uses_owner, tracer: context.trace.as_ref().map(Tracer::new).transpose()? })
     });
     let failures = match loaded {

@@ -180,7 +180,7 @@ mod numbers {
     pub(super) const THREADS: &[i64] =
         &[123 /* sched_getaffinity */, 99 /* set_robust_list */, 293 /* rseq */];
     #[rustfmt::skip]
-    pub(super) const PLAIN: &[i64] = &[
+    pub(super) const ALWAYS_ALLOWED: &[i64] = &[
         63 /* read */, 64 /* write */, 57 /* close */, 80 /* fstat */, 73 /* ppoll */, 62 /* lseek */, 215 /* munmap */,
         214 /* brk */, 134 /* rt_sigaction */, 135 /* rt_sigprocmask */, 139 /* rt_sigreturn */, 67 /* pread64 */,
         65 /* readv */, 66 /* writev */, 124 /* sched_yield */, 216 /* mremap */, 233 /* madvise */,

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use types::{CorpusId, FileOrdinal, RulesetId, SegmentOrdinal};
 
 use super::{Model, ResultRow, Validity};
-use crate::{Event, ScanDone, coverage::ArchiveRescan};
+use crate::{Event, ScanDone, Work, coverage::ArchiveRescan};
 
 impl Model {
     pub(super) fn rescan_archives(
@@ -31,6 +31,39 @@ impl Model {
             }
         }
         vec![Event::RescanScheduled { corpus, ruleset, segments }]
+    }
+
+    /// Returns the hunt's segments that are leased for it, each with the archives that it rescans.
+    pub(super) fn leased_rescans(
+        &self,
+        corpus: CorpusId,
+        ruleset: RulesetId,
+    ) -> Vec<(SegmentOrdinal, Option<ArchiveRescan>)> {
+        let mut rescans = Vec::new();
+        for lease in self.leases.values() {
+            if let Work::Scan { corpus: scanned, segment, targets } = &lease.work
+                && *scanned == corpus
+                && targets.iter().any(|target| target.ruleset == ruleset)
+            {
+                let row = self.result_row((corpus, ruleset, *segment));
+                rescans.push((*segment, row.and_then(|row| row.archive_rescan.clone())));
+            }
+        }
+        rescans
+    }
+
+    /// Ends the leases of the segments whose rescan has changed since `before`.
+    pub(super) fn end_widened_scans(
+        &mut self,
+        corpus: CorpusId,
+        ruleset: RulesetId,
+        before: &[(SegmentOrdinal, Option<ArchiveRescan>)],
+    ) -> Vec<Event> {
+        let changed = self.leased_rescans(corpus, ruleset).into_iter().filter(|rescan| !before.contains(rescan));
+        let widened: BTreeSet<_> = changed.map(|(segment, _)| (corpus, segment)).collect();
+        self.end_leases(
+            |work| matches!(work, Work::Scan { corpus, segment, .. } if widened.contains(&(*corpus, *segment))),
+        )
     }
 
     /// Restarts the active hunts whose results do not match their corpus's setting. Runs after every command.

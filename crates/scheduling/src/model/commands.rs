@@ -192,6 +192,7 @@ impl Model {
         }
         self.changed.insert((corpus, ruleset));
         let (current, mut segments) = (self.current(ruleset), 0);
+        let leased = self.leased_rescans(corpus, ruleset);
         let results = self.results.range_mut(all_segments(corpus, ruleset));
         for (segment, row) in results.flat_map(|(key, rows)| rows.iter_mut().map(move |row| (key.2, row))) {
             let files = archives::incomplete(&row.done);
@@ -213,7 +214,9 @@ impl Model {
                 segments += u32::from(row.mark_for_rescan());
             }
         }
-        vec![Event::RescanScheduled { corpus, ruleset, segments }]
+        let mut events = self.end_widened_scans(corpus, ruleset, &leased);
+        events.push(Event::RescanScheduled { corpus, ruleset, segments });
+        events
     }
 
     /// Starts a full rescan, which discards the results from before `until`.
@@ -259,11 +262,13 @@ impl Model {
             }
             self.changed.insert((corpus, ruleset));
             let (current, mut segments) = (self.current(ruleset), 0);
+            let leased = self.leased_rescans(corpus, ruleset);
             for segment in wanted {
                 for row in self.results.get_mut(&(corpus, ruleset, segment)).into_iter().flatten() {
                     segments += u32::from(row.version == current && row.mark_for_rescan());
                 }
             }
+            events.extend(self.end_widened_scans(corpus, ruleset, &leased));
             events.push(Event::RescanScheduled { corpus, ruleset, segments });
         }
         Ok(events)

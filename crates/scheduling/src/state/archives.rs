@@ -1,11 +1,11 @@
 //! Applies rescans of archives, and restarts hunts when their corpus turns archives on or off.
 
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
-use types::{CorpusId, FileOrdinal, RulesetId, SegmentDescriptor, SegmentOrdinal};
+use types::{CorpusId, FileOrdinal, LeaseId, RulesetId, SegmentDescriptor, SegmentOrdinal};
 
 use super::State;
-use crate::{Event, ScanDone};
+use crate::{Event, ScanDone, Work, coverage::ArchiveRescan};
 
 /// The reason for rejecting a result from a worker of an older release. It is replicated state.
 pub(super) const WRONG_SETTING: &str = "the worker did not follow the corpus's archive setting; upgrade the worker";
@@ -28,6 +28,33 @@ impl State {
         let segments = coverage.rescan_archives(requested, version, stored);
         coverage.update_progress(version, stored, self.now);
         events.push(Event::RescanScheduled { corpus, ruleset, segments });
+    }
+
+    /// Returns a hunt's running scans, each with the archives that it rescans.
+    pub(super) fn running_scans(&self, hunt: (CorpusId, RulesetId)) -> BTreeMap<LeaseId, Option<ArchiveRescan>> {
+        let Some(coverage) = self.coverage(hunt.0, hunt.1) else { return BTreeMap::new() };
+        let scans = self.leases().filter_map(|(id, lease)| match &lease.work {
+            Work::Scan { corpus, segment, targets } if targets.iter().any(|it| (*corpus, it.ruleset) == hunt) => {
+                Some((id, coverage.archive_rescan_of(*segment).cloned()))
+            }
+            Work::Scan { .. } | Work::List { .. } => None,
+        });
+        scans.collect()
+    }
+
+    /// Ends the scans whose rescan covers more files than it did `before`. Their workers do not know of the additional
+    /// files, so their results would complete the rescan without scanning those.
+    pub(super) fn end_widened_scans(
+        &mut self,
+        hunt: (CorpusId, RulesetId),
+        before: &BTreeMap<LeaseId, Option<ArchiveRescan>>,
+        events: &mut Vec<Event>,
+    ) {
+        for (lease, rescan) in self.running_scans(hunt) {
+            if before.get(&lease) != Some(&rescan) {
+                self.take_lease(lease, events);
+            }
+        }
     }
 
     /// Restarts the active hunts whose results do not match their corpus's setting.

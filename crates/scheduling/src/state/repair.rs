@@ -23,11 +23,14 @@ impl State {
             Arc::make_mut(stored).listing.due_at = now;
         }
         for (ruleset, segments) in rescan {
+            let running = self.running_scans((corpus, *ruleset));
+            let Some(stored) = self.corpora.get(&corpus) else { continue };
             let Some(version) = self.rulesets.get(ruleset).map(|ruleset| ruleset.current().number) else { continue };
             let Some(coverage) = self.coverage.get_mut(&(corpus, *ruleset)).map(Arc::make_mut) else { continue };
             let segments =
                 coverage.mark_for_rescan(segments.iter().map(|segment| segment.0).collect(), version, stored);
             coverage.update_progress(version, stored, now);
+            self.end_widened_scans((corpus, *ruleset), &running, events);
             events.push(Event::RescanScheduled { corpus, ruleset: *ruleset, segments });
         }
         Ok(())

@@ -49,7 +49,7 @@ impl State {
                 }
                 self.end_scans(corpus, ruleset, events);
             }
-            let now = self.now;
+            let (now, running) = (self.now, self.running_scans((corpus, ruleset)));
             let (Some(stored), Some(version)) =
                 (self.corpora.get(&corpus), self.rulesets.get(&ruleset).map(|ruleset| ruleset.current().number))
             else {
@@ -73,6 +73,7 @@ impl State {
                 }
             };
             coverage.update_progress(version, stored, now);
+            self.end_widened_scans((corpus, ruleset), &running, events);
             events.push(Event::RescanScheduled { corpus, ruleset, segments });
         }
     }

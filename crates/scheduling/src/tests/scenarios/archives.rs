@@ -246,6 +246,27 @@ fn requested_rescan_and_new_version_repeat_every_incomplete_archive() {
 }
 
 #[test]
+fn widening_a_running_rescan_restarts_it() {
+    let too_large = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
+    for (scope, files) in [(too_large, &[5, 6][..]), (RescanScope::Incomplete, &[0, 1, 2, 3, 4, 5, 6])] {
+        let mut fixture = Fixture { plain: Exception::TooLarge, ..Fixture::new() };
+        fixture.run("a", OLD);
+        fixture.put(CorpusSpec { max_file_bytes: 1 << 31, ..fixture.spec() });
+        let job = fixture.start("a").unwrap();
+        assert_eq!(fixture.repeated(&job), [5]);
+
+        let rescan = Command::Rescan { hunts: vec![(fixture.corpus, fixture.rules)], scope };
+        fixture.scenario.commit(rescan.clone());
+        assert_eq!(fixture.scenario.state.lease(job.lease), None);
+        let job = fixture.start("a").unwrap();
+        assert_eq!(fixture.repeated(&job), files);
+
+        fixture.scenario.commit(rescan);
+        assert!(fixture.scenario.state.lease(job.lease).is_some(), "the same request does not widen it again");
+    }
+}
+
+#[test]
 fn turning_archives_on_restarts_active_hunts_and_later_the_others() {
     let (mut scenario, corpus, rules) = Scenario::with_segments(1);
     let paused = scenario.push("paused", &["a"]);

@@ -206,6 +206,12 @@ fn scan_target(
         let FileReport { path, outcome, .. } = report;
         let path = if is_single_file { target } else { &path };
         let (hits, failure) = match outcome {
+            // Scripts look for yara's message.
+            Outcome::Scanned { hits, rule_failures, .. }
+                if is_single_file && hits.is_empty() && rule_failures.iter().any(is_timeout) =>
+            {
+                (Vec::new(), Some(ScanFailure::TimedOut))
+            }
             Outcome::Scanned { hits, rule_failures, output, .. } => {
                 out.buffer.extend(output);
                 for RuleFailure { rule, reason, .. } in rule_failures {
@@ -286,6 +292,10 @@ fn plan(args: &Args, units: Arc<Units>, settings: Settings, prefilter: bool, is_
         unpack: None,
         deadline: (!is_single_file).then(|| Instant::now() + timeout),
     }
+}
+
+fn is_timeout(failure: &RuleFailure) -> bool {
+    failure.reason == engine::ScanError::TimedOut.to_string()
 }
 
 fn as_limit(given: Option<i64>) -> Option<u32> {

@@ -2,8 +2,8 @@
 
 mod archives;
 mod fail_on;
-mod receipt;
 mod on_cluster;
+mod receipt;
 mod selection;
 
 use std::{
@@ -22,16 +22,19 @@ use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metada
 use tokio::time::Instant;
 use types::{ArchiveReport, ArchiveTotals, Digest, Name, Skipped};
 
-use self::{archives::ArchiveArgs, receipt::{Receipt, Unscanned}, fail_on::FailOn, selection::Selection};
+use self::{
+    archives::ArchiveArgs,
+    fail_on::FailOn,
+    receipt::{Receipt, Unscanned},
+    selection::Selection,
+};
 use super::{
     Context,
     rules::{Options, compile_with_program},
 };
 use crate::{
     examples,
-    render::{
-        Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, findings as shown, plural, rate, shell_quote,
-    },
+    render::{Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, findings as shown, plural, rate, shell_quote},
     report::notify,
     signals::{Interrupt, Interrupted},
 };

@@ -1,0 +1,93 @@
+//! Readers that decompress one stream, or several concatenated ones.
+
+use std::io::{self, BufRead, Read};
+
+use types::ArchiveProblem;
+
+use super::{Codec, engines::Engine};
+use crate::error::Fault;
+
+/// Maximum input for one step, which bounds the time between two checks of the deadline.
+const STEP_BYTES: usize = 1 << 20;
+
+/// Decompresses one stream. It returns all bytes that precede a fault, and then the fault on every call.
+pub(crate) struct Decoder<'a, R> {
+    input: R,
+    state: State<'a>,
+    is_expired: &'a dyn Fn() -> bool,
+}
+
+enum State<'a> {
+    Running(Box<dyn Engine + 'a>),
+    Ended,
+    Failed(Fault),
+}
+
+impl<'a, R: BufRead> Decoder<'a, R> {
+    pub(crate) fn new(engine: Result<Box<dyn Engine + 'a>, Fault>, input: R, is_expired: &'a dyn Fn() -> bool) -> Self {
+        Self { input, state: engine.map_or_else(State::Failed, State::Running), is_expired }
+    }
+}
+
+impl<R: BufRead> Read for Decoder<'_, R> {
+    fn read(&mut self, output: &mut [u8]) -> io::Result<usize> {
+        while !output.is_empty() {
+            let engine = match &mut self.state {
+                State::Running(engine) => engine,
+                State::Ended => break,
+                State::Failed(fault) => return Err(fault.clone().into()),
+            };
+            let input = self.input.fill_buf()?;
+            let step = engine.step(&input[..input.len().min(STEP_BYTES)], output);
+            self.input.consume(step.consumed);
+            match step.has_ended {
+                Err(fault) => self.state = State::Failed(fault),
+                // Input can be long without producing anything, so the walker's checks are not enough.
+                Ok(_) if step.produced == 0 && (self.is_expired)() => {
+                    self.state = State::Failed(Fault::new(ArchiveProblem::TimeLimit, ""));
+                }
+                Ok(true) => self.state = State::Ended,
+                Ok(false) if step.consumed + step.produced == 0 => self.state = State::Failed(Fault::truncated()),
+                Ok(false) => {}
+            }
+            if step.produced > 0 {
+                return Ok(step.produced);
+            }
+        }
+        Ok(0)
+    }
+}
+
+/// Decompresses concatenated streams of one codec, which may be separated by zeros.
+pub(crate) struct MultiDecoder<'a> {
+    codec: Codec,
+    current: Decoder<'a, &'a [u8]>,
+}
+
+impl<'a> MultiDecoder<'a> {
+    pub(crate) fn new(codec: Codec, input: &'a [u8], is_expired: &'a dyn Fn() -> bool) -> Self {
+        Self { codec, current: Decoder::new(codec.engine(), input, is_expired) }
+    }
+
+    /// Returns the input that follows the last stream, or nothing if that has not been reached.
+    pub(crate) fn trailing(&self) -> &'a [u8] {
+        if matches!(self.current.state, State::Ended) { self.current.input } else { &[] }
+    }
+}
+
+impl Read for MultiDecoder<'_> {
+    fn read(&mut self, output: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let count = self.current.read(output)?;
+            if count > 0 || output.is_empty() {
+                return Ok(count);
+            }
+            let rest = self.current.input;
+            let rest = &rest[rest.iter().take_while(|byte| **byte == 0).count()..];
+            if !self.codec.starts_stream(rest) {
+                return Ok(0);
+            }
+            self.current = Decoder::new(self.codec.engine(), rest, self.current.is_expired);
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! The buffer into which a member is unpacked.
+
+use crate::error::Fault;
+
+/// Maximum number of bytes that are read between two checks of the limits.
+const STEP_BYTES: usize = 256 << 10;
+const MIN_STEP_BYTES: usize = 16 << 10;
+/// Larger buffers are freed after use, so that they do not take memory from the scans of later members.
+const MAX_REUSED_BYTES: usize = 8 << 20;
+
+/// The bytes of a member, as far as they could be read.
+#[derive(Default)]
+pub(crate) struct Content {
+    /// Longer than `length`, so that a reused buffer need not be zeroed again.
+    buffer: Vec<u8>,
+    length: usize,
+    /// The reason why the member is incomplete.
+    pub(crate) fault: Option<Fault>,
+}
+
+impl Content {
+    pub(crate) fn bytes(&self) -> &[u8] {
+        &self.buffer[..self.length]
+    }
+
+    /// Returns space for the next read, which is never empty.
+    pub(crate) fn spare(&mut self) -> Result<&mut [u8], Fault> {
+        if self.length == self.buffer.len() {
+            let step = self.length.clamp(MIN_STEP_BYTES, STEP_BYTES);
+            if self.buffer.capacity() - self.length < step {
+                // Reserved memory counts against the scanner's limit, so growth is slower than doubling.
+                let growth = step.max(self.length / 4);
+                self.buffer.try_reserve_exact(growth).map_err(|_| Fault::out_of_memory())?;
+            }
+            self.buffer.resize(self.length + step, 0);
+        }
+        let end = self.buffer.len().min(self.length + STEP_BYTES);
+        Ok(&mut self.buffer[self.length..end])
+    }
+
+    /// Appends the first `count` bytes of [`Self::spare`].
+    pub(crate) fn advance(&mut self, count: usize) {
+        self.length += count;
+    }
+
+    /// Removes the bytes and the fault.
+    pub(crate) fn clear(&mut self) {
+        if self.buffer.capacity() > MAX_REUSED_BYTES {
+            self.buffer = Vec::new();
+        }
+        self.length = 0;
+        self.fault = None;
+    }
+}

@@ -1,0 +1,192 @@
+//! Tar files, read as a stream.
+//!
+//! Reading continues after an end marker and after a corrupt header, so that nothing can hide behind either.
+
+mod header;
+mod sparse;
+
+use std::{
+    io::{self, BufRead, Read, Take},
+    mem,
+};
+
+pub(crate) use self::header::BLOCK_BYTES;
+use self::header::{Extensions, Header};
+use crate::{
+    error::{Fault, Result},
+    names,
+    source::{is_zero, to_usize},
+    walker::Walker,
+};
+
+/// Larger PAX headers and long names are skipped as damaged. Other readers have the same limit.
+const MAX_EXTENSION_BYTES: u64 = 1 << 20;
+
+pub(crate) fn detect(head: &[u8]) -> bool {
+    // The V7 format has no signature, only a checksum.
+    head.first_chunk().is_some_and(|block| header::has_signature(block) || Header::parse(block).is_some())
+}
+
+pub(crate) fn unpack(input: impl BufRead, walker: &mut Walker<'_>) -> Result {
+    Reader { input, walker, extensions: Extensions::default() }.run()
+}
+
+struct Reader<'w, 'a, R> {
+    input: R,
+    walker: &'w mut Walker<'a>,
+    extensions: Extensions,
+}
+
+/// The meaning of the next block if it is neither a header nor zeros.
+enum Otherwise {
+    Damage,
+    TrailingData,
+    /// The content of a directory, link or device. Programs disagree on whether their size field counts.
+    Content {
+        name: String,
+        size: u64,
+    },
+}
+
+impl<R: BufRead> Reader<'_, '_, R> {
+    fn run(mut self) -> Result {
+        let mut block = Vec::with_capacity(BLOCK_BYTES);
+        let mut otherwise = Otherwise::Damage;
+        let mut is_damaged = false;
+        loop {
+            block.clear();
+            self.input.by_ref().take(BLOCK_BYTES as u64).read_to_end(&mut block)?;
+            if block.is_empty() {
+                return Ok(());
+            }
+            if let Some(header) = block.first_chunk().and_then(Header::parse) {
+                self.walker.count(BLOCK_BYTES as u64)?;
+                (otherwise, is_damaged) = (self.entry(&header)?, false);
+                continue;
+            }
+            if is_damaged || is_zero(&block) {
+                self.walker.count(block.len() as u64)?;
+                otherwise = Otherwise::TrailingData;
+                continue;
+            }
+            match mem::replace(&mut otherwise, Otherwise::Damage) {
+                Otherwise::Damage if block.len() < BLOCK_BYTES => return Err(Fault::truncated().into()),
+                Otherwise::Damage => {
+                    self.walker.problem(Fault::damaged("invalid header"));
+                    self.walker.count(BLOCK_BYTES as u64)?;
+                    (self.extensions, is_damaged) = (Extensions::default(), true);
+                }
+                Otherwise::TrailingData => {
+                    return self.walker.stream(names::TRAILING_DATA, &mut block.chain(self.input)).map(drop);
+                }
+                Otherwise::Content { name, size } => {
+                    let mut input = block.chain(&mut self.input);
+                    file(&name, &mut input, size, self.walker)?;
+                    skip_padding(&mut input, size, self.walker)?;
+                }
+            }
+        }
+    }
+
+    /// Reads the entry that starts with `header`.
+    fn entry(&mut self, header: &Header<'_>) -> Result<Otherwise> {
+        if matches!(header.kind(), b'x' | b'X' | b'g' | b'L' | b'K') {
+            self.extension(header)?;
+            skip_padding(&mut self.input, header.size, self.walker)?;
+            return Ok(Otherwise::Damage);
+        }
+        let mut extensions = mem::take(&mut self.extensions);
+        let name = extensions.sparse_name.take().or(extensions.name.take()).unwrap_or_else(|| header.name());
+        let size = extensions.size.unwrap_or(header.size);
+        if header.kind() == b'S' {
+            let map = &mut extensions.sparse_map;
+            extensions.sparse_size = Some(sparse::read_gnu_map(header.block, &mut self.input, map, self.walker)?);
+        }
+        match (header.kind(), extensions.sparse_size) {
+            (b'1'..=b'6', _) if size > 0 => return Ok(Otherwise::Content { name, size }),
+            (b'1'..=b'6', _) => {}
+            (_, Some(expanded_size)) => self.sparse_file(&name, size, expanded_size, extensions)?,
+            (kind, None) if size == 0 && (kind == b'V' || name.ends_with('/')) => {}
+            (_, None) => file(&name, &mut self.input, size, self.walker)?,
+        }
+        skip_padding(&mut self.input, size, self.walker)?;
+        Ok(Otherwise::Damage)
+    }
+
+    /// Reads a header that describes the next entry.
+    fn extension(&mut self, header: &Header<'_>) -> Result {
+        let mut data = self.input.by_ref().take(header.size);
+        if header.size > MAX_EXTENSION_BYTES {
+            self.walker.problem(Fault::damaged("oversized extended header"));
+            return skip(data, self.walker);
+        }
+        let mut bytes = Vec::new();
+        data.read_to_end(&mut bytes)?;
+        self.walker.count(bytes.len() as u64)?;
+        skip(data, self.walker)?;
+        match header.kind() {
+            b'L' => self.extensions.name = Some(names::unix(header::until_nul(&bytes))),
+            b'x' | b'X' => self.extensions.apply(&bytes).unwrap_or_else(|fault| self.walker.problem(fault)),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn sparse_file(&mut self, name: &str, size: u64, expanded_size: u64, extensions: Extensions) -> Result {
+        let mut data = self.input.by_ref().take(size);
+        let mut map = extensions.sparse_map;
+        if extensions.has_inline_map {
+            sparse::read_inline_map(&mut data, &mut map, self.walker)?;
+        }
+        let stored = data.limit();
+        if let Some(mut expanded) = sparse::Expanded::new(Exact(&mut data), stored, &map, expanded_size) {
+            self.walker.stream(name, &mut expanded)?;
+            skip(data, self.walker)
+        } else {
+            self.walker.problem(Fault::damaged("invalid sparse map"));
+            file(name, &mut data, stored, self.walker)
+        }
+    }
+}
+
+/// Scans the next `size` bytes as a member.
+fn file(name: &str, input: &mut impl BufRead, size: u64, walker: &mut Walker<'_>) -> Result {
+    // An error is returned again when the member is streamed.
+    if let Ok(Some(bytes)) = input.fill_buf().map(|buffered| buffered.get(..to_usize(size))) {
+        walker.member(name, bytes)?;
+        input.consume(to_usize(size));
+        return Ok(());
+    }
+    let mut data = input.take(size);
+    walker.stream(name, &mut Exact(&mut data))?;
+    skip(data, walker)
+}
+
+fn skip_padding(input: &mut impl BufRead, size: u64, walker: &mut Walker<'_>) -> Result {
+    skip(input.take(size.wrapping_neg() % BLOCK_BYTES as u64), walker)
+}
+
+/// Consumes and counts the remaining bytes without copying them.
+fn skip(mut data: Take<impl BufRead>, walker: &mut Walker<'_>) -> Result {
+    while data.limit() > 0 {
+        let count = data.fill_buf()?.len();
+        if count == 0 {
+            return Err(Fault::truncated().into());
+        }
+        data.consume(count);
+        walker.count(count as u64)?;
+    }
+    Ok(())
+}
+
+/// A reader that fails if its input ends before the limit.
+struct Exact<'a, R>(&'a mut Take<R>);
+
+impl<R: Read> Read for Exact<'_, R> {
+    fn read(&mut self, output: &mut [u8]) -> io::Result<usize> {
+        match self.0.read(output)? {
+            0 if self.0.limit() > 0 && !output.is_empty() => Err(io::ErrorKind::UnexpectedEof.into()),
+            count => Ok(count),
+        }
+    }
+}

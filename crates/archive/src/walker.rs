@@ -1,0 +1,289 @@
+//! Receives members from the format modules, enforces the limits, and opens nested archives.
+
+use std::{
+    io::Read,
+    ops::ControlFlow,
+    panic::{self, AssertUnwindSafe},
+};
+
+use types::{ArchiveProblem, ArchiveReport, Unopened};
+
+use crate::{
+    Options, Visit,
+    content::Content,
+    error::{Error, Fault, Result, contain},
+    format::Format,
+    names,
+    passwords::Keyring,
+    source::{is_zero, to_usize},
+};
+
+const MAX_DETAIL_BYTES: usize = 200;
+
+/// The state of unpacking one stored file.
+///
+/// Its methods fail only with [`Error::Stop`], unless they say otherwise.
+pub(crate) struct Walker<'a> {
+    stored_name: &'a str,
+    options: &'a Options<'a>,
+    visit: &'a mut Visit<'a>,
+    is_visiting: bool,
+    /// The path of the archive that is being read.
+    path: Vec<String>,
+    /// The number of members so far, including those that could not be read.
+    entries: u64,
+    report: ArchiveReport,
+    keyring: Keyring<'a>,
+    unused: Vec<Content>,
+}
+
+impl<'a> Walker<'a> {
+    pub(crate) fn new(stored_name: &'a str, options: &'a Options<'a>, visit: &'a mut Visit<'a>) -> Self {
+        Self {
+            stored_name,
+            options,
+            visit,
+            is_visiting: false,
+            path: Vec::new(),
+            entries: 0,
+            report: ArchiveReport::default(),
+            keyring: Keyring::new(options.passwords),
+            unused: Vec::new(),
+        }
+    }
+
+    pub(crate) fn run(mut self, format: Format, bytes: &[u8]) -> ArchiveReport {
+        let result = self.open(format, bytes);
+        debug_assert!(result.is_ok() || !self.report.problems.is_empty(), "stopped without a reason");
+        self.report
+    }
+
+    /// Returns the last component of the current archive's path.
+    pub(crate) fn archive_name(&self) -> &str {
+        let path = self.path.last().map_or(self.stored_name, String::as_str);
+        path.rsplit('/').next().unwrap_or(path)
+    }
+
+    /// Scans a member that is already in memory, and counts its bytes.
+    pub(crate) fn member(&mut self, name: &str, bytes: &[u8]) -> Result {
+        self.inside(name, |walker| {
+            walker.count(bytes.len() as u64)?;
+            walker.scan(bytes)
+        })
+    }
+
+    /// Reads a member to its end and scans it. Returns false if the member had a fault, which has been recorded.
+    ///
+    /// After a fault, such as a member that is too large, the reader may have bytes left. See [`Self::skip`].
+    pub(crate) fn stream(&mut self, name: &str, reader: &mut dyn Read) -> Result<bool> {
+        let content = self.read(reader)?;
+        let is_complete = content.fault.is_none();
+        self.emit(name, content)?;
+        Ok(is_complete)
+    }
+
+    /// Reads a member and counts its bytes, without scanning it. Pass the result to [`Self::emit`] or [`Self::recycle`].
+    pub(crate) fn read(&mut self, reader: &mut dyn Read) -> Result<Content> {
+        let mut content = self.buffer();
+        match self.fill(&mut content, reader) {
+            Ok(()) => {}
+            Err(Error::Stop) => return Err(Error::Stop),
+            Err(Error::Fault(fault)) => self.fail(&mut content, fault),
+        }
+        Ok(content)
+    }
+
+    /// Returns an empty buffer for a member.
+    pub(crate) fn buffer(&mut self) -> Content {
+        self.unused.pop().unwrap_or_default()
+    }
+
+    /// Appends to a member and counts the bytes. Fails with a fault if the member becomes too large.
+    pub(crate) fn append(&mut self, content: &mut Content, mut bytes: &[u8]) -> Result {
+        self.fill(content, &mut bytes)
+    }
+
+    /// Marks a member as incomplete.
+    pub(crate) fn fail(&mut self, content: &mut Content, fault: Fault) {
+        // The start of a damaged member is all that exists of it, so only that is worth scanning.
+        if fault.problem != ArchiveProblem::Damaged {
+            content.clear();
+        }
+        content.fault = Some(fault);
+    }
+
+    /// Scans a member that has been read, and records its fault.
+    pub(crate) fn emit(&mut self, name: &str, mut content: Content) -> Result {
+        self.inside(name, |walker| {
+            if let Some(fault) = content.fault.take() {
+                walker.problem(fault);
+                if content.bytes().is_empty() {
+                    return Ok(());
+                }
+            }
+            walker.scan(content.bytes())
+        })?;
+        self.recycle(content);
+        Ok(())
+    }
+
+    /// Keeps a buffer for a later member.
+    pub(crate) fn recycle(&mut self, mut content: Content) {
+        content.clear();
+        self.unused.push(content);
+    }
+
+    /// Reads to the end and counts the bytes, which it returns. Fails with a fault if the reader does.
+    pub(crate) fn skip(&mut self, reader: &mut dyn Read) -> Result<u64> {
+        let mut scratch = self.buffer();
+        let mut total = 0;
+        loop {
+            let space = scratch.spare()?;
+            let count = contain(|| reader.read(space))? as u64;
+            if count == 0 {
+                self.recycle(scratch);
+                return Ok(total);
+            }
+            self.count(count)?;
+            total += count;
+        }
+    }
+
+    /// Scans data that follows the end of the current archive as a member, unless it consists of zeros.
+    pub(crate) fn trailing(&mut self, bytes: &[u8]) -> Result {
+        if is_zero(bytes) { Ok(()) } else { self.member(names::TRAILING_DATA, bytes) }
+    }
+
+    /// Records a member that cannot be read at all.
+    pub(crate) fn unreadable(&mut self, name: &str, fault: Fault) -> Result {
+        self.inside(name, |walker| {
+            walker.problem(fault);
+            Ok(())
+        })
+    }
+
+    /// Records a problem of the current archive.
+    pub(crate) fn problem(&mut self, Fault { problem, mut detail }: Fault) {
+        if self.report.problems.iter().all(|known| known.problem != problem) {
+            detail.truncate(detail.floor_char_boundary(MAX_DETAIL_BYTES));
+            self.report.add(Unopened { problem, member: self.path.clone(), detail });
+        }
+    }
+
+    /// Counts bytes that were produced outside of the walker, such as decompressed headers, and checks the deadline.
+    pub(crate) fn count(&mut self, bytes: u64) -> Result {
+        let limit = self.options.limits.max_total_bytes;
+        let total = self.report.expanded_bytes.saturating_add(bytes);
+        self.report.expanded_bytes = total.min(limit);
+        if total > limit {
+            return Err(self.stop(ArchiveProblem::TotalSizeLimit, format!("more than {limit} bytes")));
+        }
+        self.check_deadline()
+    }
+
+    /// Returns the test for the deadline, for decoders that can work for long without output.
+    pub(crate) fn deadline(&self) -> &'a dyn Fn() -> bool {
+        self.options.is_expired
+    }
+
+    pub(crate) fn check_deadline(&mut self) -> Result {
+        if (self.options.is_expired)() { Err(self.stop(ArchiveProblem::TimeLimit, String::new())) } else { Ok(()) }
+    }
+
+    /// Calls `attempt` with one password after another until it returns a value or an error.
+    ///
+    /// The last successful password is tried first. After many failures in one stored file, only that one is tried.
+    pub(crate) fn try_passwords<T>(
+        &mut self,
+        mut attempt: impl FnMut(&mut Self, &'a [u8]) -> Result<Option<T>>,
+    ) -> Result<Option<T>> {
+        let mut index = 0;
+        while let Some(password) = self.keyring.candidate(index) {
+            self.check_deadline()?;
+            if let Some(value) = attempt(self, password)? {
+                self.keyring.accept(index);
+                return Ok(Some(value));
+            }
+            index += 1;
+        }
+        Ok(None)
+    }
+
+    fn fill(&mut self, content: &mut Content, reader: &mut dyn Read) -> Result {
+        loop {
+            // One more byte than the limit shows that it is exceeded.
+            let allowed = (self.options.max_member_bytes - content.bytes().len() as u64).saturating_add(1);
+            let space = content.spare()?;
+            let length = space.len().min(to_usize(allowed));
+            let count = contain(|| reader.read(&mut space[..length]))?;
+            if count == 0 {
+                return Ok(());
+            }
+            content.advance(count);
+            self.count(count as u64)?;
+            self.check_size(content.bytes())?;
+        }
+    }
+
+    fn check_size(&self, member: &[u8]) -> Result<(), Fault> {
+        let limit = self.options.max_member_bytes;
+        if member.len() as u64 > limit {
+            return Err(Fault::new(ArchiveProblem::MemberSizeLimit, format!("more than {limit} bytes")));
+        }
+        Ok(())
+    }
+
+    /// Counts a member, and runs `work` with the member's path as the current one.
+    fn inside(&mut self, name: &str, work: impl FnOnce(&mut Self) -> Result) -> Result {
+        let limit = self.options.limits.max_members;
+        if self.entries == limit {
+            return Err(self.stop(ArchiveProblem::MemberLimit, format!("more than {limit} members")));
+        }
+        self.entries += 1;
+        self.check_deadline()?;
+        self.path.push(names::normalize(name));
+        let result = work(self);
+        self.path.pop();
+        result
+    }
+
+    /// Visits the member at the current path, and opens it if it is an archive.
+    fn scan(&mut self, bytes: &[u8]) -> Result {
+        if let Err(fault) = self.check_size(bytes) {
+            // It is in memory already, so its own members can still be scanned.
+            self.problem(fault);
+        } else {
+            self.is_visiting = true;
+            let flow = (self.visit)(&self.path, bytes);
+            self.is_visiting = false;
+            if let ControlFlow::Break(problem) = flow {
+                return Err(self.stop(problem, String::new()));
+            }
+            self.report.members += 1;
+        }
+        Format::detect(bytes).map_or(Ok(()), |(format, start)| self.open(format, &bytes[start..]))
+    }
+
+    fn open(&mut self, format: Format, bytes: &[u8]) -> Result {
+        let (depth, limit) = (self.path.len(), self.options.limits.max_depth);
+        if depth >= limit as usize {
+            self.problem(Fault::new(ArchiveProblem::DepthLimit, format!("more than {limit} levels")));
+            return Ok(());
+        }
+        let result = panic::catch_unwind(AssertUnwindSafe(|| format.unpack(bytes, self)));
+        self.path.truncate(depth);
+        match result {
+            Ok(Err(Error::Fault(fault))) => self.problem(fault),
+            Ok(result) => return result,
+            // A panic in the caller's code says nothing about the archive.
+            Err(payload) if self.is_visiting => panic::resume_unwind(payload),
+            Err(_) => self.problem(Fault::panicked()),
+        }
+        Ok(())
+    }
+
+    fn stop(&mut self, problem: ArchiveProblem, detail: String) -> Error {
+        self.problem(Fault::new(problem, detail));
+        Error::Stop
+    }
+}

@@ -1,0 +1,109 @@
+//! Locates the central directory of a ZIP file through its end record.
+
+use std::sync::LazyLock;
+
+use memchr::memmem::{self, Finder};
+
+use super::entry::{CENTRAL_SIGNATURE, Entry};
+use crate::{
+    error::Fault,
+    source::{Source, clamp, le16, le32, le64},
+};
+
+pub(super) const END_SIGNATURE: &[u8] = b"PK\x05\x06";
+const END_BYTES: usize = 22;
+const LOCATOR_BYTES: usize = 20;
+const END64_BYTES: usize = 56;
+/// An end record with the longest comment. ZIP programs search the same range.
+const TAIL_BYTES: usize = END_BYTES + 0xffff;
+
+/// Returns true if an end record near the end of the file points to a central directory.
+pub(crate) fn has_directory(file: &mut impl Source) -> bool {
+    // This runs on every file, and only a forward search uses vector instructions.
+    static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(END_SIGNATURE));
+    let tail = file.size().saturating_sub(TAIL_BYTES as u64);
+    let candidates: Vec<usize> = FINDER.find_iter(file.read(tail, TAIL_BYTES)).collect();
+    candidates.into_iter().any(|offset| Directory::parse(file, tail + offset as u64).is_some())
+}
+
+pub(super) struct Directory {
+    /// The position of the end record.
+    pub(super) end_record: u64,
+    start: u64,
+    size: u64,
+    entries: u64,
+    /// Added to offsets, with wrapping. It is the length of a prefix that the offsets do not include.
+    shift: u64,
+    /// Whether the file is the last part of a split archive.
+    pub(super) is_split: bool,
+}
+
+/// The fields that the two kinds of end record have in common.
+struct End {
+    position: u64,
+    disk: u32,
+    entries: u64,
+    size: u64,
+    offset: u64,
+}
+
+impl Directory {
+    /// Finds the last directory that has entries, however much data follows it.
+    pub(super) fn find(mut bytes: &[u8]) -> Option<Self> {
+        memmem::rfind_iter(bytes, END_SIGNATURE).find_map(|position| Self::parse(&mut bytes, position as u64))
+    }
+
+    fn parse(file: &mut impl Source, end_record: u64) -> Option<Self> {
+        let end = End::parse(file, end_record)?;
+        let End { position, disk, entries, size, offset } = End::parse_zip64(file, end_record).unwrap_or(end);
+        let mut candidates = [position.checked_sub(size)?, offset].into_iter();
+        let start = candidates.find(|start| *start < position && file.read(*start, 4) == CENTRAL_SIGNATURE)?;
+        let shift = start.wrapping_sub(offset);
+        (size > 0).then_some(Self { end_record, start, size, entries, shift, is_split: disk != 0 })
+    }
+
+    /// Returns the positions of each entry's local header and central record, in the order of the file.
+    ///
+    /// The fault tells why the list is incomplete.
+    pub(super) fn list(&self, bytes: &[u8]) -> (Vec<(u64, u64)>, Option<Fault>) {
+        let (mut positions, mut record) = (Vec::new(), self.start);
+        while record < self.start + self.size
+            && let Some((entry, length)) = Entry::central(clamp(bytes, record, u64::MAX))
+        {
+            if positions.try_reserve(1).is_err() {
+                return (Vec::new(), Some(Fault::out_of_memory()));
+            }
+            positions.push((entry.offset.wrapping_add(self.shift), record));
+            record += length as u64;
+        }
+        positions.sort_unstable();
+        // Programs without ZIP64 let the count overflow or saturate.
+        let fault = ((positions.len() as u64) < self.entries).then(|| Fault::damaged("invalid central directory"));
+        (positions, fault)
+    }
+}
+
+impl End {
+    fn parse(file: &mut impl Source, position: u64) -> Option<Self> {
+        let record = file.read(position, END_BYTES);
+        le16(record, 20)?;
+        Some(Self {
+            position,
+            disk: le16(record, 4)?.into(),
+            entries: le16(record, 10)?.into(),
+            size: le32(record, 12)?.into(),
+            offset: le32(record, 16)?.into(),
+        })
+    }
+
+    fn parse_zip64(file: &mut impl Source, end_record: u64) -> Option<Self> {
+        let locator = end_record.checked_sub(LOCATOR_BYTES as u64)?;
+        let declared = le64(file.read(locator, LOCATOR_BYTES).strip_prefix(b"PK\x06\x07")?, 4)?;
+        // A prefix makes the declared position wrong, but the record nearly always precedes the locator directly.
+        [locator.checked_sub(END64_BYTES as u64)?, declared].into_iter().find_map(|position| {
+            let record = Some(file.read(position, END64_BYTES)).filter(|record| record.starts_with(b"PK\x06\x06"))?;
+            let (disk, entries) = (le32(record, 16)?, le64(record, 32)?);
+            Some(Self { position, disk, entries, size: le64(record, 40)?, offset: le64(record, 48)? })
+        })
+    }
+}

@@ -1,0 +1,152 @@
+//! Parses the local header and the central record of a ZIP entry.
+
+use std::iter;
+
+use memchr::memmem;
+
+use crate::{
+    names,
+    source::{le16, le32, le64},
+};
+
+pub(super) const LOCAL_SIGNATURE: &[u8] = b"PK\x03\x04";
+pub(super) const CENTRAL_SIGNATURE: &[u8] = b"PK\x01\x02";
+const DESCRIPTOR_SIGNATURE: &[u8] = b"PK\x07\x08";
+
+const ZIP64_FIELD: u16 = 0x0001;
+const UNICODE_PATH_FIELD: u16 = 0x7075;
+
+pub(super) struct Entry<'a> {
+    version_needed: u8,
+    pub(super) flags: u16,
+    pub(super) method: u16,
+    pub(super) time: u16,
+    pub(super) crc: u32,
+    pub(super) compressed_size: u64,
+    pub(super) size: u64,
+    raw_name: &'a [u8],
+    extra: &'a [u8],
+    /// The declared offset of the local header. Only the central record has it.
+    pub(super) offset: u64,
+    /// The Unix file mode, or 0. Only the central record has it.
+    mode: u32,
+}
+
+impl<'a> Entry<'a> {
+    /// Parses a local header, and returns its length too.
+    pub(super) fn local(bytes: &'a [u8]) -> Option<(Self, usize)> {
+        let mut entry = Self::parse(bytes.strip_prefix(LOCAL_SIGNATURE)?, bytes.get(30..)?)?;
+        entry.apply_zip64();
+        let length = 30 + entry.raw_name.len() + entry.extra.len();
+        Some((entry, length))
+    }
+
+    /// Parses a central record, and returns its length too.
+    pub(super) fn central(bytes: &'a [u8]) -> Option<(Self, usize)> {
+        const UNIX: u8 = 3;
+        let mut entry = Self::parse(bytes.strip_prefix(CENTRAL_SIGNATURE)?.get(2..)?, bytes.get(46..)?)?;
+        entry.offset = le32(bytes, 42)?.into();
+        entry.mode = if bytes[5] == UNIX { le32(bytes, 38)? >> 16 } else { 0 };
+        entry.apply_zip64();
+        let length = 46 + entry.raw_name.len() + entry.extra.len() + usize::from(le16(bytes, 32)?);
+        Some((entry, length))
+    }
+
+    /// Parses the fields that both headers have, and the name and the extra fields in `rest`.
+    fn parse(fields: &[u8], rest: &'a [u8]) -> Option<Self> {
+        let (raw_name, rest) = rest.split_at_checked(le16(fields, 22)?.into())?;
+        Some(Self {
+            version_needed: *fields.first()?,
+            flags: le16(fields, 2)?,
+            method: le16(fields, 4)?,
+            time: le16(fields, 6)?,
+            crc: le32(fields, 10)?,
+            compressed_size: le32(fields, 14)?.into(),
+            size: le32(fields, 18)?.into(),
+            raw_name,
+            extra: rest.get(..le16(fields, 24)?.into())?,
+            offset: 0,
+            mode: 0,
+        })
+    }
+
+    fn apply_zip64(&mut self) {
+        if ![self.size, self.compressed_size, self.offset].contains(&u32::MAX.into()) {
+            return;
+        }
+        let values = self.field(ZIP64_FIELD).unwrap_or_default().as_chunks().0;
+        let fields = [&mut self.size, &mut self.compressed_size, &mut self.offset];
+        for (field, value) in fields.into_iter().filter(|field| **field == u32::MAX.into()).zip(values) {
+            *field = u64::from_le_bytes(*value);
+        }
+    }
+
+    /// Returns the data of an extra field.
+    pub(super) fn field(&self, id: u16) -> Option<&'a [u8]> {
+        let mut rest = self.extra;
+        let mut fields = iter::from_fn(|| {
+            let (id, length) = (le16(rest, 0)?, le16(rest, 2)?);
+            let data;
+            (data, rest) = rest[4..].split_at_checked(length.into())?;
+            Some((id, data))
+        });
+        fields.find_map(|(found, data)| (found == id).then_some(data))
+    }
+
+    pub(super) fn name(&self) -> String {
+        // The checksum reveals a name that was changed by a program that does not know the field.
+        let unicode =
+            self.field(UNICODE_PATH_FIELD).filter(|data| le32(data, 1) == Some(crc32fast::hash(self.raw_name)));
+        // Many programs write UTF-8 without setting its flag, so it is tried regardless.
+        names::dos(unicode.map(|data| &data[5..]).filter(|name| !name.is_empty()).unwrap_or(self.raw_name))
+    }
+
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.flags & 1 != 0
+    }
+
+    /// Returns true if the checksum and the sizes follow the data.
+    pub(super) fn has_descriptor(&self) -> bool {
+        self.flags & 8 != 0
+    }
+
+    /// Returns true for a directory or a link, unless its content is more than one of those would have.
+    ///
+    /// Many programs ignore the mode and extract a link as a regular file.
+    pub(super) fn has_nothing_to_scan(&self, content: &[u8]) -> bool {
+        const SYMBOLIC_LINK: u32 = 0o12;
+        let is_path =
+            || content.len() <= 1024 && !content.iter().any(|byte| *byte < b' ' || b"<>|;$(\"".contains(byte));
+        let is_directory = matches!(self.raw_name.last(), Some(b'/' | b'\\'));
+        (is_directory && content.is_empty()) || (self.mode >> 12 == SYMBOLIC_LINK && is_path())
+    }
+
+    /// Returns true if a local header that the directory does not list is unlikely to be a chance match.
+    pub(super) fn is_plausible(&self) -> bool {
+        self.version_needed <= 63
+            && matches!(self.method, 0..=20 | 93..=99)
+            && !self.raw_name.is_empty()
+            && self.raw_name.iter().all(|byte| *byte >= b' ')
+    }
+
+    /// Takes the checksum and the compressed size from the descriptor in `data`, which follows the local header.
+    ///
+    /// The descriptor is recognized by stating its own distance from the header. Without one, the data has no end.
+    pub(super) fn apply_descriptor(&mut self, data: &[u8]) {
+        let end = memmem::find_iter(data, b"PK").find_map(|at| {
+            let states = |end: usize, fields: usize| {
+                (le32(data, fields + 4).map(u64::from) == Some(end as u64)
+                    || le64(data, fields + 4) == Some(end as u64))
+                .then_some((end, fields))
+            };
+            match data.get(at..at + 4)? {
+                DESCRIPTOR_SIGNATURE => states(at, at + 4),
+                // The descriptor's signature is optional.
+                LOCAL_SIGNATURE | CENTRAL_SIGNATURE => states(at.checked_sub(12)?, at - 12),
+                _ => None,
+            }
+        });
+        self.compressed_size = end.map_or(u64::MAX, |(end, _)| end as u64);
+        self.crc = end.and_then(|(_, fields)| le32(data, fields)).unwrap_or_default();
+    }
+}

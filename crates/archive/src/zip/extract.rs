@@ -1,0 +1,137 @@
+//! Decrypts, decompresses and checks the data of ZIP entries.
+
+use std::io::{BufRead, BufReader};
+
+use types::ArchiveProblem;
+use zlib_rs::Inflate;
+
+use super::{crypto::Encrypted, entry::Entry};
+use crate::{
+    compression::{
+        Decoder,
+        engines::{self, Engine},
+    },
+    content::Content,
+    error::{Fault, Result},
+    walker::Walker,
+};
+
+const STORED: u16 = 0;
+/// A wrong password practically never lets a decompressor produce this many bytes.
+const CONVINCING_BYTES: usize = 1024;
+
+/// Extracts entries, reusing one decompressor for the most common method.
+pub(super) struct Extractor {
+    inflate: Inflate,
+}
+
+impl Extractor {
+    pub(super) fn new() -> Self {
+        Self { inflate: engines::deflate() }
+    }
+
+    /// Passes an entry to the walker. `data` is shorter than the entry's compressed size if the file is truncated.
+    pub(super) fn extract(&mut self, entry: &Entry<'_>, data: &[u8], walker: &mut Walker<'_>) -> Result {
+        let name = entry.name();
+        let is_stored = !entry.is_encrypted() && (entry.method == STORED || data.is_empty());
+        if is_stored && check(entry, data, crc32fast::hash(data) == entry.crc).is_none() {
+            return if entry.has_nothing_to_scan(data) { Ok(()) } else { walker.member(&name, data) };
+        }
+        let content = if entry.is_encrypted() {
+            match self.decrypt(entry, data, walker)? {
+                Ok(content) => content,
+                Err(fault) => return walker.unreadable(&name, fault),
+            }
+        } else {
+            let mut content = self.decompress(entry, entry.method, data, walker)?;
+            verify(&mut content, entry, data, None);
+            content
+        };
+        if content.fault.is_none() && entry.has_nothing_to_scan(content.bytes()) {
+            walker.recycle(content);
+            return Ok(());
+        }
+        walker.emit(&name, content)
+    }
+
+    fn decrypt(&mut self, entry: &Entry<'_>, data: &[u8], walker: &mut Walker<'_>) -> Result<Result<Content, Fault>> {
+        let encrypted = match Encrypted::parse(entry, data) {
+            Ok(encrypted) => encrypted,
+            Err(fault) => return Ok(Err(fault)),
+        };
+        let content = walker.try_passwords(|walker, password| {
+            let Some(plaintext) = encrypted.open(password) else { return Ok(None) };
+            let is_authentic = plaintext.is_authentic();
+            let mut content = self.decompress(entry, encrypted.method, BufReader::new(plaintext), walker)?;
+            verify(&mut content, entry, data, is_authentic);
+            // Damage usually means that a wrong password has passed the quick test.
+            let is_damaged = content.fault.as_ref().is_some_and(|fault| fault.problem == ArchiveProblem::Damaged);
+            let is_convincing = match encrypted.method {
+                STORED => is_truncated(entry, data),
+                _ => content.bytes().len() >= CONVINCING_BYTES,
+            };
+            if is_damaged && !is_convincing && is_authentic != Some(true) {
+                walker.recycle(content);
+                return Ok(None);
+            }
+            Ok(Some(content))
+        })?;
+        Ok(content.ok_or_else(|| if is_truncated(entry, data) { Fault::truncated() } else { Fault::encrypted() }))
+    }
+
+    fn decompress(
+        &mut self,
+        entry: &Entry<'_>,
+        method: u16,
+        mut input: impl BufRead,
+        walker: &mut Walker<'_>,
+    ) -> Result<Content> {
+        let engine: Result<Box<dyn Engine + '_>, Fault> = match method {
+            STORED => return walker.read(&mut input),
+            8 => {
+                self.inflate.reset(false);
+                Ok(Box::new(&mut self.inflate))
+            }
+            9 => Ok(engines::deflate64()),
+            12 => Ok(engines::bzip2()),
+            14 => lzma(entry, &mut input),
+            20 | 93 => engines::zstd(),
+            95 => Ok(engines::xz()),
+            _ => Err(Fault::unsupported(format!("ZIP compression method {method}"))),
+        };
+        walker.read(&mut Decoder::new(engine, input, walker.deadline()))
+    }
+}
+
+/// Reads the header that ZIP puts before an LZMA stream.
+fn lzma(entry: &Entry<'_>, input: &mut impl BufRead) -> Result<Box<dyn Engine>, Fault> {
+    const END_MARKER_FLAG: u16 = 1 << 1;
+    let mut header = [0; 9];
+    input.read_exact(&mut header)?;
+    let [_, _, 5, 0, properties, dictionary @ ..] = header else { return Err(Fault::damaged("invalid LZMA header")) };
+    engines::lzma(
+        properties,
+        u32::from_le_bytes(dictionary),
+        (entry.flags & END_MARKER_FLAG == 0).then_some(entry.size),
+    )
+}
+
+/// Marks content as damaged unless its authentication code, or else its CRC, is correct.
+fn verify(content: &mut Content, entry: &Entry<'_>, data: &[u8], is_authentic: Option<bool>) {
+    if content.fault.is_none() {
+        let is_intact = is_authentic.unwrap_or_else(|| crc32fast::hash(content.bytes()) == entry.crc);
+        content.fault = check(entry, data, is_intact);
+    }
+}
+
+fn check(entry: &Entry<'_>, data: &[u8], is_intact: bool) -> Option<Fault> {
+    if is_truncated(entry, data) {
+        Some(Fault::truncated())
+    } else {
+        (!is_intact).then(|| Fault::damaged("wrong checksum"))
+    }
+}
+
+fn is_truncated(entry: &Entry<'_>, data: &[u8]) -> bool {
+    (data.len() as u64) < entry.compressed_size
+}

@@ -1,0 +1,130 @@
+//! ZIP files, including JAR, APK, Office and other formats that are based on them.
+//!
+//! Programs disagree on the members of an unusual file: some read the central directory, others the local headers.
+//! This module scans the entries of the directory, and also those that it finds in the gaps between them. That covers
+//! truncated and concatenated files too.
+
+mod crypto;
+mod directory;
+mod entry;
+mod extract;
+
+use std::ops::Range;
+
+use memchr::memmem;
+
+pub(crate) use self::directory::has_directory;
+use self::{
+    directory::{Directory, END_SIGNATURE},
+    entry::{Entry, LOCAL_SIGNATURE},
+    extract::Extractor,
+};
+use crate::{
+    error::{Fault, Result},
+    source::{clamp, is_zero},
+    walker::Walker,
+};
+
+pub(crate) fn detect(head: &[u8]) -> bool {
+    // The first part of a split archive starts with a marker.
+    let first = head.strip_prefix(b"PK\x07\x08").or_else(|| head.strip_prefix(b"PK00")).unwrap_or(head);
+    first.starts_with(LOCAL_SIGNATURE) || is_empty_archive(head)
+}
+
+fn is_empty_archive(bytes: &[u8]) -> bool {
+    bytes.starts_with(END_SIGNATURE) && bytes.get(4..20).is_some_and(is_zero)
+}
+
+pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
+    let size = bytes.len() as u64;
+    let mut reader = Reader { bytes, walker, extractor: Extractor::new(), position: 0, overlap_left: size };
+    let is_listed = match Directory::find(bytes) {
+        Some(directory) if directory.is_split => {
+            reader.walker.problem(Fault::unsupported("split archive"));
+            true
+        }
+        Some(directory) => reader.read_listed(&directory)?,
+        None => is_empty_archive(bytes),
+    };
+    reader.read_unlisted(size)?;
+    if is_listed { Ok(()) } else { Err(Fault::damaged("no central directory").into()) }
+}
+
+struct Reader<'w, 'a> {
+    bytes: &'w [u8],
+    walker: &'w mut Walker<'a>,
+    extractor: Extractor,
+    /// The end of the entries that have been read.
+    position: u64,
+    /// The number of bytes that may still be read a second time. It keeps the work linear in the file's size.
+    overlap_left: u64,
+}
+
+impl Reader<'_, '_> {
+    /// Reads the directory's entries and the gaps before them. Returns false if the directory is that of a member.
+    fn read_listed(&mut self, directory: &Directory) -> Result<bool> {
+        let (positions, fault) = directory.list(self.bytes);
+        if let Some(fault) = fault {
+            self.walker.problem(fault);
+        }
+        for (index, (offset, record)) in positions.into_iter().enumerate() {
+            self.read_unlisted(offset.min(directory.end_record))?;
+            // The last end record in a truncated file can belong to a ZIP file that is stored in it.
+            if index == 0 && self.position > directory.end_record {
+                return Ok(false);
+            }
+            let Some((mut entry, _)) = Entry::central(clamp(self.bytes, record, u64::MAX)) else { continue };
+            let Some((local, header_bytes)) = Entry::local(clamp(self.bytes, offset, u64::MAX)) else {
+                self.walker.unreadable(&entry.name(), Fault::damaged("no local header"))?;
+                continue;
+            };
+            // Decryption depends on the time as it was when the entry was written.
+            entry.time = local.time;
+            let start = offset + header_bytes as u64;
+            if self.may_read(offset..start + clamp(self.bytes, start, entry.compressed_size).len() as u64) {
+                self.read(&entry, start)?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Reads the entries whose local headers start between the current position and `end`.
+    fn read_unlisted(&mut self, end: u64) -> Result {
+        while self.position + LOCAL_SIGNATURE.len() as u64 <= end {
+            let Some(distance) = memmem::find(clamp(self.bytes, self.position, end - self.position), LOCAL_SIGNATURE)
+            else {
+                self.position = end;
+                break;
+            };
+            self.position += distance as u64;
+            let rest = clamp(self.bytes, self.position, u64::MAX);
+            let Some((mut entry, header_bytes)) = Entry::local(rest).filter(|(entry, _)| entry.is_plausible()) else {
+                self.position += LOCAL_SIGNATURE.len() as u64;
+                continue;
+            };
+            if entry.has_descriptor() {
+                entry.apply_descriptor(&rest[header_bytes..]);
+            }
+            self.read(&entry, self.position + header_bytes as u64)?;
+        }
+        Ok(())
+    }
+
+    /// Reports an entry that overlaps earlier ones, and returns false if there have been too many of those.
+    fn may_read(&mut self, range: Range<u64>) -> bool {
+        if range.start >= self.position {
+            return true;
+        }
+        self.walker.problem(Fault::damaged("overlapping entries"));
+        let left = self.overlap_left.checked_sub(range.end - range.start);
+        self.overlap_left = left.unwrap_or(self.overlap_left);
+        left.is_some()
+    }
+
+    fn read(&mut self, entry: &Entry<'_>, start: u64) -> Result {
+        self.walker.check_deadline()?;
+        let data = clamp(self.bytes, start, entry.compressed_size);
+        self.position = self.position.max(start + data.len() as u64);
+        self.extractor.extract(entry, data, self.walker)
+    }
+}

@@ -63,6 +63,18 @@ find_missing() {
     have redis-cli && have redis-benchmark || missing+=(redis-tools)
     have openssl || missing+=(openssl)
     have pgrep && have sysctl || missing+=(procps)
+    # Tests build their archives with these. bsdtar is also the peer in the scan benchmark.
+    have zip || missing+=(zip)
+    have 7z || missing+=(p7zip-full)
+    have bzip2 || missing+=(bzip2)
+    have xz || missing+=(xz-utils)
+    have zstd || missing+=(zstd)
+    have bsdtar || missing+=(libarchive-tools)
+    have gcab || missing+=(gcab)
+    have gsf || missing+=(libgsf-bin)
+    have rpmbuild || missing+=(rpm)
+    have xorriso || missing+=(xorriso)
+    have python3 || missing+=(python3)
     [ "$for" != test ] || return 0
     # Clients that the key-value server must get along with; the tests install them by their lock files.
     have python3 && have_venv || missing+=(python3-venv)

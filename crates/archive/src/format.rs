@@ -1,11 +1,13 @@
 //! Detects formats by content, and dispatches to their modules.
 
 use crate::{
+    ar, cab,
     compression::{self, Codec},
-    error::Result,
-    overlay,
+    cpio,
+    error::{Error, Fault, Result},
+    iso, mail, ole, overlay, rar, rpm, sevenz,
     source::Source,
-    tar,
+    tar, unsupported,
     walker::Walker,
     zip,
 };
@@ -18,6 +20,17 @@ pub(crate) enum Format {
     Zip,
     Tar,
     Compressed(Codec),
+    SevenZip,
+    Rar,
+    Cab,
+    Ar,
+    Cpio,
+    Rpm,
+    Ole,
+    Iso,
+    Mail,
+    /// A format with this name that cannot be unpacked.
+    Unsupported(&'static str),
 }
 
 impl Format {
@@ -49,17 +62,60 @@ impl Format {
             Some(Self::Tar)
         } else if zip::detect(head) {
             Some(Self::Zip)
+        } else if let Some(codec) = Codec::detect(head) {
+            Some(Self::Compressed(codec))
+        } else if sevenz::detect(head) {
+            Some(Self::SevenZip)
+        } else if rar::detect(head) {
+            Some(Self::Rar)
+        } else if cab::detect(head) {
+            Some(Self::Cab)
+        } else if ar::detect(head) {
+            Some(Self::Ar)
+        } else if cpio::detect(head) {
+            Some(Self::Cpio)
+        } else if rpm::detect(head) {
+            Some(Self::Rpm)
+        } else if ole::detect(head) {
+            Some(Self::Ole)
+        } else if iso::detect(head) {
+            Some(Self::Iso)
+        } else if mail::detect(head) {
+            Some(Self::Mail)
         } else {
-            Codec::detect(head).map(Self::Compressed)
+            unsupported::detect(head).map(Self::Unsupported)
         }
     }
 
     /// Passes the members of the archive in `bytes` to the walker.
     pub(crate) fn unpack(self, bytes: &[u8], walker: &mut Walker<'_>) -> Result {
+        match self.dispatch(bytes, walker) {
+            Err(Error::Fault(fault)) => walker.problem(fault),
+            result => result?,
+        }
+        // The other modules know where their archive ends. Malware appends JAR files to signed MSI files, for example.
+        let has_open_end = matches!(self, Self::Rar | Self::Ole | Self::Iso | Self::Mail | Self::Unsupported(_));
+        if has_open_end && let Some(appended) = zip::appended(bytes) {
+            walker.trailing(appended)?;
+        }
+        Ok(())
+    }
+
+    fn dispatch(self, bytes: &[u8], walker: &mut Walker<'_>) -> Result {
         match self {
             Self::Zip => zip::unpack(bytes, walker),
             Self::Tar => tar::unpack(bytes, walker),
             Self::Compressed(codec) => compression::unpack(codec, bytes, walker),
+            Self::SevenZip => sevenz::unpack(bytes, walker),
+            Self::Rar => rar::unpack(bytes, walker),
+            Self::Cab => cab::unpack(bytes, walker),
+            Self::Ar => ar::unpack(bytes, walker),
+            Self::Cpio => cpio::unpack(bytes, walker),
+            Self::Rpm => rpm::unpack(bytes, walker),
+            Self::Ole => ole::unpack(bytes, walker),
+            Self::Iso => iso::unpack(bytes, walker),
+            Self::Mail => mail::unpack(bytes, walker),
+            Self::Unsupported(name) => Err(Fault::unsupported(name).into()),
         }
     }
 }

@@ -6,15 +6,25 @@
 //! `format` selects a format module, which passes members and problems to the `walker`. The walker enforces the
 //! limits and opens nested archives.
 
+mod ar;
+mod cab;
 mod compression;
 mod content;
+mod cpio;
 mod error;
 mod format;
+mod iso;
+mod mail;
 mod names;
+mod ole;
 mod overlay;
 mod passwords;
+mod rar;
+mod rpm;
+mod sevenz;
 mod source;
 mod tar;
+mod unsupported;
 mod walker;
 mod zip;
 

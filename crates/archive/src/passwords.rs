@@ -4,6 +4,8 @@
 const MAX_FAILED_SEARCHES: usize = 8;
 /// The number of wrong passwords that are allowed in addition, so that a short list is practically never exhausted.
 const EXTRA_ATTEMPTS: usize = 2_000;
+/// The number of times that the whole list may fail in one 7z or RAR archive, where each attempt takes about 20 ms.
+pub(crate) const MAX_SLOW_SEARCHES: usize = 4;
 
 pub(crate) struct Keyring<'a> {
     /// The most recently successful password comes first.

@@ -64,6 +64,10 @@ impl<'a> Walker<'a> {
         path.rsplit('/').next().unwrap_or(path)
     }
 
+    pub(crate) fn max_member_bytes(&self) -> u64 {
+        self.options.max_member_bytes
+    }
+
     /// Scans a member that is already in memory, and counts its bytes.
     pub(crate) fn member(&mut self, name: &str, bytes: &[u8]) -> Result {
         self.inside(name, |walker| {

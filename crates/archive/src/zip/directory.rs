@@ -26,6 +26,14 @@ pub(crate) fn has_directory(file: &mut impl Source) -> bool {
     candidates.into_iter().any(|offset| Directory::parse(file, tail + offset as u64).is_some())
 }
 
+/// Returns the ZIP file whose end record and comment are the last bytes of another file.
+pub(crate) fn appended(mut bytes: &[u8]) -> Option<&[u8]> {
+    let directory = if has_directory(&mut bytes) { Directory::find(bytes)? } else { return None };
+    let end = clamp(bytes, directory.end_record, u64::MAX);
+    let (first, _) = *directory.list(bytes).0.first()?;
+    (end.len() == END_BYTES + usize::from(le16(end, 20)?)).then(|| clamp(bytes, first, u64::MAX))
+}
+
 pub(super) struct Directory {
     /// The position of the end record.
     pub(super) end_record: u64,

@@ -13,7 +13,7 @@ use std::ops::Range;
 
 use memchr::memmem;
 
-pub(crate) use self::directory::has_directory;
+pub(crate) use self::directory::{appended, has_directory};
 use self::{
     directory::{Directory, END_SIGNATURE},
     entry::{Entry, LOCAL_SIGNATURE},

@@ -1,0 +1,118 @@
+//! Reads the headers of a message or of a MIME part.
+
+use std::collections::BTreeMap;
+
+use super::{split_line, transfer::Encoding};
+
+const MAX_FIELD_NAME_BYTES: usize = 76;
+/// Bounds the memory for the parameters of one field.
+const MAX_FIELD_BYTES: usize = 64 << 10;
+
+/// The headers that describe a body.
+pub(super) struct Headers {
+    /// In lower case.
+    pub(super) mime_type: String,
+    pub(super) boundary: Option<String>,
+    pub(super) file_name: Option<String>,
+    pub(super) encoding: Encoding,
+    smime_type: Option<String>,
+}
+
+/// An iterator over header fields with their continuation lines, which ends at the first empty line.
+pub(super) struct Fields<'a> {
+    pub(super) rest: &'a [u8],
+}
+
+impl Headers {
+    /// Returns the headers at the start of `entity`, and its body.
+    pub(super) fn parse<'a>(entity: &'a [u8], default_type: &str) -> (Self, &'a [u8]) {
+        let (mut content_type, mut disposition, mut encoding) = (None, None, None);
+        let mut fields = Fields { rest: entity };
+        for field in &mut fields {
+            let name = field_name(field).unwrap_or_default();
+            for (wanted, slot) in [
+                ("content-type", &mut content_type),
+                ("content-disposition", &mut disposition),
+                ("content-transfer-encoding", &mut encoding),
+            ] {
+                if name.eq_ignore_ascii_case(wanted.as_bytes()) {
+                    slot.get_or_insert_with(|| field_value(field));
+                }
+            }
+        }
+        let mut content_type = mailparse::parse_content_type(content_type.as_deref().unwrap_or(default_type));
+        let mut disposition = mailparse::parse_content_disposition(disposition.as_deref().unwrap_or_default());
+        let headers = Self {
+            boundary: take(&mut content_type.params, "boundary"),
+            file_name: take(&mut disposition.params, "filename").or_else(|| take(&mut content_type.params, "name")),
+            smime_type: content_type.params.remove("smime-type"),
+            encoding: Encoding::parse(encoding.as_deref().unwrap_or_default()),
+            mime_type: content_type.mimetype,
+        };
+        (headers, split_line(fields.rest).1)
+    }
+
+    pub(super) fn is_multipart(&self) -> bool {
+        self.mime_type.starts_with("multipart/")
+    }
+
+    pub(super) fn is_message(&self) -> bool {
+        matches!(self.mime_type.as_str(), "message/rfc822" | "message/global")
+    }
+
+    /// Returns true for text that is not an attachment. An invalid type means text.
+    pub(super) fn is_inline_text(&self) -> bool {
+        self.file_name.is_none() && (self.mime_type.starts_with("text") || !self.mime_type.contains('/'))
+    }
+
+    /// Returns true for PGP/MIME and S/MIME encryption.
+    pub(super) fn is_encrypted(&self) -> bool {
+        self.mime_type == "multipart/encrypted"
+            || self.smime_type.as_ref().is_some_and(|kind| kind.to_ascii_lowercase().ends_with("enveloped-data"))
+    }
+
+    /// Returns the extension for a body that has no file name.
+    pub(super) fn extension(&self) -> &'static str {
+        match self.mime_type.as_str() {
+            "text/plain" => ".txt",
+            "text/html" => ".html",
+            _ if self.is_message() => ".eml",
+            _ => "",
+        }
+    }
+}
+
+impl<'a> Iterator for Fields<'a> {
+    type Item = &'a [u8];
+
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let (line, mut rest) = split_line(self.rest);
+        if matches!(line, b"" | b"\n" | b"\r\n") {
+            return None;
+        }
+        while matches!(rest, [b' ' | b'\t', ..]) {
+            rest = split_line(rest).1;
+        }
+        let field = &self.rest[..self.rest.len() - rest.len()];
+        self.rest = rest;
+        Some(field)
+    }
+}
+
+/// Returns the name of the header field at the start of `bytes`, or `None` if there is none.
+pub(super) fn field_name(bytes: &[u8]) -> Option<&[u8]> {
+    let is_name = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
+    let (name, rest) = bytes.split_at(bytes.iter().take(MAX_FIELD_NAME_BYTES).take_while(is_name).count());
+    (!name.is_empty() && matches!(rest, [b':', ..] | [b' ' | b'\t', b':', ..])).then_some(name)
+}
+
+/// Removes a parameter. One in an unknown character set is still in the form `name*=charset'language'value`.
+fn take(parameters: &mut BTreeMap<String, String>, name: &str) -> Option<String> {
+    parameters.remove(name).or_else(|| Some(parameters.get(&format!("{name}*"))?.splitn(3, '\'').last()?.to_owned()))
+}
+
+/// Returns the value of a field, unfolded and with its encoded words decoded.
+fn field_value(field: &[u8]) -> String {
+    let field = &field[..field.len().min(MAX_FIELD_BYTES)];
+    mailparse::parse_header(field).map(|(header, _)| header.get_value()).unwrap_or_default()
+}

@@ -1,0 +1,100 @@
+//! Decodes MIME transfer encodings. Invalid characters are tolerated, as mail programs tolerate them.
+
+use base64::{
+    Engine, alphabet,
+    engine::{GeneralPurpose, general_purpose::NO_PAD},
+};
+
+use crate::error::{Fault, Result};
+
+/// The number of bytes that are collected before they are passed on. A multiple of 4, for Base64.
+const CHUNK_BYTES: usize = 16 << 10;
+static BASE64: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
+
+/// A function that decodes a body and passes the result to a callback in chunks.
+pub(super) type Decoder = fn(&[u8], &mut dyn FnMut(&[u8]) -> Result) -> Result;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Encoding {
+    Identity,
+    Base64,
+    QuotedPrintable,
+    Uuencode,
+}
+
+impl Encoding {
+    /// Parses a `Content-Transfer-Encoding` value, which may have quotes or a comment.
+    pub(super) fn parse(value: &str) -> Self {
+        let value = value.to_ascii_lowercase();
+        [("base64", Self::Base64), ("quoted-printable", Self::QuotedPrintable), ("uue", Self::Uuencode)]
+            .into_iter()
+            .find_map(|(name, encoding)| value.contains(name).then_some(encoding))
+            .unwrap_or(Self::Identity)
+    }
+}
+
+pub(super) fn base64(body: &[u8], write: &mut dyn FnMut(&[u8]) -> Result) -> Result {
+    let (mut symbols, mut decoded) = (Vec::new(), Vec::new());
+    let mut flush = |symbols: &mut Vec<u8>| {
+        // A single symbol is less than a byte.
+        let length = symbols.len() - usize::from(symbols.len() % 4 == 1);
+        decoded.clear();
+        BASE64.decode_vec(&symbols[..length], &mut decoded).map_err(|_| Fault::damaged("invalid Base64"))?;
+        symbols.clear();
+        write(&decoded)
+    };
+    for &byte in body {
+        if byte.is_ascii_alphanumeric() || byte == b'+' || byte == b'/' {
+            symbols.push(byte);
+        }
+        // Some programs pad every line.
+        if symbols.len() == CHUNK_BYTES || (byte == b'=' && symbols.len() % 4 >= 2) {
+            flush(&mut symbols)?;
+        }
+    }
+    flush(&mut symbols)
+}
+
+pub(super) fn quoted_printable(mut body: &[u8], write: &mut dyn FnMut(&[u8]) -> Result) -> Result {
+    let mut decoded = Vec::new();
+    while let Some((&byte, rest)) = body.split_first() {
+        body = rest;
+        if byte != b'=' {
+            decoded.push(byte);
+        } else if let Some(byte) = hex_byte(rest) {
+            decoded.push(byte);
+            body = &rest[2..];
+        } else {
+            // At the end of a line, `=` joins it to the next one.
+            match &rest[rest.iter().take_while(|byte| matches!(byte, b' ' | b'\t' | b'\r')).count()..] {
+                [b'\n', next_line @ ..] | next_line @ [] => body = next_line,
+                _ => decoded.push(byte),
+            }
+        }
+        if decoded.len() == CHUNK_BYTES {
+            write(&decoded)?;
+            decoded.clear();
+        }
+    }
+    write(&decoded)
+}
+
+pub(super) fn uuencode(body: &[u8], write: &mut dyn FnMut(&[u8]) -> Result) -> Result {
+    let mut lines = body.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii_end);
+    lines.find(|line| line.starts_with(b"begin ")).ok_or_else(|| Fault::damaged("invalid uuencoding"))?;
+    for line in lines.take_while(|line| line != b"end") {
+        // A line starts with its length. Spaces at its end, which stand for zeros, may have been removed.
+        let bits = |index: usize| line.get(index).map_or(0, |byte| byte.wrapping_sub(b' ') & 63);
+        let byte = |index: usize| {
+            let (symbol, shift) = (1 + index * 4 / 3, 2 + index % 3 * 2);
+            bits(symbol) << shift | bits(symbol + 1) >> (6 - shift)
+        };
+        write(&(0..usize::from(bits(0))).map(byte).collect::<Vec<_>>())?;
+    }
+    Ok(())
+}
+
+fn hex_byte(bytes: &[u8]) -> Option<u8> {
+    let digit = |index: usize| char::from(*bytes.get(index)?).to_digit(16);
+    u8::try_from(digit(0)? << 4 | digit(1)?).ok()
+}

@@ -1,0 +1,56 @@
+//! Turns the names of streams and storages into names for people.
+
+use std::{io::Read, path::Path};
+
+use super::File;
+use crate::names::{self, MAX_NAME_BYTES};
+
+/// Installers pack two of these characters, or one, into each UTF-16 code unit of a name.
+const MSI_ALPHABET: &[u8; 64] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz._";
+const MSI_PAIRS: usize = 0x3800;
+const MSI_SINGLES: usize = 0x4800;
+const MSI_TABLE: usize = 0x4840;
+
+const MSG_ATTACHMENT_DATA: &str = "__substg1.0_37010102";
+/// The properties for an attachment's long and short file name. Type 001F is UTF-16, and 001E has 8 bits.
+const MSG_ATTACHMENT_NAMES: [&str; 4] = ["3707001F", "3707001E", "3704001F", "3704001E"];
+
+/// Decodes a name as 7-Zip does: `[5]SummaryInformation` starts with character 5, and `!File` is an installer's table.
+pub(super) fn decode(name: &str) -> String {
+    let symbol = |bits: usize| char::from(MSI_ALPHABET[bits & 63]);
+    let mut decoded = String::new();
+    for character in name.chars() {
+        match character as usize {
+            code @ ..0x20 => decoded += &format!("[{code}]"),
+            code @ MSI_PAIRS..MSI_SINGLES => decoded.extend([symbol(code), symbol((code - MSI_PAIRS) >> 6)]),
+            code @ MSI_SINGLES..MSI_TABLE => decoded.push(symbol(code)),
+            MSI_TABLE => decoded.push('!'),
+            _ => decoded.push(character),
+        }
+    }
+    decoded
+}
+
+/// Returns the start of the names of a storage's members, which is empty or ends with a slash.
+pub(super) fn prefix(storage: &Path) -> String {
+    storage.iter().skip(1).map(|name| decode(&name.to_string_lossy()) + "/").collect()
+}
+
+/// Returns the file name of an attachment, if `stream` holds one of an Outlook message.
+pub(super) fn attachment(file: &mut File<'_>, storage: &Path, stream: &str) -> Option<String> {
+    if !stream.eq_ignore_ascii_case(MSG_ATTACHMENT_DATA) {
+        return None;
+    }
+    MSG_ATTACHMENT_NAMES.iter().find_map(|property| {
+        let mut bytes = Vec::new();
+        let stream = file.open_stream(storage.join(format!("__substg1.0_{property}"))).ok()?;
+        stream.take(2 * MAX_NAME_BYTES as u64).read_to_end(&mut bytes).ok()?;
+        let name = if property.ends_with('F') { utf16(&bytes) } else { names::unix(&bytes) };
+        Some(name.trim_end_matches('\0').to_owned()).filter(|name| !name.is_empty())
+    })
+}
+
+pub(super) fn utf16(bytes: &[u8]) -> String {
+    let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(u16::from_le_bytes).collect();
+    String::from_utf16_lossy(&units)
+}

@@ -1,0 +1,63 @@
+//! Extracts the source code of the modules in a VBA project, as specified in [MS-OVBA].
+
+use std::path::Path;
+
+use super::{File, names, vba_compression::Decompressor};
+use crate::{
+    error::{Fault, Result},
+    source::{clamp, le16, le32},
+    walker::Walker,
+};
+
+// The types of records in the `dir` stream.
+const PROJECT_VERSION: u16 = 0x09;
+const TERMINATOR: u16 = 0x10;
+const MODULE_STREAM_NAME: u16 = 0x1a;
+const MODULE_OFFSET: u16 = 0x31;
+const MODULE_STREAM_NAME_UNICODE: u16 = 0x32;
+const RECORD_HEADER_BYTES: usize = 6;
+
+/// Scans the modules that `dir`, a compressed stream in `storage`, lists.
+pub(super) fn unpack(file: &mut File<'_>, storage: &Path, dir: &[u8], walker: &mut Walker<'_>) -> Result {
+    let decompressor = Decompressor::new()?;
+    let dir = decompressor.decompress(dir, walker)?;
+    let prefix = names::prefix(storage);
+    let mut stream = String::new();
+    let mut rest = dir.bytes();
+    while let Some((kind, value)) = next_record(&mut rest) {
+        match (kind, le32(value, 0)) {
+            (TERMINATOR, _) => return Ok(()),
+            (MODULE_STREAM_NAME, _) => stream = crate::names::unix(value),
+            (MODULE_STREAM_NAME_UNICODE, _) if !value.is_empty() => stream = names::utf16(value),
+            (MODULE_OFFSET, Some(offset)) => {
+                let name = format!("{prefix}{stream}.vba");
+                let path = storage.join(&stream);
+                if !file.is_stream(&path) {
+                    walker.unreadable(&name, Fault::damaged("the module has no stream"))?;
+                    continue;
+                }
+                // Compiled code comes before the source.
+                let module = super::read(file, &path, walker)?;
+                match module.fault.clone() {
+                    Some(fault) => walker.unreadable(&name, fault)?,
+                    None => {
+                        let source = decompressor.decompress(clamp(module.bytes(), offset.into(), u64::MAX), walker)?;
+                        walker.emit(&name, source)?;
+                    }
+                }
+                walker.recycle(module);
+            }
+            _ => {}
+        }
+    }
+    Err(dir.fault.unwrap_or_else(|| Fault::damaged("invalid VBA project")).into())
+}
+
+fn next_record<'a>(bytes: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {
+    let kind = le16(bytes, 0)?;
+    // This record declares 4 bytes and has 6.
+    let size = if kind == PROJECT_VERSION { 6 } else { le32(bytes, 2)? as usize };
+    let value;
+    (value, *bytes) = bytes.get(RECORD_HEADER_BYTES..)?.split_at_checked(size)?;
+    Some((kind, value))
+}

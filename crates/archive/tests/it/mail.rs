@@ -1,0 +1,166 @@
+//! E-mail messages and mbox files.
+
+use types::ArchiveProblem::{Damaged, Encrypted, MemberSizeLimit, Unsupported};
+
+use crate::support::{Sample, Settings, members, python, try_unpack, unpack, unpack_with};
+
+const PRELUDE: &str = "
+import email.policy, mailbox, pathlib
+from email.message import EmailMessage
+def message(**attachments):
+    m = EmailMessage()
+    m['From'] = 'a@example.com'
+    m.set_content('plain body')
+    for name, content in attachments.items():
+        m.add_attachment(content, 'application', 'octet-stream', filename=name)
+    return m
+";
+
+fn mail(program: &str) -> Vec<u8> {
+    python(&format!("{PRELUDE}{program}"))
+}
+
+fn single_part(headers: &str, body: &str) -> Vec<u8> {
+    format!("From: a@example.com\n{headers}\n\n{body}").into_bytes()
+}
+
+#[test]
+fn attachments_equal_the_original_files() {
+    let sample = Sample::new();
+    for policy in ["default", "SMTP"] {
+        let message = sample.pack(&format!(
+            "python3 - <<'END'{PRELUDE}
+m = message(**{{str(path): path.read_bytes() for path in pathlib.Path().rglob('*') if path.is_file()}})
+pathlib.Path('../out.eml').write_bytes(m.as_bytes(policy=email.policy.{policy}))\nEND"
+        ));
+        for preamble in ["", "\u{feff}", "\r\n", "1234      \n", "X-First: 1\nnot a header\n"] {
+            unpack(&[preamble.as_bytes(), &message].concat()).assert_complete(&sample.files());
+        }
+    }
+}
+
+#[test]
+fn only_encoded_bodies_and_attachments_are_members() {
+    let message = mail(
+        r"
+m = message()
+m.add_alternative('<p>' + 'ä' * 40, 'html', cte='quoted-printable')
+m.add_alternative('nothing to decode', cte='quoted-printable')
+m.add_attachment('echo', filename='run.bat')
+out.write(m.as_bytes())",
+    );
+    let html = format!("<p>{}\n", "ä".repeat(40));
+    unpack(&message).assert_complete(&members(&[("part 2.html", &html), ("run.bat", "echo\n")]));
+}
+
+#[test]
+fn encoded_names_are_decoded() {
+    for header in [
+        "Content-Type: application/x; name=\"=?koi8-r?B?08ej1C5leGU=?=\"",
+        "Content-Disposition: attachment;\n filename*0*=utf-8''%D1%81%D0%B3%D1%91%D1%82;\n filename*1=.exe",
+    ] {
+        unpack(&single_part(header, "MZ")).assert_complete(&members(&[("сгёт.exe", "MZ")]));
+    }
+}
+
+#[test]
+fn invalid_transfer_encodings_are_tolerated() {
+    for (encoding, body, expected) in [
+        ("BASE64", "YW Jj!\nZA==\nZWY", "abcdef"),
+        ("base64 (comment)", "YWJjZ", "abc"),
+        ("quoted-printable", "a=3d=3D= \r\nb=zz ä=", "a==b=zz ä"),
+    ] {
+        let message = single_part(&format!("Content-Transfer-Encoding: {encoding}"), body);
+        unpack(&message).assert_complete(&members(&[("part 1.txt", expected)]));
+    }
+}
+
+#[test]
+fn uuencoded_attachment_with_an_unknown_character_set_is_decoded() {
+    let lines = python(
+        "import binascii\nfor at in range(0, 256, 45): out.write(binascii.b2a_uu(bytes(range(256))[at:at + 45]))",
+    );
+    let headers = "Content-Type: application/x; name*=unknown''a.exe\nContent-Transfer-Encoding: x-uuencode";
+    let message = single_part(headers, &format!("begin 644 a\n{}`\nend\n", String::from_utf8(lines).unwrap()));
+    unpack(&message).assert_complete(&vec![("a.exe".to_owned(), (0..=255).collect())]);
+}
+
+#[test]
+fn attached_messages_are_opened() {
+    let message = mail("m = message(); m.add_attachment(message(a=b'inner')); out.write(m.as_bytes())");
+    let unpacked = unpack(&message);
+    assert_eq!(unpacked.names(), ["part 2.eml", "part 2.eml!/a"]);
+    assert_eq!(unpacked.content("part 2.eml!/a"), b"inner");
+
+    let without_sender = single_part("Content-Type: message/rfc822", "Content-Transfer-Encoding: base64\n\nYWJj");
+    assert_eq!(unpack(&without_sender).content("part 1.eml/part 1.txt"), b"abc");
+}
+
+#[test]
+fn mbox_gives_the_attachments_of_all_messages() {
+    let mbox = mail(
+        r"
+box = mailbox.mbox('box')
+long = message()
+long.set_content('From here on\n' * 5000)
+for m in [long, message(a=b'1'), message(a=b'2')]:
+    box.add(m)
+box.close()
+out.write(pathlib.Path('box').read_bytes())",
+    );
+    unpack(&mbox).assert_complete(&members(&[("message 2/a", "1"), ("message 3/a", "2")]));
+}
+
+#[test]
+fn headers_can_be_longer_than_what_detection_reads() {
+    let headers = "Received: by example.com\n".repeat(2000) + "Content-Transfer-Encoding: base64";
+    assert_eq!(unpack(&single_part(&headers, "YWJj")).content("part 1.txt"), b"abc");
+}
+
+#[test]
+fn faults_are_reported_and_other_attachments_are_scanned() {
+    let message = mail("out.write(message(a=b'first', b=bytes(50000), c=b'last').as_bytes())");
+    let truncated = unpack(&message[..message.len() / 2]);
+    assert_eq!(truncated.names(), ["a", "b"]);
+    assert_eq!(truncated.problems(), [Damaged]);
+
+    let limited = unpack_with(&message, Settings { max_member_bytes: 1000, ..Settings::default() });
+    assert_eq!(limited.names(), ["a", "c"]);
+    assert_eq!(limited.problems(), [MemberSizeLimit]);
+}
+
+#[test]
+fn bodies_that_cannot_be_decoded_are_reported() {
+    for (headers, body, problem) in [
+        ("Content-Type: multipart/encrypted; boundary=b", "--b\n\ntext\n--b--\n", Encrypted),
+        ("Content-Type: application/pkcs7-mime; smime-type=enveloped-data", "data", Encrypted),
+        ("Content-Transfer-Encoding: x-uuencode", "no first line", Damaged),
+        ("Content-Type: multipart/mixed; boundary=b", "no parts", Damaged),
+    ] {
+        assert_eq!(unpack(&single_part(headers, body)).problems(), [problem], "{headers}");
+    }
+}
+
+#[test]
+fn deep_nesting_is_refused() {
+    let nested = "Content-Type: message/rfc822\n\n".repeat(10_000);
+    assert_eq!(unpack(&single_part("Content-Type: message/rfc822", &nested)).problems(), [Unsupported]);
+}
+
+#[test]
+fn other_text_is_not_an_archive() {
+    for text in [
+        "From: a@example.com\nSubject: plain\nContent-Type: text/plain; charset=utf-8\n\nNothing is encoded.\n",
+        "From 12ab Mon Sep 17 00:00:00 2001\nFrom: a@example.com\nSubject: [PATCH] x\n\n---\n",
+        "From: a@example.com\nSubject: only headers\nContent-Type: multipart/mixed; boundary=b\n\n",
+        "From the beginning\nthere was: nothing\n",
+        "POST / HTTP/1.1\r\nFrom: a@example.com\r\nContent-Type: multipart/form-data; boundary=b\r\n\r\n--b\r\n",
+        "Date: Mon, 1 Jan 2024 00:00:00 GMT\r\nServer: x\r\nContent-Type: application/json\r\n\r\n{}",
+        "Package: x\nMaintainer: A <a@example.com>\nDescription: x\n more\n\nPackage: y\n",
+        "Metadata-Version: 2.1\nAuthor-email: a@example.com\nDescription-Content-Type: text/markdown\n\n# x\n",
+        "from: a@example.com\nto: b@example.com\nheaders:\n  content-type: multipart/mixed\n",
+        "MAIL = '''\nFrom: a@example.com\nContent-Type: multipart/mixed; boundary=b\n\n'''\n",
+    ] {
+        assert!(try_unpack(text.as_bytes(), &Settings::default()).is_none(), "{text}");
+    }
+}

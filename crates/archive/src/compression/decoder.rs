@@ -9,6 +9,9 @@ use crate::error::Fault;
 
 /// Maximum input for one step, which bounds the time between two checks of the deadline.
 const STEP_BYTES: usize = 1 << 20;
+/// Starting a bzip2 stream takes about 70 µs, so beyond this many, streams must have [`MIN_BZIP2_BYTES`] on average.
+const FREE_BZIP2_STREAMS: usize = 1_000;
+const MIN_BZIP2_BYTES: usize = 4 << 10;
 
 /// Decompresses one stream. It returns all bytes that precede a fault, and then the fault on every call.
 pub(crate) struct Decoder<'a, R> {
@@ -62,11 +65,13 @@ impl<R: BufRead> Read for Decoder<'_, R> {
 pub(crate) struct MultiDecoder<'a> {
     codec: Codec,
     current: Decoder<'a, &'a [u8]>,
+    streams: usize,
+    produced: usize,
 }
 
 impl<'a> MultiDecoder<'a> {
     pub(crate) fn new(codec: Codec, input: &'a [u8], is_expired: &'a dyn Fn() -> bool) -> Self {
-        Self { codec, current: Decoder::new(codec.engine(), input, is_expired) }
+        Self { codec, current: Decoder::new(codec.engine(), input, is_expired), streams: 1, produced: 0 }
     }
 
     /// Returns the input that follows the last stream, or nothing if that has not been reached.
@@ -79,6 +84,7 @@ impl Read for MultiDecoder<'_> {
     fn read(&mut self, output: &mut [u8]) -> io::Result<usize> {
         loop {
             let count = self.current.read(output)?;
+            self.produced += count;
             if count > 0 || output.is_empty() {
                 return Ok(count);
             }
@@ -87,7 +93,11 @@ impl Read for MultiDecoder<'_> {
             if !self.codec.starts_stream(rest) {
                 return Ok(0);
             }
-            self.current = Decoder::new(self.codec.engine(), rest, self.current.is_expired);
+            self.streams += 1;
+            let is_bomb =
+                self.codec == Codec::Bzip2 && self.streams > FREE_BZIP2_STREAMS + self.produced / MIN_BZIP2_BYTES;
+            let engine = if is_bomb { Err(Fault::damaged("too many short streams")) } else { self.codec.engine() };
+            self.current = Decoder::new(engine, rest, self.current.is_expired);
         }
     }
 }

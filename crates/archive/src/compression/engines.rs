@@ -64,7 +64,7 @@ pub(crate) fn lzma(properties: u8, dictionary_bytes: u32, size: Option<u64>) -> 
 pub(crate) fn zstd() -> Result<Box<dyn Engine>, Fault> {
     let mut decoder = raw::Decoder::new()?;
     decoder.set_parameter(DParameter::WindowLogMax(MAX_WINDOW_BYTES.ilog2()))?;
-    Ok(Box::new(Zstd { decoder, wanted: 1 }))
+    Ok(Box::new(Zstd { decoder, wanted: 1, may_have_output: false }))
 }
 
 impl<E: Engine> Engine for &mut E {
@@ -130,17 +130,24 @@ fn lzma_has_ended(result: std::io::Result<lzma_rust2::StreamResult>) -> Result<b
     Ok(result?.status == lzma_rust2::Status::StreamEnd)
 }
 
+/// A call to libzstd that fails does not report its output, so no call may produce one block and start the next.
 struct Zstd {
     decoder: raw::Decoder<'static>,
-    /// The size of the next block. A call that fails does not report its output, so each call gets only one block.
+    /// The size of the next block.
     wanted: usize,
+    may_have_output: bool,
 }
 
 impl Engine for Zstd {
     fn step(&mut self, input: &[u8], output: &mut [u8]) -> Step {
-        match self.decoder.run_on_buffers(&input[..input.len().min(self.wanted)], output) {
+        let length = if self.may_have_output { 0 } else { input.len().min(self.wanted) };
+        match self.decoder.run_on_buffers(&input[..length], output) {
+            Ok(status) if self.may_have_output && status.bytes_written == 0 => {
+                self.may_have_output = false;
+                self.step(input, output)
+            }
             Ok(status) => {
-                self.wanted = status.remaining;
+                (self.wanted, self.may_have_output) = (status.remaining, status.bytes_written == output.len());
                 Step { consumed: status.bytes_read, produced: status.bytes_written, has_ended: Ok(self.wanted == 0) }
             }
             Err(error) => {

@@ -27,6 +27,12 @@ static ARCHIVES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
         "tar -cj *",
         "tar -cJ *",
         "zip -q - * | zstd",
+        "ar rc x.a *; cat x.a",
+        "bsdtar --format=newc -cf - *",
+        "gcab -cz x.cab *; cat x.cab",
+        "7z a x.7z * >&2; cat x.7z",
+        "gsf createole x.ole * >&2; cat x.ole",
+        "xorriso -as mkisofs -quiet -no-pad -R -J .",
     ];
     scripts.iter().map(|script| build(&format!("{files}; {script}"))).collect()
 });
@@ -64,7 +70,9 @@ proptest! {
             bytes.iter_mut().skip(index.index(archive.len())).take(length).for_each(|byte| *byte = value);
         }
         let problems = try_unpack(&bytes, &settings).map(|unpacked| unpacked.report.problems).unwrap_or_default();
-        prop_assert!(problems.iter().all(|problem| problem.detail != "the decoder failed"));
+        // The third-party parsers of 7z and OLE may panic, which is reported as damage.
+        let may_panic = archive.starts_with(b"7z") || archive.starts_with(b"\xd0\xcf");
+        prop_assert!(may_panic || problems.iter().all(|problem| problem.detail != "the decoder failed"));
     }
 
     #[test]

@@ -28,6 +28,7 @@ const ACCEPTED: &[&str] = &[
     "Unicode-3.0",
     "Unlicense",
     "Zlib",
+    "bzip2-1.0.6",
 ];
 
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {

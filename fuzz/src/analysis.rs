@@ -7,7 +7,8 @@ use types::RulesetSource;
 
 fuzz_target!(|text: &str| {
     // Random input rarely forms a rule, so also try it as a condition and as a pattern.
-    let in_rule = [format!("rule a {{ condition: {text} }}"), format!("rule a {{ strings: $a = {text} condition: $a }}")];
+    let in_rule =
+        [format!("rule a {{ condition: {text} }}"), format!("rule a {{ strings: $a = {text} condition: $a }}")];
     for text in in_rule.into_iter().chain([text.to_owned()]) {
         let artifact = rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: text.clone() }]);
         if artifact.units.iter().any(|unit| !unit.ranges.is_empty()) {

@@ -1,0 +1,51 @@
+//! Fuzzes the detection and unpacking of archives. Both entry points must agree, and no limit may be exceeded.
+
+#![no_main]
+
+use std::{ops::ControlFlow, panic};
+
+use archive::{MAX_NAME_BYTES, Options};
+use libfuzzer_sys::fuzz_target;
+use types::ArchiveLimits;
+
+fuzz_target!(init: allow_decoder_panics(), |data: &[u8]| check(data));
+
+/// Keeps libFuzzer from aborting on a panic in a third-party decoder, which the library reports as damage.
+fn allow_decoder_panics() {
+    let abort = panic::take_hook();
+    panic::set_hook(Box::new(move |info| {
+        if !info.location().is_some_and(|location| location.file().contains("/registry/")) {
+            abort(info);
+        }
+    }));
+}
+
+fn check(data: &[u8]) {
+    let Some((&[depth, members, total, size], bytes)) = data.split_first_chunk() else { return };
+    let limits = ArchiveLimits {
+        max_depth: 1 + u32::from(depth % 4),
+        max_members: members.into(),
+        max_total_bytes: u64::from(total) << 10,
+    };
+    let max_member_bytes = u64::from(size) << 8;
+    let options = Options { limits, max_member_bytes, passwords: &[b"infected".to_vec()], is_expired: &|| false };
+
+    let (mut visited, mut visited_bytes) = (0, 0);
+    let report = archive::unpack(bytes, "input.gz", &options, &mut |path, content| {
+        assert!((1..=limits.max_depth as usize).contains(&path.len()));
+        assert!(path.iter().all(|name| (1..=MAX_NAME_BYTES).contains(&name.len()) && !name.contains('\0')));
+        assert!(content.len() as u64 <= max_member_bytes);
+        visited += 1;
+        visited_bytes += content.len() as u64;
+        ControlFlow::Continue(())
+    });
+
+    let may_be_archive = archive::may_be_archive(bytes.len() as u64, &mut |offset, buffer| {
+        buffer.copy_from_slice(&bytes[offset as usize..][..buffer.len()]);
+        buffer.len()
+    });
+    assert_eq!(may_be_archive, report.is_some());
+    let report = report.unwrap_or_default();
+    assert!(visited == report.members && report.members <= limits.max_members);
+    assert!(visited_bytes <= report.expanded_bytes && report.expanded_bytes <= limits.max_total_bytes);
+}

@@ -1,5 +1,7 @@
 //! The buffer into which a member is unpacked.
 
+use std::{cell::Cell, rc::Rc};
+
 use crate::error::Fault;
 
 /// Maximum number of bytes that are read between two checks of the limits.
@@ -9,16 +11,21 @@ const MIN_STEP_BYTES: usize = 16 << 10;
 const MAX_REUSED_BYTES: usize = 8 << 20;
 
 /// The bytes of a member, as far as they could be read.
-#[derive(Default)]
 pub(crate) struct Content {
     /// Longer than `length`, so that a reused buffer need not be zeroed again.
     buffer: Vec<u8>,
     length: usize,
+    /// The total length of all buffers for the stored file.
+    memory: Rc<Cell<usize>>,
     /// The reason why the member is incomplete.
     pub(crate) fault: Option<Fault>,
 }
 
 impl Content {
+    pub(crate) fn new(memory: Rc<Cell<usize>>) -> Self {
+        Self { buffer: Vec::new(), length: 0, memory, fault: None }
+    }
+
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.buffer[..self.length]
     }
@@ -33,6 +40,7 @@ impl Content {
                 self.buffer.try_reserve_exact(growth).map_err(|_| Fault::out_of_memory())?;
             }
             self.buffer.resize(self.length + step, 0);
+            self.memory.update(|total| total + step);
         }
         let end = self.buffer.len().min(self.length + STEP_BYTES);
         Ok(&mut self.buffer[self.length..end])
@@ -46,9 +54,15 @@ impl Content {
     /// Removes the bytes and the fault.
     pub(crate) fn clear(&mut self) {
         if self.buffer.capacity() > MAX_REUSED_BYTES {
-            self.buffer = Vec::new();
+            *self = Self::new(Rc::clone(&self.memory));
         }
         self.length = 0;
         self.fault = None;
+    }
+}
+
+impl Drop for Content {
+    fn drop(&mut self) {
+        self.memory.update(|total| total - self.buffer.len());
     }
 }

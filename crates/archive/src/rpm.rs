@@ -26,7 +26,7 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
             let rest = walker.read(&mut decoder)?;
             walker.trailing(rest.bytes())?;
             walker.trailing(decoder.trailing())?;
-            rest.fault.map_or(Ok(()), |fault| Err(fault.into()))
+            rest.fault.clone().map_or(Ok(()), |fault| Err(fault.into()))
         }
         None if payload.starts_with(b"07070") => cpio::unpack(payload, walker),
         None => Err(Fault::unsupported("RPM payload format").into()),

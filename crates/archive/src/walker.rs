@@ -1,9 +1,11 @@
 //! Receives members from the format modules, enforces the limits, and opens nested archives.
 
 use std::{
+    cell::Cell,
     io::Read,
     ops::ControlFlow,
     panic::{self, AssertUnwindSafe},
+    rc::Rc,
 };
 
 use types::{ArchiveProblem, ArchiveReport, Unopened};
@@ -19,6 +21,8 @@ use crate::{
 };
 
 const MAX_DETAIL_BYTES: usize = 200;
+/// The memory for buffers in addition to two members of the maximum size.
+const EXTRA_BUFFER_BYTES: u64 = 64 << 20;
 
 /// The state of unpacking one stored file.
 ///
@@ -35,6 +39,8 @@ pub(crate) struct Walker<'a> {
     report: ArchiveReport,
     keyring: Keyring<'a>,
     unused: Vec<Content>,
+    /// The total length of all buffers, whether in use or not.
+    memory: Rc<Cell<usize>>,
 }
 
 impl<'a> Walker<'a> {
@@ -49,6 +55,7 @@ impl<'a> Walker<'a> {
             report: ArchiveReport::default(),
             keyring: Keyring::new(options.passwords),
             unused: Vec::new(),
+            memory: Rc::default(),
         }
     }
 
@@ -99,7 +106,7 @@ impl<'a> Walker<'a> {
 
     /// Returns an empty buffer for a member.
     pub(crate) fn buffer(&mut self) -> Content {
-        self.unused.pop().unwrap_or_default()
+        self.unused.pop().unwrap_or_else(|| Content::new(Rc::clone(&self.memory)))
     }
 
     /// Appends to a member and counts the bytes. Fails with a fault if the member becomes too large.
@@ -226,7 +233,19 @@ impl<'a> Walker<'a> {
             content.advance(count);
             self.count(count as u64)?;
             self.check_size(content.bytes())?;
+            self.check_memory()?;
         }
+    }
+
+    /// Bounds the memory of nested members, because not every caller runs under a resource limit.
+    fn check_memory(&mut self) -> Result<(), Fault> {
+        let limit = self.options.max_member_bytes.saturating_mul(2).saturating_add(EXTRA_BUFFER_BYTES);
+        while self.memory.get() as u64 > limit {
+            if self.unused.pop().is_none() {
+                return Err(Fault::new(ArchiveProblem::MemoryLimit, format!("nested members exceed {limit} bytes")));
+            }
+        }
+        Ok(())
     }
 
     fn check_size(&self, member: &[u8]) -> Result<(), Fault> {

@@ -50,7 +50,7 @@ pub(super) fn unpack(file: &mut File<'_>, storage: &Path, dir: &[u8], walker: &m
             _ => {}
         }
     }
-    Err(dir.fault.unwrap_or_else(|| Fault::damaged("invalid VBA project")).into())
+    Err(dir.fault.clone().unwrap_or_else(|| Fault::damaged("invalid VBA project")).into())
 }
 
 fn next_record<'a>(bytes: &mut &'a [u8]) -> Option<(u16, &'a [u8])> {

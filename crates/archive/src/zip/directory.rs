@@ -34,6 +34,12 @@ pub(crate) fn appended(mut bytes: &[u8]) -> Option<&[u8]> {
     (end.len() == END_BYTES + usize::from(le16(end, 20)?)).then(|| clamp(bytes, first, u64::MAX))
 }
 
+/// Returns the data that follows the end record at `end_record` and its comment.
+pub(super) fn after_end(bytes: &[u8], end_record: u64) -> &[u8] {
+    let end = clamp(bytes, end_record, u64::MAX);
+    le16(end, 20).and_then(|comment| end.get(END_BYTES + usize::from(comment)..)).unwrap_or_default()
+}
+
 pub(super) struct Directory {
     /// The position of the end record.
     pub(super) end_record: u64,

@@ -6,7 +6,7 @@ use memchr::memmem;
 
 use crate::{
     names,
-    source::{le16, le32, le64},
+    source::{clamp, le16, le32, le64},
 };
 
 pub(super) const LOCAL_SIGNATURE: &[u8] = b"PK\x03\x04";
@@ -28,8 +28,6 @@ pub(super) struct Entry<'a> {
     extra: &'a [u8],
     /// The declared offset of the local header. Only the central record has it.
     pub(super) offset: u64,
-    /// The Unix file mode, or 0. Only the central record has it.
-    mode: u32,
 }
 
 impl<'a> Entry<'a> {
@@ -43,10 +41,8 @@ impl<'a> Entry<'a> {
 
     /// Parses a central record, and returns its length too.
     pub(super) fn central(bytes: &'a [u8]) -> Option<(Self, usize)> {
-        const UNIX: u8 = 3;
         let mut entry = Self::parse(bytes.strip_prefix(CENTRAL_SIGNATURE)?.get(2..)?, bytes.get(46..)?)?;
         entry.offset = le32(bytes, 42)?.into();
-        entry.mode = if bytes[5] == UNIX { le32(bytes, 38)? >> 16 } else { 0 };
         entry.apply_zip64();
         let length = 46 + entry.raw_name.len() + entry.extra.len() + usize::from(le16(bytes, 32)?);
         Some((entry, length))
@@ -66,7 +62,6 @@ impl<'a> Entry<'a> {
             raw_name,
             extra: rest.get(..le16(fields, 24)?.into())?,
             offset: 0,
-            mode: 0,
         })
     }
 
@@ -110,15 +105,17 @@ impl<'a> Entry<'a> {
         self.flags & 8 != 0
     }
 
-    /// Returns true for a directory or a link, unless its content is more than one of those would have.
+    /// Returns true for a directory without content.
     ///
-    /// Many programs ignore the mode and extract a link as a regular file.
+    /// Links are scanned like files, because programs on Windows extract them as files.
     pub(super) fn has_nothing_to_scan(&self, content: &[u8]) -> bool {
-        const SYMBOLIC_LINK: u32 = 0o12;
-        let is_path =
-            || content.len() <= 1024 && !content.iter().any(|byte| *byte < b' ' || b"<>|;$(\"".contains(byte));
-        let is_directory = matches!(self.raw_name.last(), Some(b'/' | b'\\'));
-        (is_directory && content.is_empty()) || (self.mode >> 12 == SYMBOLIC_LINK && is_path())
+        content.is_empty() && matches!(self.raw_name.last(), Some(b'/' | b'\\'))
+    }
+
+    /// Returns true if this local header yields content that its central record does not.
+    pub(super) fn contradicts(&self, central: &Self) -> bool {
+        let is_decoded_alike = self.method == central.method && self.is_encrypted() == central.is_encrypted();
+        self.compressed_size > central.compressed_size || (self.compressed_size > 0 && !is_decoded_alike)
     }
 
     /// Returns true if a local header that the directory does not list is unlikely to be a chance match.
@@ -127,6 +124,14 @@ impl<'a> Entry<'a> {
             && matches!(self.method, 0..=20 | 93..=99)
             && !self.raw_name.is_empty()
             && self.raw_name.iter().all(|byte| *byte >= b' ')
+    }
+
+    /// Returns true if `data` ends with this entry's content, or continues with a descriptor that has its checksum.
+    pub(super) fn has_descriptor_in(&self, data: &[u8]) -> bool {
+        let rest = clamp(data, self.compressed_size, u64::MAX);
+        let fields = rest.strip_prefix(DESCRIPTOR_SIGNATURE).unwrap_or(rest);
+        let has_size = le32(fields, 4).map(u64::from) == Some(self.compressed_size & u64::from(u32::MAX));
+        rest.is_empty() || (le32(fields, 0) == Some(self.crc) && has_size)
     }
 
     /// Takes the checksum and the compressed size from the descriptor in `data`, which follows the local header.

@@ -38,16 +38,17 @@ fn is_empty_archive(bytes: &[u8]) -> bool {
 pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let size = bytes.len() as u64;
     let mut reader = Reader { bytes, walker, extractor: Extractor::new(), position: 0, overlap_left: size };
-    let is_listed = match Directory::find(bytes) {
+    let end_record = match Directory::find(bytes) {
         Some(directory) if directory.is_split => {
             reader.walker.problem(Fault::unsupported("split archive"));
-            true
+            Some(directory.end_record)
         }
-        Some(directory) => reader.read_listed(&directory)?,
-        None => is_empty_archive(bytes),
+        Some(directory) => reader.read_listed(&directory)?.then_some(directory.end_record),
+        None => is_empty_archive(bytes).then_some(0),
     };
     reader.read_unlisted(size)?;
-    if is_listed { Ok(()) } else { Err(Fault::damaged("no central directory").into()) }
+    let end_record = end_record.ok_or_else(|| Fault::damaged("no central directory"))?;
+    walker.trailing(directory::after_end(bytes, end_record))
 }
 
 struct Reader<'w, 'a> {
@@ -67,25 +68,48 @@ impl Reader<'_, '_> {
         if let Some(fault) = fault {
             self.walker.problem(fault);
         }
-        for (index, (offset, record)) in positions.into_iter().enumerate() {
+        for (index, &(offset, record)) in positions.iter().enumerate() {
             self.read_unlisted(offset.min(directory.end_record))?;
             // The last end record in a truncated file can belong to a ZIP file that is stored in it.
             if index == 0 && self.position > directory.end_record {
                 return Ok(false);
             }
-            let Some((mut entry, _)) = Entry::central(clamp(self.bytes, record, u64::MAX)) else { continue };
-            let Some((local, header_bytes)) = Entry::local(clamp(self.bytes, offset, u64::MAX)) else {
-                self.walker.unreadable(&entry.name(), Fault::damaged("no local header"))?;
-                continue;
-            };
-            // Decryption depends on the time as it was when the entry was written.
-            entry.time = local.time;
-            let start = offset + header_bytes as u64;
-            if self.may_read(offset..start + clamp(self.bytes, start, entry.compressed_size).len() as u64) {
-                self.read(&entry, start)?;
-            }
+            let next = positions.get(index + 1).map_or(directory.end_record, |(offset, _)| *offset);
+            self.read_record(record, offset..next)?;
         }
         Ok(true)
+    }
+
+    /// Reads the entry of a central record. `space` reaches from its local header to the next one.
+    fn read_record(&mut self, record: u64, space: Range<u64>) -> Result {
+        let Some((mut entry, _)) = Entry::central(clamp(self.bytes, record, u64::MAX)) else { return Ok(()) };
+        let Some((mut local, header_bytes)) = Entry::local(clamp(self.bytes, space.start, u64::MAX)) else {
+            return self.walker.unreadable(&entry.name(), Fault::damaged("no local header"));
+        };
+        // Decryption depends on the time as it was when the entry was written.
+        entry.time = local.time;
+        let start = space.start + header_bytes as u64;
+        self.read_bounded(&entry, space.start, start)?;
+
+        if local.has_descriptor() {
+            (local.compressed_size, local.crc) = (entry.compressed_size, entry.crc);
+            let data = clamp(self.bytes, start, space.end.saturating_sub(start));
+            if !entry.has_descriptor_in(data) {
+                local.apply_descriptor(data);
+            }
+        }
+        // Programs that read the file as a stream see only the local header.
+        if local.contradicts(&entry) {
+            self.walker.problem(Fault::damaged("local header contradicts the central directory"));
+            self.read_bounded(&local, space.start, start)?;
+        }
+        Ok(())
+    }
+
+    /// Reads an entry whose header is at `offset`, unless too much has already been read twice.
+    fn read_bounded(&mut self, entry: &Entry<'_>, offset: u64, start: u64) -> Result {
+        let end = start + clamp(self.bytes, start, entry.compressed_size).len() as u64;
+        if self.may_read(offset..end) { self.read(entry, start) } else { Ok(()) }
     }
 
     /// Reads the entries whose local headers start between the current position and `end`.

@@ -163,6 +163,19 @@ for level in range(7):
 }
 
 #[test]
+fn nested_members_share_a_memory_limit() {
+    // Each level of nesting takes 30 MiB, of the 126 MiB that are allowed.
+    let file = python(
+        "data = bytes(30 << 20)
+for level in range(4): data = gzip.compress(data, 0)
+out.write(gzip.compress(data, 1))",
+    );
+    let limit = |max_member_bytes| refuse(&file, &Settings { max_member_bytes, ..Settings::default() }.options());
+    assert_eq!(limit(31 << 20), ["bomb!/bomb!/bomb!/bomb!/bomb: memory limit (nested members exceed 132120576 bytes)"]);
+    assert_eq!(limit(64 << 20), [""; 0]);
+}
+
+#[test]
 fn endless_nesting_stops_at_the_highest_depth_limit() {
     let file = python("data = b''\nfor level in range(100): data = gzip.compress(data)\nout.write(data)");
     let unpacked = unpack_with(&file, limited(ArchiveLimits::MAX));

@@ -40,7 +40,8 @@ fn zstd_method_is_supported() {
 data = subprocess.check_output(['zstd'], input=b'content')
 with zipfile.ZipFile(out, 'w') as z:
     z.writestr('a', data)
-    z.filelist[0].compress_type, z.filelist[0].CRC = 93, zlib.crc32(b'content')",
+    z.filelist[0].compress_type, z.filelist[0].CRC = 93, zlib.crc32(b'content')
+struct.pack_into('<H4xI', out.getbuffer(), 8, 93, zlib.crc32(b'content'))",
     );
     unpack(&zip).assert_complete(&members(&[("a", "content")]));
 }
@@ -113,7 +114,11 @@ fn prefixes_and_trailing_data_do_not_hide_members() {
         let zip = sample.pack(&format!("zip -qr {options} ../out.zip ."));
         let (script, signature, long) = (&b"#!/bin/sh\nexit\n"[..], &noise(9000)[..], &noise(200_000)[..]);
         for (prefix, suffix) in [(script, &[][..]), (script, signature), (&program, long), (&[], long)] {
-            unpack(&[prefix, &zip, suffix].concat()).assert_complete(&sample.files());
+            let mut expected = sample.files();
+            if !suffix.is_empty() {
+                expected.insert(0, ("[trailing data]".to_owned(), suffix.to_vec()));
+            }
+            unpack(&[prefix, &zip, suffix].concat()).assert_complete(&expected);
         }
     }
     let adjusted = sample.pack("zip -qr - . | cat /bin/sh - > ../out.zip; zip -qA ../out.zip");
@@ -142,9 +147,32 @@ fn entries_that_the_directory_omits_are_visited() {
 }
 
 #[test]
-fn links_are_skipped_unless_they_hold_something_else() {
-    let zip = build("ln -s ../target link; ln -s '<?php ?>' shell; zip -qy x.zip link shell; cat x.zip");
-    unpack(&zip).assert_complete(&members(&[("shell", "<?php ?>")]));
+fn links_are_scanned_like_files() {
+    let zip = build("ln -s 'start evil.exe' run.bat; zip -qy x.zip run.bat; cat x.zip");
+    unpack(&zip).assert_complete(&members(&[("run.bat", "start evil.exe")]));
+}
+
+#[test]
+fn central_record_cannot_hide_what_the_local_header_describes() {
+    for command in ["zip -q x.zip a b; cat x.zip", "zip -q -0 x.zip a b; cat x.zip", "zip -q - a b | cat"] {
+        let mut zip = build(&format!("seq 1000 > a; echo > b; {command}"));
+        let record = position(&zip, b"PK\x01\x02");
+        // The checksum and both sizes.
+        zip[record + 16..record + 28].fill(0);
+        let unpacked = unpack(&zip);
+        assert_eq!((unpacked.problems(), unpacked.names()), (vec![Damaged], vec!["a", "a", "b"]), "{command}");
+        assert!(unpacked.members[1].1 == build("seq 1000"), "{command}");
+    }
+}
+
+#[test]
+fn archive_after_the_end_record_is_opened() {
+    let hidden = build("printf hidden > b; 7z a x.7z b >&2; cat x.7z");
+    let commented = build("echo > a; echo comment | zip -qz x.zip a; cat x.zip");
+    for zip in [commented, python("zipfile.ZipFile(out, 'w').close()")] {
+        let unpacked = unpack(&[&zip[..], &hidden].concat());
+        assert_eq!((unpacked.problems(), unpacked.content("[trailing data]!/b")), (vec![], &b"hidden"[..]));
+    }
 }
 
 #[test]

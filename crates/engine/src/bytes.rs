@@ -45,11 +45,7 @@ pub(crate) fn size_of(file: &File) -> Result<u64, ScanError> {
 }
 
 /// Calls `consume` with the file's whole content. `buffer` is reusable scratch space.
-pub(crate) fn with_contents<T>(
-    file: &File,
-    buffer: &mut Vec<u8>,
-    consume: impl FnOnce(&[u8]) -> T,
-) -> Result<T, ScanError> {
+pub fn with_contents<T>(file: &File, buffer: &mut Vec<u8>, consume: impl FnOnce(&[u8]) -> T) -> Result<T, ScanError> {
     let size = size_of(file)?;
     if size > MAX_READ_BYTES {
         let mapped = mmap::Mapped::new(file, size).map_err(|_| ScanError::Unreadable)?;

@@ -36,6 +36,7 @@ mod self_check;
 mod skip;
 mod trace;
 
+pub use bytes::with_contents;
 pub use check::{check, check_each, describe_warnings, keep_freed_memory, summarize};
 pub use compile::{CompileFailure, Compiled, Part, PartFailure, compile};
 pub use cost::UnitCost;

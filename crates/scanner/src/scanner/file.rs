@@ -1,13 +1,15 @@
-//! Reads or maps one file, scans it, and hashes it if requested.
+//! Reads or maps one file, scans it and its members, and hashes it if requested.
 
 use std::{fs::File, os::unix::fs::FileExt, time::Duration};
 
 use engine::{FileVars, ProgramScanner, ScanError};
 use sha2::{Digest as _, Sha256};
+use tokio::time::Instant;
 
+use super::members::{Container, Results};
 use crate::{
-    content,
-    wire::{FileToScan, HashPolicy, Hit, RuleFailure, ScanOutcome},
+    Passwords, content,
+    wire::{FileToScan, HashPolicy, Hit, RuleFailure, ScanOutcome, Unpacked},
 };
 
 /// Largest file that is read instead of mapped. Up to this size, one `read` into a warm buffer is faster.
@@ -16,58 +18,94 @@ const HASH_CHUNK_BYTES: usize = 256 << 10;
 /// A buffer that grew beyond this size for one file is released.
 const MAX_RETAINED_BUFFER_BYTES: usize = 1 << 20;
 
-/// Scans one open file and computes its hash if requested.
-pub(super) fn scan(
-    scanner: &mut ProgramScanner<'_>,
-    file: &File,
-    request: &FileToScan,
-    owner: &str,
-    timeout: Duration,
-    buffer: &mut Vec<u8>,
-) -> ScanOutcome {
-    let vars = |size| {
-        let vars = FileVars::new(&request.path, size).with_owner(owner);
-        match &request.enrichment {
+/// The scan of one open file.
+pub(super) struct FileScan<'a> {
+    pub(super) file: &'a File,
+    pub(super) request: &'a FileToScan,
+    pub(super) owner: &'a str,
+    pub(super) passwords: &'a Passwords,
+    pub(super) timeout: Duration,
+}
+
+impl FileScan<'_> {
+    /// `buffer` is reusable scratch space.
+    pub(super) fn run(&self, scanner: &mut ProgramScanner<'_>, buffer: &mut Vec<u8>) -> ScanOutcome {
+        if buffer.len() > MAX_RETAINED_BUFFER_BYTES {
+            *buffer = Vec::new();
+        }
+        let size = self.request.size;
+        // If probing fails, fall through to the read path, which reports the error.
+        let is_large = size > MAX_READ_BYTES && matches!(content::has_wrong_size(self.file, size), Ok(false));
+        if is_large { self.scan_large(scanner, buffer) } else { self.scan_small(scanner, buffer) }
+            .unwrap_or_else(failed)
+    }
+
+    fn scan_small(&self, scanner: &mut ProgramScanner<'_>, buffer: &mut Vec<u8>) -> Result<ScanOutcome, ScanError> {
+        let container = self.container();
+        let bytes = content::read_to_end(self.file, self.request.size, buffer).map_err(|_| ScanError::Unreadable)?;
+        let size = bytes.len() as u64;
+        let hits = scanner.scan_mem(bytes, &self.vars(size), self.timeout)?;
+        let mut results = results(scanner, hits);
+        let unpacked = container.and_then(|container| container.scan_members(scanner, bytes, &mut results));
+        let sha256 = self.should_hash(&results).then(|| Sha256::digest(bytes).into());
+        Ok(scanned(size, sha256, results, unpacked))
+    }
+
+    fn scan_large(&self, scanner: &mut ProgramScanner<'_>, buffer: &mut Vec<u8>) -> Result<ScanOutcome, ScanError> {
+        let (container, size) = (self.container(), self.request.size);
+        let hits = scanner.scan_fd(self.file, &self.vars(size), self.timeout)?;
+        let mut results = results(scanner, hits);
+        let unpacked = match container {
+            Some(container) if self.may_be_archive()? => {
+                engine::with_contents(self.file, buffer, |bytes| container.scan_members(scanner, bytes, &mut results))?
+            }
+            Some(_) | None => None,
+        };
+        let sha256 = self.should_hash(&results).then(|| hash_file(self.file, buffer)).transpose();
+        Ok(scanned(size, sha256.map_err(|_| ScanError::Unreadable)?, results, unpacked))
+    }
+
+    fn vars(&self, size: u64) -> FileVars {
+        let vars = FileVars::new(&self.request.path, size).with_owner(self.owner);
+        match &self.request.enrichment {
             Some(enrichment) => vars.with_enrichment(enrichment.into()),
             None => vars,
         }
-    };
-    if buffer.len() > MAX_RETAINED_BUFFER_BYTES {
-        *buffer = Vec::new();
     }
-    // If probing fails, fall through to the read path, which reports the error.
-    if request.size > MAX_READ_BYTES && matches!(content::has_wrong_size(file, request.size), Ok(false)) {
-        let hits = match scanner.scan_fd(file, &vars(request.size), timeout) {
-            Ok(hits) => hits,
-            Err(error) => return failed(error),
-        };
-        return match should_hash(request.hash, &hits).then(|| hash_file(file, buffer)).transpose() {
-            Ok(sha256) => scanned(scanner, request.size, sha256, hits),
-            Err(_) => ScanOutcome::Unreadable,
-        };
+
+    /// Returns `None` if archives are not opened. Starts the timeout.
+    fn container(&self) -> Option<Container<'_>> {
+        let Self { request, owner, passwords, timeout, file: _ } = self;
+        let unpack = request.unpack.as_ref()?;
+        Some(Container { path: &request.path, owner, unpack, passwords, deadline: Instant::now() + *timeout })
     }
-    let Ok(bytes) = content::read_to_end(file, request.size, buffer) else { return ScanOutcome::Unreadable };
-    let size = bytes.len() as u64;
-    match scanner.scan_mem(bytes, &vars(size), timeout) {
-        Ok(hits) => {
-            let sha256 = should_hash(request.hash, &hits).then(|| Sha256::digest(bytes).into());
-            scanned(scanner, size, sha256, hits)
+
+    fn may_be_archive(&self) -> Result<bool, ScanError> {
+        let mut has_failed = false;
+        let may_be = archive::may_be_archive(self.request.size, &mut |offset, buffer| {
+            let read = content::read_at(self.file, buffer, offset);
+            has_failed |= read.is_err();
+            read.unwrap_or(0)
+        });
+        if has_failed { Err(ScanError::Unreadable) } else { Ok(may_be) }
+    }
+
+    fn should_hash(&self, results: &Results) -> bool {
+        match self.request.hash {
+            HashPolicy::Always => true,
+            HashPolicy::IfMatched => !results.hits.is_empty(),
+            HashPolicy::Never => false,
         }
-        Err(error) => failed(error),
     }
 }
 
-fn should_hash(policy: HashPolicy, hits: &[Hit]) -> bool {
-    match policy {
-        HashPolicy::Always => true,
-        HashPolicy::IfMatched => !hits.is_empty(),
-        HashPolicy::Never => false,
-    }
+fn results(scanner: &mut ProgramScanner<'_>, hits: Vec<Hit>) -> Results {
+    Results { hits, rule_failures: scanner.take_rule_failures().into_iter().map(RuleFailure::from).collect() }
 }
 
-fn scanned(scanner: &mut ProgramScanner<'_>, size: u64, sha256: Option<[u8; 32]>, hits: Vec<Hit>) -> ScanOutcome {
-    let rule_failures = scanner.take_rule_failures().into_iter().map(RuleFailure::from).collect();
-    ScanOutcome::Scanned { size, sha256, hits, rule_failures, unpacked: None, output: Vec::new() }
+fn scanned(size: u64, sha256: Option<[u8; 32]>, results: Results, unpacked: Option<Box<Unpacked>>) -> ScanOutcome {
+    let Results { hits, rule_failures } = results;
+    ScanOutcome::Scanned { size, sha256, hits, rule_failures, unpacked, output: Vec::new() }
 }
 
 pub(super) fn failed(error: ScanError) -> ScanOutcome {

@@ -8,6 +8,7 @@
 //! ```
 
 mod file;
+mod members;
 mod tracer;
 mod users;
 
@@ -16,7 +17,7 @@ use std::{collections::BTreeMap, fs::File, mem, os::fd::OwnedFd, process::ExitCo
 use engine::{ModuleData, PrefilterMode, Program, ProgramPart, ProgramScanner, Reporting};
 use tokio::time::Instant;
 
-use self::{tracer::Tracer, users::UserNames};
+use self::{file::FileScan, tracer::Tracer, users::UserNames};
 use crate::{
     Passwords,
     sandbox::{self, Sandbox},
@@ -195,7 +196,14 @@ impl ScanContext {
                 let open = File::from(descriptor);
                 let owner = if loaded.uses_owner { self.users.name_of(file.owner) } else { String::new() };
                 let tracing = loaded.tracer.as_ref().map(|tracer| (tracer, Instant::now()));
-                let mut outcome = file::scan(&mut scanner, &open, file, &owner, self.file_timeout, &mut self.buffer);
+                let scan = FileScan {
+                    file: &open,
+                    request: file,
+                    owner: &owner,
+                    passwords: &self.passwords,
+                    timeout: self.file_timeout,
+                };
+                let mut outcome = scan.run(&mut scanner, &mut self.buffer);
                 if let Some((tracer, started)) = tracing {
                     let remaining = self.file_timeout.saturating_sub(started.elapsed());
                     tracer.add_output(&mut outcome, &open, self.reporting, remaining);
@@ -249,18 +257,29 @@ impl ScanContext {
     }
 }
 
+/// The estimated encoded size of a list entry without its text, in bytes.
+const ENTRY_BYTES: usize = 16;
+const DIGEST_BYTES: usize = 34;
+
 /// Estimates the encoded size of a result in bytes.
 fn estimated_size(outcome: &ScanOutcome) -> usize {
-    const ENTRY: usize = 16;
-    let ScanOutcome::Scanned { hits, output, .. } = outcome else { return ENTRY };
-    let hit_size = |hit: &wire::Hit| {
-        let tags = hit.tags.iter().map(|tag| ENTRY + tag.len()).sum::<usize>();
-        let metadata = hit.metadata.iter().map(|(name, value)| match value {
-            wire::MetadataValue::Text(text) => ENTRY + name.len() + text.len(),
-            wire::MetadataValue::Integer(_) | wire::MetadataValue::Boolean(_) => ENTRY + name.len(),
-        });
-        let matches = hit.matches.iter().map(|found| ENTRY + found.pattern.len() + found.data.len());
-        ENTRY + hit.namespace.len() + hit.rule.len() + tags + metadata.sum::<usize>() + matches.sum::<usize>()
-    };
-    output.len() + hits.iter().map(hit_size).sum::<usize>()
+    let ScanOutcome::Scanned { hits, output, unpacked, .. } = outcome else { return ENTRY_BYTES };
+    let hashes = unpacked.as_ref().map_or(0, |unpacked| unpacked.member_hashes.len() * DIGEST_BYTES);
+    output.len() + hashes + hits.iter().map(estimated_hit_size).sum::<usize>()
+}
+
+fn estimated_hit_size(hit: &wire::Hit) -> usize {
+    let texts = |texts: &[String]| texts.iter().map(|text| ENTRY_BYTES + text.len()).sum::<usize>();
+    let metadata = hit.metadata.iter().map(|(name, value)| match value {
+        wire::MetadataValue::Text(text) => ENTRY_BYTES + name.len() + text.len(),
+        wire::MetadataValue::Integer(_) | wire::MetadataValue::Boolean(_) => ENTRY_BYTES + name.len(),
+    });
+    let matches = hit.matches.iter().map(|found| ENTRY_BYTES + found.pattern.len() + found.data.len());
+    let member = hit.member.as_ref().map_or(0, |member| ENTRY_BYTES + DIGEST_BYTES + texts(&member.path));
+    ENTRY_BYTES
+        + hit.namespace.len()
+        + hit.rule.len()
+        + texts(&hit.tags)
+        + member
+        + metadata.chain(matches).sum::<usize>()
 }

@@ -1,0 +1,132 @@
+//! Scans the members of an archive, and bounds what is reported about them.
+
+use std::{
+    collections::BTreeSet,
+    ops::ControlFlow::{self, Break, Continue},
+};
+
+use engine::{FileVars, ProgramScanner, ScanError};
+use tokio::time::Instant;
+use types::{ArchiveProblem, ArchiveReport, Digest, MEMBER_SEPARATOR, Member, Unopened, member_path};
+
+use super::estimated_hit_size;
+use crate::{
+    Passwords,
+    wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
+};
+
+/// Size of the hits in one stored file above which each further hit keeps only its first match.
+const DETAILED_HIT_BYTES: usize = 8 << 20;
+/// Size of the hits in one stored file at which unpacking stops. This is enough for about 50,000 findings, and leaves
+/// room in a reply for the other files of the batch and for member hashes.
+const MAX_HIT_BYTES: usize = 32 << 20;
+
+/// A stored file whose members are to be scanned.
+pub(super) struct Container<'a> {
+    pub(super) path: &'a [u8],
+    pub(super) owner: &'a str,
+    pub(super) unpack: &'a Unpack,
+    pub(super) passwords: &'a Passwords,
+    /// The deadline for the stored file and all its members.
+    pub(super) deadline: Instant,
+}
+
+/// The results for a stored file so far.
+pub(super) struct Results {
+    pub(super) hits: Vec<Hit>,
+    pub(super) rule_failures: Vec<RuleFailure>,
+}
+
+impl Container<'_> {
+    /// Scans the members and adds to `results`. Returns `None` if `bytes` is not an archive.
+    pub(super) fn scan_members(
+        &self,
+        scanner: &mut ProgramScanner<'_>,
+        bytes: &[u8],
+        results: &mut Results,
+    ) -> Option<Box<Unpacked>> {
+        let options = archive::Options {
+            limits: self.unpack.limits,
+            max_member_bytes: self.unpack.max_member_bytes,
+            passwords: self.passwords.as_slice(),
+            is_expired: &|| Instant::now() >= self.deadline,
+        };
+        let name = String::from_utf8_lossy(self.path.rsplit(|byte| *byte == b'/').next().unwrap_or_default());
+        let (hashes, failures) = Default::default();
+        let mut scan = MemberScan { container: self, results, hit_bytes: 0, hashes, failures };
+        let mut report =
+            archive::unpack(bytes, &name, &options, &mut |path, content| scan.visit(scanner, path, content))?;
+        scan.failures.problems.into_iter().for_each(|failure| report.add(failure));
+        Some(Box::new(Unpacked { report, member_hashes: scan.hashes.into_iter().collect() }))
+    }
+}
+
+struct MemberScan<'a> {
+    container: &'a Container<'a>,
+    results: &'a mut Results,
+    /// Estimated size of the members' hits.
+    hit_bytes: usize,
+    hashes: BTreeSet<Digest>,
+    /// The members on which the engine failed.
+    failures: ArchiveReport,
+}
+
+impl MemberScan<'_> {
+    fn visit(
+        &mut self,
+        scanner: &mut ProgramScanner<'_>,
+        path: &[String],
+        content: &[u8],
+    ) -> ControlFlow<ArchiveProblem> {
+        let Container { owner, unpack, deadline, .. } = self.container;
+        let sha256 = (unpack.hash_members || !unpack.member_enrichment.is_empty()).then(|| Digest::of(content));
+        self.hashes.extend(sha256.filter(|_| unpack.hash_members && self.hashes.len() < MAX_MEMBER_HASHES));
+
+        let size = content.len() as u64;
+        let mut vars = FileVars::new(&member_path(self.container.path, path), size).with_owner(owner);
+        if let Some(enrichment) = sha256.and_then(|sha256| unpack.member_enrichment.get(&sha256)) {
+            vars = vars.with_enrichment(enrichment.into());
+        }
+        let hits = match scanner.scan_mem(content, &vars, deadline.saturating_duration_since(Instant::now())) {
+            Ok(hits) => hits,
+            Err(ScanError::TimedOut) => return Break(ArchiveProblem::TimeLimit),
+            Err(error) => {
+                let problem = ArchiveProblem::ScanFailed;
+                self.failures.add(Unopened { problem, member: path.to_vec(), detail: error.to_string() });
+                return Continue(());
+            }
+        };
+        if !hits.is_empty() {
+            let member = Member { path: path.to_vec(), size, sha256: sha256.unwrap_or_else(|| Digest::of(content)) };
+            hits.into_iter().try_for_each(|hit| self.add_hit(Hit { member: Some(Box::new(member.clone())), ..hit }))?;
+        }
+        let failures = scanner.take_rule_failures();
+        // The rules that were due when the time ran out are not the cause.
+        if !failures.is_empty() && Instant::now() >= *deadline {
+            return Break(ArchiveProblem::TimeLimit);
+        }
+        failures.into_iter().for_each(|failure| self.add_rule_failure(failure.into(), path));
+        Continue(())
+    }
+
+    fn add_hit(&mut self, mut hit: Hit) -> ControlFlow<ArchiveProblem> {
+        if self.hit_bytes > DETAILED_HIT_BYTES && hit.matches.len() > 1 {
+            hit.matches.truncate(1);
+            hit.truncated = true;
+        }
+        self.hit_bytes += estimated_hit_size(&hit);
+        if self.hit_bytes > MAX_HIT_BYTES {
+            return Break(ArchiveProblem::FindingsLimit);
+        }
+        self.results.hits.push(hit);
+        Continue(())
+    }
+
+    fn add_rule_failure(&mut self, failure: RuleFailure, path: &[String]) {
+        let known = &mut self.results.rule_failures;
+        if !known.iter().any(|other| (other.part, other.unit) == (failure.part, failure.unit)) {
+            let reason = format!("{} (in the member {:?})", failure.reason, path.join(MEMBER_SEPARATOR));
+            known.push(RuleFailure { reason, ..failure });
+        }
+    }
+}

@@ -54,6 +54,41 @@ spec:
           spec:
             description: A named, growing set of files in object storage.
             properties:
+              archives:
+                description: |-
+                  Settings for scanning inside archives. If omitted, a new corpus opens archives with the default limits, and an
+                  existing corpus keeps its settings.
+                nullable: true
+                properties:
+                  enabled:
+                    default: true
+                    description: Whether the members of archives are scanned. Changing it rescans the corpus.
+                    type: boolean
+                  maxDepth:
+                    default: 8
+                    description: Maximum nesting depth. At 1, archives inside archives are not opened.
+                    format: int32
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: archives.maxDepth must be between 1 and 64
+                      rule: self >= 1 && self <= 64
+                  maxMembers:
+                    default: 100000
+                    description: Maximum number of members, at all depths.
+                    format: int32
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: archives.maxMembers must be between 1 and 10000000
+                      rule: self >= 1 && self <= 10000000
+                  maxTotalSize:
+                    default: 4Gi
+                    description: Maximum total size of the unpacked data.
+                    maxLength: 32
+                    type: string
+                    x-kubernetes-validations:
+                    - message: archives.maxTotalSize must be a quantity between 1 and 1Ti, such as 4Gi
+                      rule: isQuantity(self) && quantity(self).compareTo(quantity('1')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0
+                type: object
               datasets:
                 description: |-
                   BatchDatasets in this namespace in which files are looked up. If several datasets contain a file, rules see the

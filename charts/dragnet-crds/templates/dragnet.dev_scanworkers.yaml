@@ -53,6 +53,20 @@ spec:
           spec:
             description: A pool of identical scan workers.
             properties:
+              archivePasswordsSecret:
+                description: |-
+                  Secret with a `passwords` key that lists passwords for encrypted archives, one per line. `infected` is always
+                  tried. Running pods pick up changes. Use the same Secret for all pools of an Orchestrator.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the object.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
               autoscaling:
                 description: Scales the pool with the backlog.
                 nullable: true

@@ -207,6 +207,38 @@ spec:
           status:
             nullable: true
             properties:
+              archives:
+                description: Totals of the corpora that open archives. Absent if none does.
+                nullable: true
+                properties:
+                  expandedBytes:
+                    description: Total size of the unpacked data, in bytes.
+                    format: int64
+                    type: integer
+                  files:
+                    description: Number of stored files that are archives.
+                    format: int64
+                    type: integer
+                  incomplete:
+                    description: Number of archives that were not fully scanned. Those without a finding also count as `excepted`.
+                    format: int64
+                    type: integer
+                  members:
+                    description: Number of members that were scanned, at all depths.
+                    format: int64
+                    type: integer
+                  problems:
+                    additionalProperties:
+                      format: int64
+                      type: integer
+                    description: Number of incomplete archives for each reason, such as `encrypted`. An archive may have several.
+                    type: object
+                required:
+                - expandedBytes
+                - files
+                - incomplete
+                - members
+                type: object
               conditions:
                 default: []
                 description: Current conditions, each with a machine-readable reason and a human-readable message.
@@ -252,6 +284,38 @@ spec:
                   omitted first.
                 items:
                   properties:
+                    archives:
+                      description: Absent if the corpus does not open archives.
+                      nullable: true
+                      properties:
+                        expandedBytes:
+                          description: Total size of the unpacked data, in bytes.
+                          format: int64
+                          type: integer
+                        files:
+                          description: Number of stored files that are archives.
+                          format: int64
+                          type: integer
+                        incomplete:
+                          description: Number of archives that were not fully scanned. Those without a finding also count as `excepted`.
+                          format: int64
+                          type: integer
+                        members:
+                          description: Number of members that were scanned, at all depths.
+                          format: int64
+                          type: integer
+                        problems:
+                          additionalProperties:
+                            format: int64
+                            type: integer
+                          description: Number of incomplete archives for each reason, such as `encrypted`. An archive may have several.
+                          type: object
+                      required:
+                      - expandedBytes
+                      - files
+                      - incomplete
+                      - members
+                      type: object
                     bytes:
                       description: Total size of the files, in bytes.
                       format: int64

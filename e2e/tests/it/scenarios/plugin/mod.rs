@@ -50,6 +50,7 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     for (line, expected) in [
         (upload.as_str(), "1 file copied"),
         (&add, "small"),
+        ("corpus set small --max-archive-depth 4", "small"),
         ("corpus list", "files-7"),
         ("corpus show small", "/files/0"),
         ("rules push own.yar --corpus small --corpus files-0", "own"),

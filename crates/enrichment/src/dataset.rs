@@ -2,7 +2,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
-    fs, io,
+    fs,
     path::PathBuf,
     sync::{
         Arc, Mutex, PoisonError,
@@ -17,7 +17,7 @@ use tracing::debug;
 use types::Name;
 
 use crate::{
-    Limits, Lookup, Metrics, Reason, Source,
+    Error, Limits, Lookup, Metrics, Options, Reason, Source,
     node::{BatchReply, KeyReply, Node, Role},
     topology::Topology,
 };
@@ -33,121 +33,6 @@ const MAX_SAMPLE_STEPS: usize = 32;
 /// Minimum interval between topology refreshes that are triggered by failures.
 const TOPOLOGY_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Default options for all datasets. A source may override the deadline.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Options {
-    /// Timeout for one batch of keys, including connection setup.
-    pub deadline: Duration,
-    /// Maximum number of keys per batch.
-    pub batch: usize,
-    /// Maximum value size in bytes. Larger values are reported as unavailable, because a value is stored with each
-    /// finding.
-    pub max_value: usize,
-    pub breaker: Limits,
-}
-
-impl Default for Options {
-    fn default() -> Self {
-        Self {
-            // About 1,000 times the typical latency, since a worker's cores are all busy. Still short compared with a
-            // segment scan.
-            deadline: Duration::from_secs(2),
-            // 512 keys of 64 bytes with 200-byte values are 132 KiB: one round trip that does not delay other clients.
-            batch: 512,
-            max_value: 64 << 10,
-            breaker: Limits { failures: 3, cool_down: Duration::from_secs(10) },
-        }
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-pub enum Error {
-    #[error("dataset {name} is configured twice")]
-    Duplicate { name: Name },
-    #[error("failed to read the password of dataset {name} from {path:?}")]
-    Password { name: Name, path: PathBuf, source: io::Error },
-    #[error("failed to read the CA file of dataset {name}")]
-    CaFile { name: Name, source: auth::credentials::Error },
-    #[error("the password of dataset {name} is empty: expected it on the first line of {path:?}")]
-    EmptyPassword { name: Name, path: PathBuf },
-}
-
-/// A client for all configured datasets.
-#[derive(Default)]
-pub struct Datasets {
-    by_name: BTreeMap<Name, Dataset>,
-    metrics: Metrics,
-}
-
-impl std::fmt::Debug for Datasets {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_set().entries(self.by_name.keys()).finish()
-    }
-}
-
-impl Datasets {
-    /// Creates the client without connecting, so that an unavailable server cannot prevent a worker from starting.
-    pub fn new(sources: Vec<Source>, options: Options) -> Result<Self, Error> {
-        let metrics = Metrics::default();
-        let mut by_name = BTreeMap::new();
-        for source in sources {
-            let name = source.name.clone();
-            let dataset = Dataset::new(source, options, metrics.clone())?;
-            if by_name.insert(name.clone(), dataset).is_some() {
-                return Err(Error::Duplicate { name });
-            }
-        }
-        Ok(Self { by_name, metrics })
-    }
-
-    pub fn metrics(&self) -> &Metrics {
-        &self.metrics
-    }
-
-    pub fn names(&self) -> impl Iterator<Item = &Name> {
-        self.by_name.keys()
-    }
-
-    /// Looks up keys in one dataset. Returns one result per key, in order.
-    ///
-    /// The call lasts at most one batch timeout for each successful batch, plus one timeout for each unresponsive
-    /// server.
-    pub async fn lookup<K: AsRef<[u8]>>(&self, name: &Name, keys: &[K]) -> Vec<Lookup> {
-        self.lookup_with_variants(name, keys, |_| Vec::new()).await
-    }
-
-    /// Looks up keys, retrying misses under alternative spellings.
-    ///
-    /// `variants` returns the alternatives for the key at an index. A key is [`Lookup::Missing`] only if all its
-    /// spellings are missing. Metrics count each key once.
-    pub async fn lookup_with_variants<K: AsRef<[u8]>>(
-        &self,
-        name: &Name,
-        keys: &[K],
-        variants: impl Fn(usize) -> Vec<Vec<u8>>,
-    ) -> Vec<Lookup> {
-        if keys.is_empty() {
-            return Vec::new();
-        }
-        let start = Instant::now();
-        let results = match self.by_name.get(name) {
-            Some(dataset) => {
-                let mut results = Box::pin(dataset.lookup(keys)).await;
-                Box::pin(dataset.lookup_variants(&mut results, variants)).await;
-                results
-            }
-            None => vec![Lookup::Unavailable(Reason::NotConfigured); keys.len()],
-        };
-        self.metrics.record_lookup(name, &results, start.elapsed());
-        results
-    }
-
-    /// Returns about 30 sample records from a dataset, or the reason that the dataset is unavailable.
-    pub async fn sample(&self, name: &Name) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Reason> {
-        Box::pin(self.by_name.get(name).ok_or(Reason::NotConfigured)?.sample()).await
-    }
-}
-
 /// Settings shared by all nodes of a dataset.
 pub(crate) struct Settings {
     pub(crate) name: Name,
@@ -161,7 +46,7 @@ pub(crate) struct Settings {
     pub(crate) metrics: Metrics,
 }
 
-struct Dataset {
+pub(crate) struct Dataset {
     settings: Arc<Settings>,
     prefix: String,
     batch: usize,
@@ -208,7 +93,7 @@ fn read_password(name: &Name, path: PathBuf) -> Result<String, Error> {
 }
 
 impl Dataset {
-    fn new(source: Source, options: Options, metrics: Metrics) -> Result<Self, Error> {
+    pub(crate) fn new(source: Source, options: Options, metrics: Metrics) -> Result<Self, Error> {
         let Source { name, servers, database, prefix, cluster, deadline, user, password_file, ca_file } = source;
         let Options { deadline: default_deadline, batch, max_value, breaker } = options;
         let password = password_file.map(|path| read_password(&name, path)).transpose()?;
@@ -230,7 +115,7 @@ impl Dataset {
         })
     }
 
-    async fn lookup<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
+    pub(crate) async fn lookup<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
         let keys: Vec<Vec<u8>> = keys.iter().map(|key| [self.prefix.as_bytes(), key.as_ref()].concat()).collect();
         let mut results: Vec<Option<Lookup>> = vec![None; keys.len()];
         let mut pending: Vec<usize> = (0..keys.len()).collect();
@@ -270,7 +155,7 @@ impl Dataset {
     }
 
     /// Looks up the alternative spellings of missing keys and updates `results`.
-    async fn lookup_variants(&self, results: &mut [Lookup], variants: impl Fn(usize) -> Vec<Vec<u8>>) {
+    pub(crate) async fn lookup_variants(&self, results: &mut [Lookup], variants: impl Fn(usize) -> Vec<Vec<u8>>) {
         let missing = results.iter().enumerate().filter(|(_, result)| matches!(result, Lookup::Missing { .. }));
         let variant_keys = missing.flat_map(|(index, _)| variants(index).into_iter().map(move |key| (index, key)));
         let (indexes, keys): (Vec<usize>, Vec<Vec<u8>>) = variant_keys.unzip();
@@ -285,7 +170,7 @@ impl Dataset {
         }
     }
 
-    async fn sample(&self) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Reason> {
+    pub(crate) async fn sample(&self) -> Result<Vec<(Vec<u8>, Vec<u8>)>, Reason> {
         let topology = self.topology(None).await?;
         let (mut keys, mut failure) = (Vec::new(), None);
         for server in topology.servers() {

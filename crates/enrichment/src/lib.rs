@@ -25,6 +25,7 @@
 
 mod breaker;
 mod dataset;
+mod datasets;
 mod lookup;
 mod metrics;
 mod node;
@@ -32,7 +33,7 @@ mod source;
 mod topology;
 
 pub use breaker::{Breaker, Limits, Permit};
-pub use dataset::{Datasets, Error, Options};
+pub use datasets::{Datasets, Error, Options};
 pub use lookup::{Lookup, Reason, Version};
 pub use metrics::{Counts, Metrics};
 pub use source::{Source, SourceError};

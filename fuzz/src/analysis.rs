@@ -5,13 +5,7 @@
 use libfuzzer_sys::fuzz_target;
 use types::RulesetSource;
 
-/// `yara-x-parser` takes exponential time on nested calls that are not closed, up to its own limit on work.
-const MAX_OPENING_BRACKETS: usize = 5;
-
 fuzz_target!(|text: &str| {
-    if text.matches(['(', '[']).count() > MAX_OPENING_BRACKETS {
-        return;
-    }
     // Random input rarely forms a rule, so also try it as a condition and as a pattern.
     let in_rule =
         [format!("rule a {{ condition: {text} }}"), format!("rule a {{ strings: $a = {text} condition: $a }}")];

@@ -11,6 +11,7 @@ use yara_x_parser::{
 
 use super::{
     Item, Word,
+    cost::is_affordable,
     tokens::symbol,
     wildcards::{Wildcard, rule_wildcards},
 };
@@ -28,9 +29,10 @@ pub struct SyntaxProblem {
 ///
 /// The YARA-X parser rejects a few things that libyara accepts. Use the result to locate an error that libyara reports,
 /// not to reject a ruleset. A ruleset must be rejected only for the problems that [`unsafe_syntax`] finds.
+/// Only those are returned for a text whose calls are nested too deeply to parse in reasonable time.
 pub fn syntax_problems(text: &str) -> Vec<SyntaxProblem> {
     let unsafe_problems = unsafe_syntax(text);
-    if !unsafe_problems.is_empty() {
+    if !unsafe_problems.is_empty() || !is_affordable(text) {
         return unsafe_problems;
     }
     let problem = |event| match event {
@@ -45,7 +47,7 @@ pub fn syntax_problems(text: &str) -> Vec<SyntaxProblem> {
 
 /// Parses a text that consists of exactly one import or rule.
 pub(super) fn parse(text: &str) -> Option<Item<'_>> {
-    if !unsafe_syntax(text).is_empty() {
+    if !unsafe_syntax(text).is_empty() || !is_affordable(text) {
         return None;
     }
     let wildcards = rule_wildcards(text);

@@ -10,6 +10,7 @@
 //! leave every other statement to `general`.
 
 mod bounds;
+mod cost;
 mod general;
 mod grammar;
 #[cfg(test)]

@@ -69,6 +69,22 @@ fn deep_nesting_is_left_to_the_general_parser() {
 }
 
 #[test]
+fn deeply_nested_calls_do_not_reach_the_general_parser() {
+    let nested = |open: &str, close: &str, depth| {
+        format!("rule a {{ condition: {}0{} }}", open.repeat(depth), close.repeat(depth))
+    };
+    for statement in [nested("f(", ")", 8), nested("f(", "", 8), nested("(f(", ") and a)", 8), nested("f(", "", 150)] {
+        assert_eq!(general::parse(&statement), None, "{statement}");
+        assert_eq!(syntax_problems(&statement), [], "{statement}");
+    }
+    assert!(general::parse(&nested("f(", ")", 6)).is_some());
+    assert!(general::parse(&nested("not (a or (", "))", 50)).is_some());
+    assert!(parse(&nested("f(", ")", 8)).is_some(), "the fast parser does not backtrack over calls");
+    // An unclosed call does not count against later rules.
+    assert!(syntax_problems(&nested("f(", "", 1).repeat(20)).len() >= 20);
+}
+
+#[test]
 fn statements_end_at_their_own_brace() {
     let statements =
         ["import \"pe\"", "rule a { strings: $a = { 00 } $b = /}/ $c = \"\\\"}\" /* } */ condition: true }"];

@@ -1,0 +1,35 @@
+//! Recognizes text on which `yara-x-parser` would take exponential time.
+//!
+//! That parser backtracks, and reads the arguments of a call about four times. A dozen nested calls take it many
+//! seconds, whether or not they are closed.
+
+use crate::lexer::{Kind, Lexeme, Lexer};
+
+/// Estimated number of times that the parser reads a token for each call around it.
+const READS_PER_CALL: u64 = 4;
+/// Maximum average number of reads of a token. This allows 6 nested calls in a rule that has nothing else.
+const MAX_AVERAGE_READS: u64 = 512;
+/// Keywords that may precede a parenthesis without being called.
+const NOT_FUNCTIONS: [&str; 7] = ["and", "or", "not", "defined", "of", "in", "at"];
+
+/// Returns whether `yara-x-parser` parses `text` in time proportional to its length.
+pub(super) fn is_affordable(text: &str) -> bool {
+    // The number of reads inside each open parenthesis.
+    let mut open: Vec<u64> = Vec::new();
+    let (mut tokens, mut total_reads, mut after_function) = (0_u64, 0_u64, false);
+    for Lexeme { kind, range } in Lexer::new(text) {
+        let (token, reads) = (&text[range], open.last().copied().unwrap_or(1));
+        match kind {
+            Kind::Punct(b'(') if after_function => open.push(reads.saturating_mul(READS_PER_CALL)),
+            Kind::Punct(b'(') => open.push(reads),
+            Kind::Punct(b')') => open.truncate(open.len().saturating_sub(1)),
+            // The parser recovers from an unclosed parenthesis at the next rule.
+            Kind::Word if token == "rule" => open.clear(),
+            Kind::Word | Kind::Quoted | Kind::Punct(_) | Kind::Other => {}
+        }
+        after_function = kind == Kind::Word && !NOT_FUNCTIONS.contains(&token);
+        tokens += 1;
+        total_reads = total_reads.saturating_add(reads);
+    }
+    total_reads <= tokens * MAX_AVERAGE_READS
+}

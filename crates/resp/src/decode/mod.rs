@@ -128,6 +128,11 @@ impl Decoder {
         self.remaining.is_none()
     }
 
+    /// Returns the command name of the incomplete request in `input`, if the name has arrived.
+    pub fn incomplete_name<'a>(&self, input: &'a [u8]) -> Option<&'a [u8]> {
+        self.remaining.and(self.spans.first()).and_then(|span| input.get(span.start..span.end))
+    }
+
     /// Discards any incomplete request and frees the buffers, which a long request may have grown.
     pub fn reset(&mut self) {
         *self = Self::default();

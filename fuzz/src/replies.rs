@@ -1,0 +1,48 @@
+//! Fuzzes the RESP reply framer and the parser of `GET` and `MGET` replies. For every input:
+//!
+//! - They do not panic.
+//! - The framer finds the same boundaries whether bytes arrive at once or one at a time.
+//! - Input that has values is exactly one reply, and its values survive encoding and parsing again.
+
+#![no_main]
+
+use libfuzzer_sys::fuzz_target;
+use resp::{FrameEnd, FrameError, Framer, Protocol, Reply, parse_values};
+
+fuzz_target!(|input: &[u8]| {
+    let at_once = frame(input, input.len().max(1));
+    assert_eq!(at_once, frame(input, 1), "the result depends on the chunk size");
+
+    let Some(values) = parse_values(input) else { return };
+    assert_eq!(at_once, (vec![(input.len(), false)], None), "the framer disagrees with the parser");
+    let mut encoded = Vec::new();
+    let mut reply = Reply::new(&mut encoded, Protocol::Resp3);
+    reply.array(values.len());
+    for value in &values {
+        match value {
+            Some(value) => reply.bulk(value),
+            None => reply.null(),
+        }
+    }
+    assert_eq!(parse_values(&encoded), Some(values), "the values do not round-trip");
+});
+
+/// Returns each reply's end offset and whether it is a push message, and the error that ended the stream.
+fn frame(input: &[u8], step: usize) -> (Vec<(usize, bool)>, Option<FrameError>) {
+    let (mut framer, mut ends, mut offset) = (Framer::default(), Vec::new(), 0);
+    for mut chunk in input.chunks(step) {
+        loop {
+            match framer.advance(chunk) {
+                Ok(Some(FrameEnd { consumed, is_push })) => {
+                    assert!(consumed > 0 && framer.is_between_replies());
+                    (offset, chunk) = (offset + consumed, &chunk[consumed..]);
+                    ends.push((offset, is_push));
+                }
+                Ok(None) => break,
+                Err(error) => return (ends, Some(error)),
+            }
+        }
+        offset += chunk.len();
+    }
+    (ends, None)
+}

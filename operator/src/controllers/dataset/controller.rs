@@ -7,18 +7,17 @@ use std::{
     time::Duration,
 };
 
-use crd::{BatchDataset, BatchDatasetStatus, BuildStatus, Kind, RolloutStatus, reason};
+use crd::{BatchDataset, BatchDatasetStatus, Kind, RolloutStatus, reason};
 use futures::future::join_all;
 use jiff::Timestamp;
 use k8s_openapi::{
     api::{
         apps::v1::StatefulSet,
-        batch::v1::Job,
-        core::v1::{ConfigMap, ContainerStatus, Pod, Secret},
+        core::v1::{ConfigMap, Pod, Secret},
     },
     apimachinery::pkg::api::resource::Quantity,
 };
-use kube::{Api, ResourceExt as _, api::DeleteParams};
+use kube::{Api, ResourceExt as _};
 use tokio::time::Instant;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_util::sync::CancellationToken;
@@ -26,9 +25,10 @@ use tracing::{debug, info};
 
 use super::{
     admin::{self, AdminClient, Tokens},
-    build::{self, NextJob, Observed},
+    build::{self, sync_build},
     names::{self, TOKEN_FILE, TOPOLOGY_FILE},
     objects,
+    observe::{address, is_terminating, observe_servers},
     observed::Server,
     rollout::{ACTIVE_POLL_INTERVAL, IDLE_POLL_INTERVAL, RolloutInputs, decide},
     status::{StatusInputs, status},
@@ -490,123 +490,4 @@ async fn send_topology(admin: &AdminClient, pods: &[Arc<Pod>], topology: Option<
     let sent = join_all(requests).await;
     cached.sent_epochs.extend(sent.into_iter().flatten().map(|uid| (uid, topology.epoch)));
     cached.sent_epochs.retain(|uid, _| pods.iter().any(|pod| pod.uid().as_ref() == Some(uid)));
-}
-
-/// Creates the next Job of the build, if any, and returns the build's status.
-async fn sync_build(
-    dataset: &BatchDataset,
-    (namespace, name): &(String, String),
-    before: &BatchDatasetStatus,
-    ctx: &Context,
-) -> Result<Option<BuildStatus>, Error> {
-    let Some(source) = &dataset.spec.source else { return Ok(None) };
-    if dataset.spec.paused {
-        return Ok(before.build.clone());
-    }
-    let input = names::build_input(dataset, source);
-    let id = names::build_id(dataset, &input);
-    let (build_name, finish_name) = (names::build_job(name, &id), names::finish_job(name, &id));
-    let (job, finish) = (ctx.children.jobs.get(namespace, &build_name), ctx.children.jobs.get(namespace, &finish_name));
-    let pods = ctx.children.pods.with_labels(namespace, &selector(Component::DatasetBuild, name));
-    let (status, missing) = build::plan(&Observed {
-        input: &input,
-        id: &id,
-        shards: dataset.spec.shards,
-        retries: dataset.spec.build.as_ref().map_or(crd::Build::default().retries, |build| build.retries),
-        build_name: build_name.clone(),
-        build: job.as_deref(),
-        finish: finish.as_deref(),
-        pods: &pods,
-        before: before.build.as_ref(),
-    });
-    match missing {
-        Some(NextJob::Build) => {
-            // Delete the Jobs of outdated builds.
-            for old in ctx.children.jobs.with_labels(namespace, &selector(Component::DatasetBuild, name)) {
-                if ![&build_name, &finish_name].contains(&&old.name_any()) {
-                    delete_job(ctx, namespace, &old.name_any()).await?;
-                }
-            }
-            if apply(ctx, &objects::build_job(&ctx.settings, dataset, source, &id)).await? {
-                ctx.event(dataset, "BuildStarted", format!("Job {build_name} builds a version from spec.source")).await;
-            }
-        }
-        Some(NextJob::Finish) => {
-            apply(ctx, &objects::finish_job(&ctx.settings, dataset, source, &id)).await?;
-        }
-        None => {}
-    }
-    let previous_phase = before.build.as_ref().filter(|build| build.input == input).map(|build| build.phase.as_str());
-    // The failure is already recorded, and the Job would otherwise run until its deadline.
-    if previous_phase == Some(build::FAILED) && job.as_deref().is_some_and(build::is_running) {
-        delete_job(ctx, namespace, &build_name).await?;
-    }
-    if previous_phase != Some(build::SUCCEEDED) && status.phase == build::SUCCEEDED {
-        let version = status.version.as_deref().unwrap_or("a version");
-        ctx.event(dataset, "Built", format!("version {version} was built and announced")).await;
-    }
-    Ok(Some(status))
-}
-
-/// Deletes a Job and its pods. By default, the API would orphan the pods.
-async fn delete_job(ctx: &Context, namespace: &str, name: &str) -> Result<(), Error> {
-    let jobs: Api<Job> = Api::namespaced(ctx.client.clone(), namespace);
-    ctx.metrics.request("delete");
-    match jobs.delete(name, &DeleteParams::background()).await {
-        Ok(_) => Ok(()),
-        Err(kube::Error::Api(status)) if status.code == 404 => Ok(()),
-        Err(error) => Err(Error::api(format!("delete Job {name}"))(error)),
-    }
-}
-
-/// Collects the state of every expected server.
-async fn observe_servers(dataset: &BatchDataset, name: &str, pods: &[Arc<Pod>], admin: &AdminClient) -> Vec<Server> {
-    let shards = u16::try_from(dataset.spec.shards.max(1)).unwrap_or(1);
-    let found: Vec<(u16, Option<&Arc<Pod>>)> = (0..objects::server_count(&dataset.spec))
-        .map(|ordinal| (ordinal, pods.iter().find(|pod| pod.name_any() == names::pod(name, ordinal))))
-        .collect();
-    let addresses: Vec<String> =
-        found.iter().map(|(_, pod)| pod.and_then(|pod| address(pod)).unwrap_or_default()).collect();
-    let requested: Vec<String> = addresses.iter().filter(|address| !address.is_empty()).cloned().collect();
-    let mut responses: BTreeMap<_, _> = requested.iter().cloned().zip(admin.fetch_statuses(&requested).await).collect();
-    let server = |((ordinal, pod), address): ((u16, Option<&Arc<Pod>>), &String)| Server {
-        pod: names::pod(name, ordinal),
-        shard: ordinal % shards,
-        ready: pod.is_some_and(|pod| pods::is_ready(pod)),
-        terminating: pod.is_some_and(|pod| is_terminating(pod)),
-        restarts: pod.map_or(0, |pod| restarts(pod)),
-        node_reboots: pod.map_or(0, |pod| node_reboots(pod)),
-        report: responses.remove(address).flatten(),
-    };
-    found.into_iter().zip(&addresses).map(server).collect()
-}
-
-/// Returns a pod's IP address, which is usable before its DNS name has propagated.
-fn address(pod: &Pod) -> Option<String> {
-    let ip = pod.status.as_ref()?.pod_ip.as_ref()?;
-    Some(if ip.contains(':') { format!("[{ip}]") } else { ip.clone() })
-}
-
-/// Returns whether the pod is being evicted, drained or replaced, or has terminated.
-fn is_terminating(pod: &Pod) -> bool {
-    let status = pod.status.as_ref();
-    let has_ended =
-        status.and_then(|status| status.phase.as_deref()).is_some_and(|it| ["Failed", "Succeeded"].contains(&it));
-    let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
-    let is_disrupted = conditions.any(|it| it.type_ == "DisruptionTarget" && it.status == "True");
-    pod.metadata.deletion_timestamp.is_some() || has_ended || is_disrupted
-}
-
-fn containers(pod: &Pod) -> impl Iterator<Item = &ContainerStatus> {
-    pod.status.iter().flat_map(|status| status.container_statuses.iter().flatten())
-}
-
-fn restarts(pod: &Pod) -> i32 {
-    containers(pod).map(|container| container.restart_count).sum()
-}
-
-/// Counts restarts that were probably caused by a node reboot, for which the termination reason is `Unknown`.
-fn node_reboots(pod: &Pod) -> i32 {
-    let last = |container: &ContainerStatus| container.last_state.as_ref()?.terminated.as_ref()?.reason.clone();
-    containers(pod).map(|container| i32::from(last(container).as_deref() == Some("Unknown"))).sum()
 }

@@ -16,6 +16,7 @@ mod build;
 mod controller;
 mod names;
 mod objects;
+mod observe;
 mod observed;
 mod rollout;
 mod status;

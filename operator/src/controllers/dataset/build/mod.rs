@@ -4,12 +4,16 @@
 //! source changed ──► build Job, one pod per shard ──► finish Job, which publishes the version ──► servers
 //! ```
 
+mod sync;
+
 use std::{collections::BTreeMap, sync::Arc};
 
 use crd::BuildStatus;
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt as _;
 use serde::Deserialize;
+
+pub(crate) use sync::sync_build;
 
 /// Labels that Kubernetes sets on the pods of a Job.
 const JOB_NAME: &str = "batch.kubernetes.io/job-name";

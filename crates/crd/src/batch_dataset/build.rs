@@ -1,0 +1,123 @@
+//! The source and build settings of a `BatchDataset`.
+
+use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Resources, Span, StorageLocation, schemas};
+
+/// Input files to build versions from.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("!has(self.value) || !has(self.columns)", "a source may set either value (one column) or columns (combined into one JSON object), but not both"))]
+pub struct DatasetSource {
+    /// A file, or a directory whose files are read in order.
+    pub storage: StorageLocation,
+    /// File format of the input.
+    pub format: Format,
+    /// Name of the key column.
+    #[schemars(length(min = 1, max = 256))]
+    pub key: String,
+    /// Name of the value column. Default: all other columns, as one JSON object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 256))]
+    pub value: Option<String>,
+    /// Columns to include in the JSON value when `value` is not set. Default: all except the key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 256), inner(length(min = 1, max = 256)), extend("x-kubernetes-list-type" = "set"))]
+    pub columns: Vec<String>,
+    /// Prefix that clients add to a key in lookups.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    #[schemars(length(max = 256))]
+    pub prefix: String,
+    /// Action to take when two rows have the same key.
+    #[serde(default)]
+    pub on_duplicate: OnDuplicate,
+    /// Arbitrary text. Change it to start a new build from the same input.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    pub revision: Option<String>,
+}
+
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Format {
+    Parquet,
+    Csv,
+    Jsonl,
+}
+
+#[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OnDuplicate {
+    #[default]
+    Error,
+    First,
+    Last,
+}
+
+/// Settings of the build Job.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Build {
+    /// Compute resources of each build pod; there is one pod per shard. Default requests: 512Mi of memory and 100m CPU.
+    #[serde(default)]
+    pub resources: Resources,
+    /// Ephemeral volume for each build pod. It must hold all input rows and one shard. Default: the node's disk.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scratch: Option<Scratch>,
+    /// Maximum number of build pods that run at once. Default: one per shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = ("self >= 1 && self <= 64", "build.parallelism must be between 1 and 64"))]
+    pub parallelism: Option<i32>,
+    /// Number of times a shard's pod is retried before the build fails.
+    #[serde(default = "default_retries")]
+    #[x_kube(validation = ("self >= 0 && self <= 20", "build.retries must be between 0 and 20"))]
+    pub retries: i32,
+    /// Maximum duration of a build.
+    #[serde(default = "default_build_deadline")]
+    #[x_kube(validation = ("duration(self) >= duration('10s') && duration(self) <= duration('168h')", "build.deadline must be between 10s and 168h"))]
+    pub deadline: Span,
+    /// Number of newest versions to keep in object storage after a build. The announced, pinned, served and previous
+    /// versions are also kept, as is every version that this resource names. Default: keep all. Do not set this field
+    /// if other resources serve the same versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = ("self >= 2 && self <= 1000", "build.keep must be between 2 and 1000"))]
+    pub keep: Option<i32>,
+}
+
+/// Ephemeral volume of a build pod.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Scratch {
+    /// Size of the volume.
+    #[schemars(schema_with = "schemas::quantity")]
+    #[x_kube(validation = ("isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))", "size must be a quantity above zero, such as 100Gi"))]
+    pub size: Quantity,
+    /// Storage class of the volume. Default: the cluster's default class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub storage_class_name: Option<String>,
+}
+
+impl Default for Build {
+    fn default() -> Self {
+        Self {
+            resources: Resources::default(),
+            scratch: None,
+            parallelism: None,
+            retries: default_retries(),
+            deadline: default_build_deadline(),
+            keep: None,
+        }
+    }
+}
+
+fn default_retries() -> i32 {
+    3
+}
+
+fn default_build_deadline() -> Span {
+    Span("24h".to_owned())
+}

@@ -1,0 +1,243 @@
+//! The `BatchDataset` resource: key-value data that is built in batches and served read-only.
+
+mod build;
+mod status;
+
+use kube::{CustomResource, KubeSchema};
+use serde::{Deserialize, Serialize};
+
+use crate::{LocalRef, PodOverrides, Resources, Span, StorageLocation, Volume};
+
+pub use build::{Build, DatasetSource, Format, OnDuplicate, Scratch};
+pub use status::{BadVersion, Baseline, BatchDatasetStatus, BuildStatus, Phase, RolloutStatus, ServerStatus};
+
+/// A dataset: immutable versions of key-value data in object storage, served over the Redis protocol.
+#[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[kube(
+    group = "dragnet.dev",
+    version = "v1alpha1",
+    kind = "BatchDataset",
+    plural = "batchdatasets",
+    shortname = "bds",
+    category = "dragnet",
+    namespaced,
+    status = "BatchDatasetStatus",
+    derive = "PartialEq",
+    doc = "A dataset: immutable versions of key-value data in object storage, served over the Redis protocol.",
+    cel,
+    validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod and Job names are derived from it"),
+    validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it"),
+    validation = Rule::new("!isQuantity(self.spec.volume.size) || !isQuantity(oldSelf.spec.volume.size) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.spec.volume.size)) >= 0 || !has(oldSelf.status) || !has(oldSelf.status.volumeCapacity) || quantity(self.spec.volume.size).compareTo(quantity(oldSelf.status.volumeCapacity)) >= 0").message("spec.volume.size: a volume cannot shrink below status.volumeCapacity; for smaller volumes, create a new \
+         resource and migrate to it")
+)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("!has(self.build) || has(self.source)", "build requires source"))]
+pub struct BatchDatasetSpec {
+    /// Container image of the servers and build pods. Default: the operator's image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    pub image: Option<String>,
+    /// Object storage location of the versions. The operator builds versions from the input in `source`, or you build
+    /// them elsewhere with `dragnet dataset build`.
+    #[x_kube(validation = ("self.url == oldSelf.url", "versions.url cannot change: create another BatchDataset for a different location"))]
+    pub versions: StorageLocation,
+    /// Input files to build versions from. Omit it if versions are built elsewhere.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub source: Option<DatasetSource>,
+    /// Settings of the build Job.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub build: Option<Build>,
+    /// Number of shards. Versions built elsewhere must have the same number of shards. `replicas` sets the number of
+    /// pods that serve each shard.
+    #[serde(default = "one")]
+    #[x_kube(validation = ("self >= 1 && self <= 64", "shards must be between 1 and 64"))]
+    #[x_kube(validation = ("self == oldSelf", "shards cannot change: existing versions have this number of shards; create another BatchDataset"))]
+    pub shards: i32,
+    /// Number of pods per shard.
+    #[serde(default = "two")]
+    #[x_kube(validation = ("self >= 0 && self <= 16", "replicas must be between 0 and 16"))]
+    pub replicas: i32,
+    /// Version to serve: `latest`, or a version name, which pins that version.
+    #[serde(default = "latest")]
+    #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = ("self == 'latest' || self.matches('^[0-9]{6,10}-[0-9a-f]{8}$')", "version must be latest, or the name of a version such as 000007-1f0c22ab, as shown in the status and by dragnet dataset list"))]
+    pub version: String,
+    /// Number of versions that each server keeps on its volume, including the served one. `build.keep` controls
+    /// retention in object storage.
+    #[serde(default = "two")]
+    #[x_kube(validation = ("self >= 2 && self <= 100", "keep must be between 2 and 100: the previous version is needed for going back to it"))]
+    pub keep: i32,
+    /// Rollout strategy for new versions.
+    #[serde(default)]
+    pub rollout: Rollout,
+    /// Client authentication and TLS. Default: any client that can connect may read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access: Option<DatasetAccess>,
+    /// Persistent volume on which each server stores its versions.
+    #[serde(default)]
+    pub volume: Volume,
+    /// Compute resources of each server. Default requests: 256Mi of memory and 100m CPU.
+    #[serde(default)]
+    pub resources: Resources,
+    /// Additional settings for the server pods.
+    #[serde(default)]
+    pub pods: PodOverrides,
+    /// Suspends reconciliation. The servers keep running.
+    #[serde(default)]
+    pub paused: bool,
+}
+
+impl BatchDatasetSpec {
+    /// The value of `version` that selects the newest good version.
+    pub const LATEST: &str = "latest";
+
+    /// Returns the pinned version, or `None` for `latest`.
+    pub fn pin(&self) -> Option<&str> {
+        Some(self.version.as_str()).filter(|version| *version != Self::LATEST)
+    }
+}
+
+/// Client authentication and TLS settings of a dataset.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("has(self.passwordSecret) || has(self.usersSecret) || has(self.tls)", "access needs passwordSecret, usersSecret or tls; omit it to allow unauthenticated clients"))]
+pub struct DatasetAccess {
+    /// Secret with a `password` key. Clients must send the password with AUTH. Scan workers that use the dataset send
+    /// it automatically.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub password_secret: Option<LocalRef>,
+    /// Secret with the credentials for `AUTH user password`. Each key is a user name, and its value lists that user's
+    /// passwords, one per line. Unless `passwordSecret` is also set, clients must send a user name. Scan workers use
+    /// their own user, `dragnet`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub users_secret: Option<LocalRef>,
+    /// Requires TLS on all client connections.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls: Option<DatasetTls>,
+}
+
+/// TLS settings of the dataset servers.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DatasetTls {
+    /// Secret with `tls.crt`, `tls.key` and `ca.crt`, as cert-manager writes it. The certificate must cover the names
+    /// of both Services. Default: the operator issues a certificate.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificate_secret: Option<LocalRef>,
+}
+
+/// Canary rollout of a new version: some servers switch first, then all.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Rollout {
+    /// Percentage of servers that switch first, rounded up. If `replicas` is 2 or more, the percentage applies to each
+    /// shard, so that every shard is tested. If `replicas` is 1, it applies to all servers together, and shards without
+    /// a canary switch untested. The value 100 switches all servers at once.
+    #[serde(default = "default_canary_percent")]
+    #[x_kube(validation = ("self >= 1 && self <= 100", "rollout.canaryPercent must be between 1 and 100"))]
+    pub canary_percent: i32,
+    /// Time for which the canaries serve the version before the other servers switch.
+    #[serde(default = "default_rollout_wait")]
+    #[x_kube(validation = ("duration(self) <= duration('168h')", "rollout.wait must be at most 168h"))]
+    pub wait: Span,
+    /// Time that servers may take to download and open the version before the rollout stops. The deadline is suspended
+    /// while a server does not respond or its pod is terminating.
+    #[serde(default = "default_rollout_deadline")]
+    #[x_kube(validation = ("duration(self) >= duration('5s') && duration(self) <= duration('168h')", "rollout.deadline must be between 5s and 168h"))]
+    pub deadline: Span,
+    /// Maximum error rate of the canaries, in failed requests per 1,000 requests. A higher rate fails the rollout.
+    #[serde(default = "one")]
+    #[x_kube(validation = ("self >= 0 && self <= 1000", "rollout.maxErrorsPerMille must be between 0 and 1000"))]
+    pub max_errors_per_mille: i32,
+    /// Maximum decrease in the number of keys from the previous version to the new one, in percent. A larger decrease
+    /// fails the rollout.
+    #[serde(default = "default_max_key_loss_percent")]
+    #[x_kube(validation = ("self >= 0 && self <= 100", "rollout.maxKeyLossPercent must be between 0 and 100"))]
+    pub max_key_loss_percent: i32,
+    /// Rolls a failed rollout back automatically. If false, a failed rollout stops and waits for manual action.
+    #[serde(default = "default_automatic_rollback")]
+    pub automatic_rollback: bool,
+}
+
+impl Default for Rollout {
+    fn default() -> Self {
+        Self {
+            canary_percent: default_canary_percent(),
+            wait: default_rollout_wait(),
+            deadline: default_rollout_deadline(),
+            max_errors_per_mille: one(),
+            max_key_loss_percent: default_max_key_loss_percent(),
+            automatic_rollback: default_automatic_rollback(),
+        }
+    }
+}
+
+fn one() -> i32 {
+    1
+}
+
+fn two() -> i32 {
+    2
+}
+
+fn default_canary_percent() -> i32 {
+    25
+}
+
+fn default_max_key_loss_percent() -> i32 {
+    50
+}
+
+fn default_automatic_rollback() -> bool {
+    true
+}
+
+fn latest() -> String {
+    "latest".to_owned()
+}
+
+fn default_rollout_wait() -> Span {
+    Span("1m".to_owned())
+}
+
+fn default_rollout_deadline() -> Span {
+    Span("30m".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn dataset() -> BatchDataset {
+        let source = serde_json::json!({"storage": {"url": "s3://facts/in/a.csv"}, "format": "csv", "key": "sha256"});
+        let spec = serde_json::json!({"versions": {"url": "s3://facts/packages"}, "source": source});
+        BatchDataset::new("packages", serde_json::from_value(spec).unwrap())
+    }
+
+    fn rejection(change: impl FnOnce(&mut BatchDatasetSpec)) -> String {
+        let mut dataset = dataset();
+        change(&mut dataset.spec);
+        dataset.validate_cel().unwrap_err().to_string()
+    }
+
+    #[test]
+    fn omitted_fields_have_defaults() {
+        let dataset = dataset();
+        dataset.validate_cel().unwrap();
+        let spec = &dataset.spec;
+        assert_eq!((spec.shards, spec.replicas, spec.keep, spec.pin()), (1, 2, 2, None));
+        assert_eq!((spec.rollout.canary_percent, spec.rollout.wait.0.as_str()), (25, "1m"));
+    }
+
+    #[test]
+    fn validation_messages_give_a_remedy() {
+        assert!(rejection(|spec| spec.version = "newest".into()).contains("000007-1f0c22ab"));
+        assert!(rejection(|spec| spec.rollout.wait = Span("169h".into())).contains("rollout.wait"));
+        assert!(rejection(|spec| spec.shards = 65).contains("between 1 and 64"));
+        assert!(rejection(|spec| spec.keep = 1).contains("needed for going back"));
+        assert!(
+            rejection(|spec| (spec.source, spec.build) = (None, Some(Build::default())))
+                .contains("build requires source")
+        );
+    }
+}

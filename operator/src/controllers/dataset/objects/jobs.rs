@@ -1,0 +1,221 @@
+//! Builds the Jobs that turn a dataset's source into a version.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crd::{BatchDataset, Build, DatasetSource, Format, OnDuplicate, Scratch};
+use k8s_openapi::api::{
+    batch::v1::{
+        Job, JobSpec, PodFailurePolicy, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyOnPodConditionsPattern,
+        PodFailurePolicyRule,
+    },
+    core::v1::{
+        Container, EmptyDirVolumeSource, EphemeralVolumeSource, PersistentVolumeClaimSpec,
+        PersistentVolumeClaimTemplate, PodSpec, ResourceRequirements, Volume, VolumeResourceRequirements,
+    },
+};
+use kube::ResourceExt as _;
+
+use super::object_meta;
+use crate::{
+    config::Settings,
+    controllers::dataset::names,
+    runtime::{affinity, labels::Component, pods, storage},
+};
+
+/// Exit code for a usage error, which a retry cannot fix.
+const EXIT_USAGE: i32 = 64;
+/// Finished Jobs are kept for one day for inspection.
+const FINISHED_JOB_TTL_SECONDS: i32 = 86_400;
+
+/// Returns the indexed Job that builds one shard per pod.
+pub(crate) fn build_job(settings: &Settings, dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Job {
+    let build = dataset.spec.build.clone().unwrap_or_default();
+    let mut args = build_args(dataset, source, id);
+    args.push("--from=/scratch/source".to_owned());
+    args.push("--part=$(JOB_COMPLETION_INDEX)".to_owned());
+    args.push("--temp-dir=/scratch".to_owned());
+    args.push(format!("--memory={}MiB", memory_mib(&build.resources)));
+    let mut fetch = pods::container(settings, dataset.spec.image.as_ref(), "fetch", &["/dragnet"]);
+    fetch.args = Some(vec![
+        "dataset".to_owned(),
+        "fetch".to_owned(),
+        source.storage.url.clone(),
+        "--to=/scratch/source".to_owned(),
+    ]);
+    fetch.resources = Some(requirements(&build));
+    let source_volume = storage::configure(&mut fetch, &source.storage.credentials(), "source-storage", "");
+    let (mut container, versions_volume) = builder(settings, dataset, args);
+    for container in [&mut fetch, &mut container] {
+        container.volume_mounts.get_or_insert_default().push(pods::mount("work", "/scratch"));
+    }
+    let volumes = source_volume.into_iter().chain(versions_volume).chain([scratch(&build)]).collect();
+    let mut spec = job_spec(settings, dataset, container, Some(fetch), volumes);
+    spec.completion_mode = Some("Indexed".to_owned());
+    spec.completions = Some(dataset.spec.shards);
+    spec.parallelism = Some(build.parallelism.unwrap_or(dataset.spec.shards).min(dataset.spec.shards));
+    spec.backoff_limit = None;
+    spec.backoff_limit_per_index = Some(build.retries);
+    Job {
+        metadata: object_meta(dataset, names::build_job(&dataset.name_any(), id), Component::DatasetBuild),
+        spec: Some(spec),
+        status: None,
+    }
+}
+
+/// Returns the Job that assembles the built shards into a version and announces it.
+pub(crate) fn finish_job(settings: &Settings, dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Job {
+    let mut args = build_args(dataset, source, id);
+    args.push("--finish".to_owned());
+    let (mut container, versions_volume) = builder(settings, dataset, args);
+    if let Some(keep) = dataset.spec.build.as_ref().and_then(|build| build.keep) {
+        // Spare the versions that servers may still download but that the announcement does not list.
+        let status = dataset.status.clone().unwrap_or_default();
+        let named = [status.serving_version, status.previous_version, status.target_version];
+        let spared: BTreeSet<String> =
+            named.into_iter().flatten().chain(dataset.spec.pin().map(str::to_owned)).collect();
+        let spared = Vec::from_iter(spared).join(",");
+        // Use environment variables, which an older builder image ignores.
+        let variables = [("DRAGNET_BUILD_KEEP", keep.to_string()), ("DRAGNET_BUILD_SPARE", spared)];
+        let variables = variables.iter().filter(|(_, value)| !value.is_empty());
+        container.env.get_or_insert_default().extend(variables.map(|(name, value)| pods::variable(name, value)));
+    }
+    let spec = job_spec(settings, dataset, container, None, versions_volume.into_iter().collect());
+    Job {
+        metadata: object_meta(dataset, names::finish_job(&dataset.name_any(), id), Component::DatasetBuild),
+        spec: Some(spec),
+        status: None,
+    }
+}
+
+fn build_args(dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Vec<String> {
+    let DatasetSource { storage: _, format, key, value, columns, prefix, on_duplicate, revision: _ } = source;
+    let format = match format {
+        Format::Parquet => "parquet",
+        Format::Csv => "csv",
+        Format::Jsonl => "jsonl",
+    };
+    let on_duplicate = match on_duplicate {
+        OnDuplicate::Error => "error",
+        OnDuplicate::First => "first",
+        OnDuplicate::Last => "last",
+    };
+    let mut args = vec![
+        "--json".to_owned(),
+        "dataset".to_owned(),
+        "build".to_owned(),
+        format!("--to={}", dataset.spec.versions.url),
+        format!("--name={}", dataset.name_any()),
+        format!("--format={format}"),
+        format!("--key={key}"),
+        format!("--shards={}", dataset.spec.shards),
+        format!("--on-duplicate={on_duplicate}"),
+        format!("--build-id={id}"),
+        // The operator reads the report from the pod's termination message.
+        "--report=/dev/termination-log".to_owned(),
+    ];
+    match value {
+        Some(value) => args.push(format!("--value={value}")),
+        None if columns.is_empty() => args.push("--value-json".to_owned()),
+        None => args.extend(columns.iter().map(|column| format!("--columns={column}"))),
+    }
+    if !prefix.is_empty() {
+        args.push(format!("--prefix={prefix}"));
+    }
+    args
+}
+
+/// Returns the build container and the volume with its storage credentials.
+fn builder(settings: &Settings, dataset: &BatchDataset, args: Vec<String>) -> (Container, Option<Volume>) {
+    let mut container = pods::container(settings, dataset.spec.image.as_ref(), "build", &["/dragnet"]);
+    container.args = Some(args);
+    container.resources = Some(requirements(&dataset.spec.build.clone().unwrap_or_default()));
+    let storage_volume = storage::configure(&mut container, &dataset.spec.versions.credentials(), "storage", "");
+    (container, storage_volume)
+}
+
+/// Returns the resource requirements of each build container. Every container needs them, because a namespace with a
+/// quota rejects a pod if any container lacks resource requirements.
+fn requirements(build: &Build) -> ResourceRequirements {
+    build.resources.with_defaults(&[("cpu", "100m".to_owned()), ("memory", "512Mi".to_owned())]).requirements()
+}
+
+/// Returns the volume for input rows and intermediate files.
+fn scratch(build: &Build) -> Volume {
+    let volume = Volume { name: "work".to_owned(), ..Volume::default() };
+    let Some(Scratch { size, storage_class_name }) = build.scratch.clone() else {
+        return Volume { empty_dir: Some(EmptyDirVolumeSource::default()), ..volume };
+    };
+    let spec = PersistentVolumeClaimSpec {
+        access_modes: Some(vec!["ReadWriteOnce".to_owned()]),
+        resources: Some(VolumeResourceRequirements {
+            requests: Some(BTreeMap::from([("storage".to_owned(), size)])),
+            limits: None,
+        }),
+        storage_class_name,
+        ..PersistentVolumeClaimSpec::default()
+    };
+    let template = PersistentVolumeClaimTemplate { spec, metadata: None };
+    Volume { ephemeral: Some(EphemeralVolumeSource { volume_claim_template: Some(template) }), ..volume }
+}
+
+fn job_spec(
+    settings: &Settings,
+    dataset: &BatchDataset,
+    container: Container,
+    init_container: Option<Container>,
+    volumes: Vec<Volume>,
+) -> JobSpec {
+    let build = dataset.spec.build.clone().unwrap_or_default();
+    let pod = PodSpec {
+        containers: vec![container],
+        init_containers: init_container.map(|init_container| vec![init_container]),
+        restart_policy: Some("Never".to_owned()),
+        volumes: Some(volumes),
+        ..PodSpec::default()
+    };
+    let component = Component::DatasetBuild;
+    let architecture = dataset.status.as_ref().and_then(|status| status.architecture.as_ref());
+    let settings = &affinity::settings_for(settings, &dataset.spec.pods, architecture);
+    let mut template = pods::template(settings, &dataset.spec.pods, component, &dataset.name_any(), pod);
+    if let Some(spec) = &mut template.spec {
+        // Build pods may share a node. Spreading them costs the scheduler more than it gains.
+        spec.topology_spread_constraints = None;
+    }
+    let rule = |action: &str| PodFailurePolicyRule { action: action.to_owned(), ..PodFailurePolicyRule::default() };
+    JobSpec {
+        active_deadline_seconds: build
+            .deadline
+            .duration()
+            .ok()
+            .and_then(|deadline| i64::try_from(deadline.as_secs()).ok()),
+        backoff_limit: Some(build.retries),
+        pod_failure_policy: Some(PodFailurePolicy {
+            rules: vec![
+                PodFailurePolicyRule {
+                    on_pod_conditions: Some(vec![PodFailurePolicyOnPodConditionsPattern {
+                        type_: "DisruptionTarget".to_owned(),
+                        status: "True".to_owned(),
+                    }]),
+                    ..rule("Ignore")
+                },
+                PodFailurePolicyRule {
+                    on_exit_codes: Some(PodFailurePolicyOnExitCodesRequirement {
+                        container_name: Some("build".to_owned()),
+                        operator: "In".to_owned(),
+                        values: vec![EXIT_USAGE],
+                    }),
+                    ..rule("FailJob")
+                },
+            ],
+        }),
+        template,
+        ttl_seconds_after_finished: Some(FINISHED_JOB_TTL_SECONDS),
+        ..JobSpec::default()
+    }
+}
+
+/// Returns the sort buffer size: half of the pod's memory limit, which leaves the rest for I/O.
+fn memory_mib(resources: &crd::Resources) -> u128 {
+    let limit = resources.limits.get("memory").and_then(crd::bytes_of);
+    limit.map_or(256, |limit| (limit / 2) >> 20).clamp(16, 16 << 10)
+}

@@ -1,0 +1,265 @@
+
+use super::*;
+use crate::controllers::dataset::observed::{ServerReport, VersionError};
+
+const A: &str = "000001-aaaaaaaa";
+const B: &str = "000002-bbbbbbbb";
+
+fn server(ordinal: u16, serving: Option<&str>, ready: bool) -> Server {
+    let report =
+        ServerReport { serving: serving.map(Into::into), keys: 10, state: "serving".into(), ..ServerReport::default() };
+    let (pod, shard) = (format!("kv-{ordinal}"), ordinal % 2);
+    Server { pod, shard, ready, report: Some(report), ..Server::default() }
+}
+
+fn summarize(
+    servers: &[Server],
+    decision: &Decision,
+    build: Option<BuildStatus>,
+    problem: Option<&str>,
+) -> (BatchDatasetStatus, String) {
+    let problem = Problems { servers: problem, ..Problems::default() };
+    let (status, updates) = evaluate(servers, decision, build, &problem);
+    let formatted = |it: ConditionUpdate| {
+        let is_true = it.status.map_or("?", |is_true| if is_true { "+" } else { "-" });
+        format!("{}{is_true}{}", it.condition, it.reason)
+    };
+    (status, updates.into_iter().map(formatted).collect::<Vec<_>>().join(" "))
+}
+
+/// Errors from Kubernetes, and the previous status.
+#[derive(Default)]
+struct Problems<'a> {
+    servers: Option<&'a str>,
+    build: Option<&'a str>,
+    resize_error: Option<&'a str>,
+    in_progress: Option<(&'static str, &'static str)>,
+    before: BatchDatasetStatus,
+}
+
+/// Like the function above, with all messages.
+fn evaluate(
+    servers: &[Server],
+    decision: &Decision,
+    build: Option<BuildStatus>,
+    problem: &Problems<'_>,
+) -> (BatchDatasetStatus, Vec<ConditionUpdate>) {
+    let source = serde_json::json!({
+        "storage": {"url": "s3://in/rows.csv", "credentialsSecret": {"name": "of-rows"}}, "format": "csv", "key": "k"
+    });
+    let versions = serde_json::json!({"url": "s3://facts/p", "credentialsSecret": {"name": "keys"}});
+    let spec = serde_json::json!({"versions": versions, "source": source, "shards": 2});
+    let spec: BatchDatasetSpec = serde_json::from_value(spec).unwrap();
+    let inputs = StatusInputs {
+        spec: &spec,
+        generation: Some(1),
+        service: ("team", "p-kv"),
+        servers,
+        decision,
+        build,
+        topology_epoch: Some(1),
+        problem: problem.servers,
+        build_problem: problem.build,
+        switch_errors: &BTreeMap::new(),
+        resize_error: problem.resize_error,
+        staged: false,
+        in_progress: problem.in_progress,
+        before: &problem.before,
+    };
+    status(&inputs)
+}
+
+fn server_problem(cause: &str) -> Problems<'_> {
+    Problems { servers: Some(cause), ..Problems::default() }
+}
+
+fn find(updates: &[ConditionUpdate], condition: crd::ConditionType) -> (Option<bool>, &'static str, &str) {
+    let found = updates.iter().find(|it| it.condition == condition).unwrap();
+    (found.status, found.reason, found.message.as_str())
+}
+
+fn serving(version: &str) -> Decision {
+    Decision { serving: Some(version.into()), target: Some(version.into()), ..Decision::default() }
+}
+
+#[test]
+fn serving_dataset_is_ready_and_counts_each_shard_once() {
+    let servers: Vec<_> = (0..4).map(|ordinal| server(ordinal, Some(A), true)).collect();
+    let (status, conditions) = summarize(&servers, &serving(A), None, None);
+    assert_eq!((status.keys, status.servers.as_deref()), (Some(20), Some("4/4")));
+    assert_eq!(status.address.as_deref(), Some("redis://p-kv.team.svc:6379"));
+    let expected =
+        "Ready+AsExpected Progressing-AsExpected Degraded-AsExpected Paused-AsExpected SourceBuilt+NotConfigured";
+    assert_eq!(conditions, expected);
+}
+
+#[test]
+#[ignore = "needs glua; run by `make e2e`"]
+fn argo_cd_reports_dataset_health() {
+    let assert_health = |servers: &[Server], decision: &Decision, problem: &Problems<'_>, health| {
+        crate::testing::argo::assert_health(
+            crd::Kind::BatchDataset,
+            &evaluate(servers, decision, None, problem).1,
+            health,
+        );
+    };
+    assert_health(&[server(0, Some(A), true)], &serving(A), &Problems::default(), "Healthy");
+    assert_health(&[server(0, None, false)], &Decision::default(), &Problems::default(), "Progressing");
+    let cause = server_problem("pod kv-0: ErrImagePull: failed to pull image \"nobody/made-it\"");
+    assert_health(&[server(0, None, false)], &Decision::default(), &cause, "Degraded");
+}
+
+#[test]
+fn only_servers_with_an_expected_version_are_counted() {
+    let servers = [server(0, Some(A), true), server(1, Some(B), true)];
+    let (status, conditions) = summarize(&servers, &serving(A), None, None);
+    assert_eq!(status.servers.as_deref(), Some("1/2"));
+    assert!(conditions.starts_with("Ready-WaitingForPods"), "{conditions}");
+    let rollout = RolloutStatus { version: B.into(), from: A.into(), phase: Phase::Canary, ..RolloutStatus::default() };
+    let (status, _) = summarize(&servers, &Decision { rollout: Some(rollout), ..serving(A) }, None, None);
+    assert_eq!(status.servers.as_deref(), Some("2/2"), "both versions count during a rollout");
+    assert_eq!(summarize(&servers, &Decision::default(), None, None).0.servers.as_deref(), Some("2/2"));
+}
+
+#[test]
+fn dataset_without_a_version_is_not_ready() {
+    let (_, conditions) = summarize(&[server(0, None, false)], &Decision::default(), None, None);
+    assert!(conditions.starts_with("Ready-NoVersion Progressing+WaitingForPods"), "{conditions}");
+}
+
+#[test]
+fn rejected_version_is_reported_until_a_newer_one_exists() {
+    let bad = BadVersion { version: B.into(), reason: "TooFewKeys".into(), message: "1 of 10".into() };
+    let decision = Decision { bad: vec![bad], ..serving(A) };
+    let mut servers = [server(0, Some(A), true)];
+    servers[0].report.as_mut().unwrap().announced = Some(B.into());
+    let (_, conditions) = summarize(&servers, &decision, None, None);
+    assert!(conditions.contains("Ready+AsExpected") && conditions.contains("Degraded+RolledBack"), "{conditions}");
+    servers[0].report.as_mut().unwrap().announced = Some("000003-cccccccc".into());
+    assert!(
+        summarize(&servers, &decision, None, None).1.contains("Degraded-AsExpected"),
+        "a newer version is announced"
+    );
+}
+
+#[test]
+fn failed_build_degrades_a_serving_dataset() {
+    let build = BuildStatus { phase: FAILED.into(), error: Some("no column".into()), ..BuildStatus::default() };
+    let (_, conditions) = summarize(&[server(0, Some(A), true)], &serving(A), Some(build), None);
+    assert!(conditions.starts_with("Ready+AsExpected"), "{conditions}");
+    assert!(
+        conditions.contains("Degraded+BuildFailed") && conditions.ends_with("SourceBuilt-BuildFailed"),
+        "{conditions}"
+    );
+}
+
+#[test]
+fn pods_that_do_not_start_name_the_field() {
+    let cause = "pod kv-0: CreateContainerConfigError: secret \"keys\" not found";
+    let (_, conditions) = summarize(&[server(0, None, false)], &Decision::default(), None, Some(cause));
+    assert!(conditions.starts_with("Ready-SecretMissing"), "{conditions}");
+    let (decision, servers) = (Decision::default(), [server(0, None, false)]);
+    let (_, updates) = evaluate(&servers, &decision, None, &server_problem(cause));
+    let (_, reason, message) = find(&updates, Degraded);
+    assert!(reason == "SecretMissing" && message.contains("correct spec.versions.credentialsSecret"), "{message}");
+    let cause = "pod kv-0: not scheduled: pod has unbound immediate PersistentVolumeClaims";
+    let (_, updates) = evaluate(&servers, &decision, None, &server_problem(cause));
+    let (_, reason, message) = find(&updates, Ready);
+    assert!(reason == "PodsNotStarting" && message.contains("spec.volume.storageClassName"), "{message}");
+}
+
+#[test]
+fn build_that_cannot_start_is_reported_while_serving() {
+    let building = || Some(BuildStatus { phase: RUNNING.into(), ..BuildStatus::default() });
+    let (servers, decision) = ([server(0, Some(A), true)], serving(A));
+    let degraded_with = |cause: &'static str| {
+        let (_, updates) =
+            evaluate(&servers, &decision, building(), &Problems { build: Some(cause), ..Problems::default() });
+        assert_eq!(find(&updates, Ready).0, Some(true), "the current version is still served");
+        let (is_true, reason, message) = find(&updates, Degraded);
+        (is_true, reason, message.to_owned())
+    };
+    let (is_true, reason, message) =
+        degraded_with("pod p-build-0: CreateContainerConfigError: secret \"of-rows\" not found");
+    assert_eq!((is_true, reason), (Some(true), "SecretMissing"));
+    assert!(message.contains("correct spec.source.storage.credentialsSecret"), "{message}");
+    let (is_true, reason, message) =
+        degraded_with("pod p-build-0: ErrImagePull: failed to pull image \"nobody/made-it\"");
+    assert_eq!((is_true, reason), (Some(true), "PodsNotStarting"));
+    assert!(message.contains("correct spec.image"), "{message}");
+}
+
+#[test]
+fn container_problems_are_ignored_while_all_servers_serve() {
+    let (_, conditions) = summarize(&[server(0, Some(A), true)], &serving(A), None, Some("pod kv-0: whatever"));
+    assert!(conditions.contains("Degraded-AsExpected"), "{conditions}");
+}
+
+#[test]
+fn rollout_names_the_server_it_waits_for() {
+    let rollout = RolloutStatus { version: B.into(), from: A.into(), phase: Phase::Canary, ..RolloutStatus::default() };
+    let decision = Decision { rollout: Some(rollout), ..serving(A) };
+    let mut servers = [server(0, Some(A), true), server(1, Some(A), true)];
+    let message = |servers: &[Server]| {
+        find(&evaluate(servers, &decision, None, &Problems::default()).1, Progressing).2.to_owned()
+    };
+    assert!(message(&servers).ends_with(A), "{}", message(&servers));
+    (servers[1].ready, servers[1].report) = (false, None);
+    assert!(message(&servers).ends_with("waiting for kv-1, which does not respond"), "{}", message(&servers));
+    servers[1].terminating = true;
+    assert!(message(&servers).ends_with("waiting for kv-1, which is being replaced"), "{}", message(&servers));
+}
+
+#[test]
+fn change_is_progressing_until_servers_have_it() {
+    let (servers, decision) = ([server(0, Some(A), true)], serving(A));
+    let rolling = Problems { in_progress: Some((reason::ROLLING, "one by one")), ..Problems::default() };
+    let (_, updates) = evaluate(&servers, &decision, None, &rolling);
+    assert_eq!(find(&updates, Ready).0, Some(true), "the dataset keeps serving");
+    assert_eq!(find(&updates, Progressing), (Some(true), "Rolling", "one by one"));
+
+    let build = |phase: &str| Some(BuildStatus { phase: phase.into(), ..BuildStatus::default() });
+    let progressing = |before: &str, now: &str| {
+        let before = BatchDatasetStatus { build: build(before), ..BatchDatasetStatus::default() };
+        let (_, updates) = evaluate(&servers, &decision, build(now), &Problems { before, ..Problems::default() });
+        find(&updates, Progressing).0
+    };
+    assert_eq!(progressing(RUNNING, SUCCEEDED), Some(true), "servers have not seen the new version yet");
+    assert_eq!(progressing(SUCCEEDED, SUCCEEDED), Some(false));
+    assert_eq!(progressing(RUNNING, FAILED), Some(false));
+}
+
+#[test]
+fn failed_resize_degrades_a_serving_dataset() {
+    let cause = "failed to expand volume data-0 (spec.volume.size): only a storageclass that supports resize";
+    let (servers, decision) = ([server(0, Some(A), true)], serving(A));
+    let (_, updates) =
+        evaluate(&servers, &decision, None, &Problems { resize_error: Some(cause), ..Problems::default() });
+    assert_eq!((find(&updates, Ready).0, find(&updates, Degraded).1), (Some(true), "ResizeRefused"));
+}
+
+#[test]
+fn storage_errors_name_the_credential_fields() {
+    let mut failing = server(0, None, false);
+    let error = VersionError { is_storage_error: true, text: "access denied".into(), ..VersionError::default() };
+    failing.report.as_mut().unwrap().last_error = Some(error);
+    let (_, updates) = evaluate(&[failing], &Decision::default(), None, &Problems::default());
+    let (_, _, message) = find(&updates, Ready);
+    assert!(
+        message.contains("access denied; check spec.versions") && message.contains("credentialsSecret"),
+        "{message}"
+    );
+    let build = BuildStatus { phase: FAILED.into(), error: Some("denied".into()), ..BuildStatus::default() };
+    let message = source_condition(Some(&build)).message;
+    assert!(message.contains("spec.source and spec.versions"), "{message}");
+}
+
+#[test]
+fn server_errors_appear_in_the_status() {
+    let mut failing = server(0, None, false);
+    let text = "chunk 3 is wrong".to_owned();
+    let error = VersionError { version: Some(B.into()), is_permanent: true, text, ..VersionError::default() };
+    failing.report.as_mut().unwrap().last_error = Some(error);
+    let (status, _) = summarize(&[failing], &Decision::default(), None, None);
+    assert_eq!(status.replicas[0].error.as_deref(), Some("chunk 3 is wrong"));
+}

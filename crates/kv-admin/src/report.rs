@@ -1,0 +1,159 @@
+//! The version manager's report on object storage and on its own work.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Kind, LastError, Millis, VersionId};
+
+/// The manager's part of a [`Status`](crate::Status): the state of object storage and of the manager's work.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    pub state: State,
+    /// The version that `state` refers to, if it is not the served one.
+    pub version: Option<VersionId>,
+    /// The next version, if it is open and warm but not served yet.
+    pub ready: Option<VersionId>,
+    #[serde(flatten)]
+    pub announcement: Announcement,
+    /// Time of the last successful poll, or `None` if there has been none since the manager started.
+    pub announcement_read_at_ms: Option<Millis>,
+    /// Start time of the manager. Until the manager first reports, this is the time at which the server began waiting
+    /// for the manager.
+    pub managed_since_ms: Option<Millis>,
+    /// Progress of the current download.
+    pub progress: Option<Progress>,
+    /// Time of the next retry of a failed version.
+    pub retry_at_ms: Option<Millis>,
+    /// The most recent error. Kept until a version at least as new as the failed one is served.
+    pub last_error: Option<LastError>,
+    pub counters: Counters,
+}
+
+/// The announcement, as the server last read it from object storage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Announcement {
+    pub epoch: u64,
+    /// Identifies the announcement's history, to distinguish a recreated announcement from a stale copy.
+    pub lineage: Option<String>,
+    pub announced: Option<VersionId>,
+    pub announced_previous: Option<VersionId>,
+    pub pinned: Option<VersionId>,
+    pub bad: BTreeSet<VersionId>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum State {
+    /// The target version is being served.
+    Serving,
+    /// The next version awaits a manual switch or the owner's selection.
+    Ready,
+    Downloading,
+    Verifying,
+    Opening,
+    /// The last attempt failed; see `last_error`.
+    BackingOff,
+    /// A download is needed, but object storage is unreachable.
+    Unreachable,
+    /// Nothing is announced, or every announced version is marked bad.
+    NothingAllowed,
+    /// An external RocksDB directory, which is not managed.
+    Fixed,
+    /// The server's owner has not selected a version.
+    AwaitingOwner,
+    /// No manager has reported yet, or a newer server reported a state that this release does not know.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl State {
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Unknown => "unknown",
+            Self::Serving => "serving",
+            Self::Ready => "ready",
+            Self::Downloading => "downloading",
+            Self::Verifying => "verifying",
+            Self::Opening => "opening",
+            Self::BackingOff => "backing_off",
+            Self::Unreachable => "unreachable",
+            Self::NothingAllowed => "nothing_allowed",
+            Self::Fixed => "fixed",
+            Self::AwaitingOwner => "awaiting_owner",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    pub bytes: u64,
+    pub total: u64,
+}
+
+/// Counts since the manager started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Counters {
+    pub downloaded_bytes: u64,
+    pub downloads: u64,
+    pub verifications: u64,
+    pub storage_failures: u64,
+    pub verification_failures: u64,
+    pub no_space_failures: u64,
+    pub local_failures: u64,
+}
+
+impl Counters {
+    pub fn failures(&self, kind: Kind) -> u64 {
+        match kind {
+            Kind::Storage => self.storage_failures,
+            Kind::Verification => self.verification_failures,
+            Kind::NoSpace => self.no_space_failures,
+            Kind::Local => self.local_failures,
+        }
+    }
+
+    pub fn count_failure(&mut self, kind: Kind) {
+        *match kind {
+            Kind::Storage => &mut self.storage_failures,
+            Kind::Verification => &mut self.verification_failures,
+            Kind::NoSpace => &mut self.no_space_failures,
+            Kind::Local => &mut self.local_failures,
+        } += 1;
+    }
+}
+
+impl Announcement {
+    /// Returns whether this announcement was recreated after the earlier announcement `known` was lost. If so, the
+    /// epochs of the two announcements are not comparable.
+    pub fn is_recreated(&self, known: &Self) -> bool {
+        // An announcement written by an older release has no lineage and gains one on its next update.
+        let is_continuation = known.lineage.is_none() && self.epoch > known.epoch;
+        known.epoch > 0 && self.lineage.is_some() && self.lineage != known.lineage && !is_continuation
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn detects_a_recreated_announcement() {
+        let announcement = |lineage: Option<&str>, epoch| Announcement {
+            epoch,
+            lineage: lineage.map(str::to_owned),
+            ..Announcement::default()
+        };
+        let known = announcement(Some("a"), 5);
+        assert!(announcement(Some("b"), 1).is_recreated(&known) && announcement(Some("b"), 9).is_recreated(&known));
+        assert!(!announcement(Some("a"), 6).is_recreated(&known) && !announcement(None, 6).is_recreated(&known));
+        assert!(!announcement(Some("a"), 1).is_recreated(&announcement(None, 0)), "there was no earlier announcement");
+        let older = announcement(None, 5);
+        assert!(!announcement(Some("a"), 6).is_recreated(&older), "the next update adds the lineage");
+        assert!(announcement(Some("a"), 1).is_recreated(&older));
+    }
+}

@@ -1,0 +1,128 @@
+//! The status of a dataset on one server, as returned by `GET /datasets` and `KV.DATASETS`.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Desired, LastError, Millis, Report, State, VersionId};
+
+/// The status of all of a server's datasets.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct DatasetList {
+    pub datasets: Vec<Status>,
+}
+
+/// The status of one dataset. Serializes as a flat JSON object.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    pub name: String,
+    /// URL of the dataset. Empty for an external RocksDB directory.
+    pub url: String,
+    #[serde(flatten)]
+    pub observed: Observed,
+    #[serde(flatten)]
+    pub report: Report,
+    /// Build time of the served version, which determines the age of the data.
+    pub serving_created_at_ms: Option<Millis>,
+    /// Time at which this process started serving the version.
+    pub serving_since_ms: Option<Millis>,
+    /// Number of keys in this server's shards of the served version.
+    pub keys: u64,
+    /// Size in bytes of the served keys and their values. For an external directory, this is the size of its files.
+    pub bytes: u64,
+    /// Memory used by the locators of all open versions: current, previous and next.
+    pub locator_bytes: u64,
+    pub switches: u64,
+    pub rollbacks: u64,
+}
+
+/// The server's open versions, and the requests that choose among them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Observed {
+    pub serving: Option<VersionId>,
+    /// The version served before `serving`. Kept open so that a rollback is a single pointer store.
+    pub previous: Option<VersionId>,
+    /// All versions that are open and warm, including `serving` and `previous`.
+    pub opened: BTreeSet<VersionId>,
+    /// Closed versions that a reader still holds.
+    pub readers: BTreeSet<VersionId>,
+    /// The version last served, which is persisted so that the server can return to it after a restart.
+    pub last_served: Option<VersionId>,
+    pub order: Option<ManualOverride>,
+    /// Versions that this server was rolled back from.
+    pub rolled_back: BTreeSet<VersionId>,
+    /// Whether the server obeys an owner instead of the announcement. Servers that predate owners report `false`.
+    pub owned: bool,
+    /// The owner's latest value, or `None` if the server has not received one.
+    pub desired: Option<Desired>,
+    /// Time at which the selection in `desired` last changed. Versions that failed earlier are retried immediately.
+    pub desired_at_ms: Option<Millis>,
+}
+
+/// A manual override of the version to serve. It lasts until the announcement's epoch changes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ManualOverride {
+    pub version: VersionId,
+    /// The announcement's epoch when the override was set.
+    pub epoch: u64,
+    /// Time of the override. Earlier failures are ignored, so repeating a switch request forces a retry.
+    pub at: Millis,
+}
+
+impl Status {
+    /// Returns whether the dataset is being served. An external directory is always served, because it is opened at
+    /// startup.
+    pub fn is_served(&self) -> bool {
+        self.observed.serving.is_some() || self.report.state == State::Fixed
+    }
+
+    /// Returns the age of the served data at the time `now`.
+    pub fn age(&self, now: Millis) -> Option<Duration> {
+        Some(Duration::from_millis(now.saturating_sub(self.serving_created_at_ms?)))
+    }
+
+    /// Returns the last error if it concerns `version`, unless the owner has changed the selection since it occurred.
+    pub fn failure_of(&self, version: VersionId) -> Option<&LastError> {
+        let is_current = |error: &LastError| self.observed.desired_at_ms.is_none_or(|at| at <= error.at_ms);
+        self.report.last_error.as_ref().filter(|error| error.version == Some(version) && is_current(error))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, from_value, json};
+
+    use super::*;
+    use crate::Kind;
+
+    #[test]
+    fn status_of_a_released_server_is_accepted_and_keeps_its_fields() {
+        let released: Value = serde_json::from_str(include_str!("../testdata/status-61ba717.json")).unwrap();
+        let status: Status = from_value(released.clone()).unwrap();
+        assert!(!status.observed.owned && status.report.last_error.as_ref().unwrap().is_version_missing());
+        let current = json!(status);
+        for (name, value) in released.as_object().unwrap() {
+            assert_eq!(current.get(name), Some(value), "{name}");
+        }
+    }
+
+    #[test]
+    fn status_of_a_newer_server_is_accepted() {
+        let error = json!({ "at_ms": 1, "kind": "added_later", "error": "" });
+        let status: Status = from_value(json!({ "state": "added_later", "last_error": error, "new": 1 })).unwrap();
+        assert_eq!((status.report.state, status.report.last_error.unwrap().kind), (State::Unknown, Kind::Local));
+    }
+
+    #[test]
+    fn failure_from_before_the_current_selection_is_ignored() {
+        let has_failed = |version: &str, desired_at_ms: Option<u64>| {
+            let error = json!({ "at_ms": 5, "version": "000002-0000000b", "kind": "verification", "error": "" });
+            let status: Status = from_value(json!({ "last_error": error, "desired_at_ms": desired_at_ms })).unwrap();
+            status.failure_of(version.parse().unwrap()).is_some()
+        };
+        assert_eq!([None, Some(5), Some(6)].map(|at| has_failed("000002-0000000b", at)), [true, true, false]);
+        assert!(!has_failed("000001-0000000a", None));
+    }
+}

@@ -1,59 +1,60 @@
-//! Error responses of the admin API, as JSON: `{"error": ".."}`.
+//! Error responses of the admin API, as JSON: `{"error": "..", "code": ".."}`.
 
 use axum::{
     Json,
     http::StatusCode,
     response::{IntoResponse, Response},
 };
-use serde_json::json;
+use kv_admin::{ErrorCode, ErrorResponse};
 
-use crate::manage;
+use crate::manage::VersionError;
 
 #[derive(Debug)]
-pub(super) struct ApiError {
-    status: StatusCode,
-    error: String,
-}
+pub(super) struct ApiError(ErrorResponse);
 
 impl ApiError {
-    pub(super) fn new(status: StatusCode, error: impl Into<String>) -> Self {
-        Self { status, error: error.into() }
+    pub(super) fn new(code: ErrorCode, error: impl Into<String>) -> Self {
+        Self(ErrorResponse { error: error.into(), code })
     }
 
     pub(super) fn forbidden(error: &str) -> Self {
-        Self::new(StatusCode::FORBIDDEN, error)
+        Self::new(ErrorCode::Forbidden, error)
     }
 
     pub(super) fn unauthorized(error: &str) -> Self {
-        Self::new(StatusCode::UNAUTHORIZED, error)
+        Self::new(ErrorCode::Unauthorized, error)
     }
 
-    #[cfg(test)]
     pub(super) fn status(&self) -> StatusCode {
-        self.status
+        match self.0.code {
+            ErrorCode::InvalidRequest => StatusCode::BAD_REQUEST,
+            ErrorCode::Unauthorized => StatusCode::UNAUTHORIZED,
+            ErrorCode::Forbidden => StatusCode::FORBIDDEN,
+            ErrorCode::UnknownDataset | ErrorCode::VersionNotFound => StatusCode::NOT_FOUND,
+            ErrorCode::Unversioned
+            | ErrorCode::Pinned
+            | ErrorCode::NothingReady
+            | ErrorCode::NoPreviousVersion
+            | ErrorCode::NotOpen
+            | ErrorCode::Owned
+            | ErrorCode::NotOwned
+            | ErrorCode::StaleGeneration
+            | ErrorCode::NotDesired
+            | ErrorCode::TopologyRejected => StatusCode::CONFLICT,
+            ErrorCode::NotReady | ErrorCode::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+            ErrorCode::InvalidManifest | ErrorCode::Internal | ErrorCode::Unknown => StatusCode::INTERNAL_SERVER_ERROR,
+        }
     }
 }
 
-impl From<manage::VersionError> for ApiError {
-    fn from(error: manage::VersionError) -> Self {
-        let status = match &error {
-            manage::VersionError::UnknownDataset { .. } => StatusCode::NOT_FOUND,
-            manage::VersionError::NotOpen { .. }
-            | manage::VersionError::Unversioned { .. }
-            | manage::VersionError::Pinned { .. }
-            | manage::VersionError::NothingReady
-            | manage::VersionError::NoPreviousVersion => StatusCode::CONFLICT,
-            manage::VersionError::Manifest { .. }
-            | manage::VersionError::Open { .. }
-            | manage::VersionError::Warm { .. }
-            | manage::VersionError::Panicked { .. } => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        Self::new(status, telemetry::chain(&error))
+impl From<VersionError> for ApiError {
+    fn from(error: VersionError) -> Self {
+        Self::new(error.code(), telemetry::chain(&error))
     }
 }
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        (self.status, Json(json!({ "error": self.error }))).into_response()
+        (self.status(), Json(self.0)).into_response()
     }
 }

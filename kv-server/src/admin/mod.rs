@@ -3,6 +3,7 @@
 //! ```text
 //! GET  /metrics /healthz /readyz         Prometheus metrics; liveness; readiness (every dataset is served)
 //! GET  /datasets                         the status of every dataset, as JSON
+//! PUT  /datasets/{name}/desired          the owner's desired state; an owned server rejects switch and rollback
 //! POST /datasets/{name}/switch           {"version": "000007-1a2b3c4d"}, or {} for the version that is ready
 //! POST /datasets/{name}/rollback         return to the previous version and mark the current one bad
 //! PUT  /topology                         apply a newer cluster topology
@@ -17,7 +18,7 @@
 //! server. Calls to `OpenVersions`, which may be writing to that disk, run on blocking threads. Metrics that do not
 //! arrive in time are omitted.
 //!
-//! The semantics of switching and rollback are in [`crate::manage`].
+//! The semantics of switching and rollback are in [`crate::manage`], and the bodies are in [`kv_admin`].
 
 mod api_error;
 mod authorization;

@@ -12,7 +12,8 @@ use axum::{
     routing::{get, post, put},
 };
 use dataset::VersionId;
-use serde::{Deserialize, Serialize};
+use kv_admin::{DatasetList, ErrorCode, Status, SwitchRequest};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use service::routes::{liveness, metrics_response};
 use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
@@ -22,7 +23,7 @@ use super::{
     api_error::ApiError,
     authorization::{self, Authorizer},
 };
-use crate::manage::{Instruction, OpenVersions, Status, VersionError};
+use crate::manage::{Instruction, OpenVersions, VersionError};
 
 /// Maximum size of a request body. A topology of 1,000 nodes, the design limit of Redis Cluster, is about 200 KiB.
 const MAX_BODY_BYTES: usize = 1 << 20;
@@ -52,6 +53,7 @@ pub(super) fn router(admin: Admin, authorizer: Authorizer) -> Router {
         .route("/readyz", get(readyz))
         .route("/datasets", get(datasets))
         .route("/datasets/{name}", get(dataset))
+        .route("/datasets/{name}/desired", put(desired))
         .route("/datasets/{name}/switch", post(switch))
         .route("/datasets/{name}/rollback", post(rollback))
         .route("/topology", put(topology))
@@ -66,9 +68,9 @@ type Shared = State<Arc<Admin>>;
 
 /// Runs `work` on a blocking thread, because it may wait for an `OpenVersions` or its disk.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
-    let busy = |_| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "too many concurrent requests");
+    let busy = |_| ApiError::new(ErrorCode::Unavailable, "too many concurrent requests");
     let permit = BLOCKING_PERMITS.try_acquire().map_err(busy)?;
-    let panicked = |error: tokio::task::JoinError| ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
+    let panicked = |error: tokio::task::JoinError| ApiError::new(ErrorCode::Internal, error.to_string());
     let task = spawn_blocking(move || {
         let _permit = permit;
         work()
@@ -88,7 +90,7 @@ async fn metrics(State(admin): Shared, headers: HeaderMap) -> Response {
 }
 
 async fn readyz(State(admin): Shared) -> Result<&'static str, ApiError> {
-    let unready = |reason: String| ApiError::new(StatusCode::SERVICE_UNAVAILABLE, reason);
+    let unready = |reason: String| ApiError::new(ErrorCode::NotReady, reason);
     (admin.ready)().map_err(unready)?;
     let statuses = run_blocking(move || admin.managed.statuses()).await?;
     let waiting = statuses.into_iter().find(|status| !status.is_served());
@@ -100,11 +102,6 @@ async fn readyz(State(admin): Shared) -> Result<&'static str, ApiError> {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-pub(crate) struct DatasetList {
-    pub(crate) datasets: Vec<Status>,
-}
-
 async fn datasets(State(admin): Shared) -> Result<Json<DatasetList>, ApiError> {
     Ok(Json(DatasetList { datasets: run_blocking(move || admin.managed.statuses()).await? }))
 }
@@ -113,10 +110,9 @@ async fn dataset(State(admin): Shared, Path(name): Path<String>) -> Result<Json<
     Ok(Json(run_blocking(move || admin.managed.status(&name)).await??))
 }
 
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-struct SwitchRequest {
-    version: Option<VersionId>,
+async fn desired(State(admin): Shared, Path(name): Path<String>, body: Bytes) -> Result<Json<Status>, ApiError> {
+    let (versions, desired) = (admin.managed.versions(&name)?, parse(&body)?);
+    Ok(Json(run_blocking(move || versions.set_desired(desired).map(|()| versions.status())).await??))
 }
 
 async fn switch(State(admin): Shared, Path(name): Path<String>, body: Bytes) -> Result<Response, ApiError> {
@@ -167,13 +163,13 @@ async fn manage(State(admin): Shared, Path(name): Path<String>, body: Bytes) -> 
 async fn topology(State(admin): Shared, body: Bytes) -> Result<Json<Value>, ApiError> {
     match run_blocking(move || (admin.topology)(&body)).await? {
         Ok(epoch) => Ok(Json(json!({ "epoch": epoch }))),
-        Err(reason) => Err(ApiError::new(StatusCode::CONFLICT, reason)),
+        Err(reason) => Err(ApiError::new(ErrorCode::TopologyRejected, reason)),
     }
 }
 
 fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body)
-        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, format!("invalid request body: {error}")))
+        .map_err(|error| ApiError::new(ErrorCode::InvalidRequest, format!("invalid request body: {error}")))
 }
 
 async fn request_timeout(request: Request, next: Next) -> Result<Response, ApiError> {
@@ -185,7 +181,6 @@ async fn open_timeout(request: Request, next: Next) -> Result<Response, ApiError
 }
 
 async fn with_timeout(limit: Duration, request: Request, next: Next) -> Result<Response, ApiError> {
-    let timed_out =
-        || ApiError::new(StatusCode::SERVICE_UNAVAILABLE, format!("request timed out after {} s", limit.as_secs()));
+    let timed_out = || ApiError::new(ErrorCode::Unavailable, format!("request timed out after {} s", limit.as_secs()));
     timeout(limit, next.run(request)).await.map_err(|_| timed_out())
 }

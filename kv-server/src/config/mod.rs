@@ -23,7 +23,7 @@ use url::Url;
 use crate::{
     catalog::{DatasetSpec, ShardSelection, Source},
     client_auth::{self, AuthConfig},
-    manage::{self, VersionArgs},
+    manage::{self, OwnerConfig, VersionArgs},
     shared::MutationError,
 };
 
@@ -142,6 +142,15 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_KV_ADMIN_TOKEN_FILE", value_name = "FILE")]
     pub admin_token_file: Option<PathBuf>,
 
+    /// JSON file in which an owner, such as the operator, selects the versions to serve. Reloaded when it changes. The
+    /// server then ignores announcements, pins and --switch
+    #[arg(long, env = kv_admin::DESIRED_FILE_ENV, value_name = "FILE")]
+    pub desired_file: Option<PathBuf>,
+
+    /// This server's name in --desired-file [default: use the selection for all servers]
+    #[arg(long, env = kv_admin::SERVER_NAME_ENV, value_name = "NAME")]
+    pub server_name: Option<String>,
+
     /// Where the version manager runs
     #[arg(long, value_name = "MODE", default_value = "in-process")]
     pub manager: ManagerMode,
@@ -258,6 +267,8 @@ pub struct Config {
     pub cluster_node: Option<String>,
     pub announce: Option<(String, u16)>,
     pub shards: ShardSelection,
+    /// Set if an owner selects the versions to serve.
+    pub owner: Option<OwnerConfig>,
     pub manager: ManagerMode,
     pub versions: manage::Config,
     pub admin_token_file: Option<PathBuf>,
@@ -293,6 +304,8 @@ impl Config {
             announce,
             shards,
             admin_token_file,
+            desired_file,
+            server_name,
             manager,
             drain,
             versions,
@@ -345,6 +358,7 @@ impl Config {
             announce: announce.map(host_and_port).transpose()?,
             versions: versions.to_config(shards.clone()),
             shards,
+            owner: desired_file.map(|file| OwnerConfig { file, server_name }),
             manager,
             admin_token_file,
             scraping: MetricsAuth::new(&scraping)?.restricted_to(accounts),

@@ -2,12 +2,12 @@
 
 use std::{collections::BTreeMap, path::Path, sync::Arc};
 
+use kv_admin::{Report, State, Status};
 use service::clock::since_epoch;
 
 use super::{
     disk,
     open_versions::{OpenVersions, VersionError},
-    status::{Report, State, Status},
 };
 use crate::catalog::{Catalog, Source};
 
@@ -17,12 +17,13 @@ pub struct Datasets {
 }
 
 impl Datasets {
-    /// Creates an `OpenVersions` for each versioned dataset in `catalog`, with its directory in `data_dir`.
-    pub fn new(catalog: Arc<Catalog>, data_dir: &Path) -> Result<Self, disk::Error> {
+    /// Creates an `OpenVersions` for each versioned dataset in `catalog`, with its directory in `data_dir`. If
+    /// `owned` is true, the datasets obey an owner instead of following their announcements.
+    pub fn new(catalog: Arc<Catalog>, data_dir: &Path, owned: bool) -> Result<Self, disk::Error> {
         let mut managed = BTreeMap::new();
         for spec in catalog.specs() {
             if let Source::Repository(url) = &spec.source {
-                let versions = OpenVersions::new(data_dir, &spec.name, url.as_str(), catalog.clone())?;
+                let versions = OpenVersions::new(data_dir, &spec.name, url.as_str(), owned, catalog.clone())?;
                 managed.insert(spec.name.clone(), Arc::new(versions));
             }
         }

@@ -7,14 +7,11 @@ use std::{
 };
 
 use dataset::{FetchError, VersionId, verify};
+use kv_admin::{ErrorCode, Kind, LastError};
 use service::clock::unix_millis;
 use telemetry::chain;
 
-use super::{
-    disk,
-    open_versions::VersionError,
-    status::{Kind, LastError},
-};
+use super::{disk, open_versions::VersionError};
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -62,6 +59,8 @@ pub enum Error {
     Version(#[from] VersionError),
     #[error("request to the server failed: {reason}")]
     Server { reason: String },
+    #[error("request to the server failed: {reason}")]
+    Rejected { code: ErrorCode, reason: String },
     #[error("the server is unreachable: {reason}")]
     ServerUnreachable { reason: String },
     #[error("background job failed: {reason}")]
@@ -80,7 +79,7 @@ impl Error {
             | Self::AnnouncementStale { .. }
             | Self::Manifest { .. } => true,
             Self::StorageTimeout { .. } | Self::Cancelled => true,
-            Self::Server { .. } | Self::ServerUnreachable { .. } | Self::Version(_) => true,
+            Self::Server { .. } | Self::Rejected { .. } | Self::ServerUnreachable { .. } | Self::Version(_) => true,
             // The data is corrupt, uses needed space, or is in an unknown state.
             Self::NoSelectedShard { .. } | Self::SlotsChanged { .. } | Self::NoSpace { .. } => false,
             Self::Verify { source, .. } => is_io_error(source),
@@ -96,9 +95,29 @@ impl Error {
             at_ms: unix_millis(),
             version,
             kind: self.kind(),
+            code: self.code(),
             error: store::summarize(&chain(self)),
             file,
             offset,
+        }
+    }
+
+    /// Returns the machine-readable cause, if the error has one that is more specific than its kind.
+    pub(crate) fn code(&self) -> Option<ErrorCode> {
+        match self {
+            Self::Manifest { source: dataset::Error::NoVersion { .. }, .. } => Some(ErrorCode::VersionNotFound),
+            Self::Manifest { .. } if self.kind() == Kind::Verification => Some(ErrorCode::InvalidManifest),
+            Self::Version(error) => Some(error.code()),
+            Self::Rejected { code, .. } => Some(*code),
+            _ => None,
+        }
+    }
+
+    /// Returns whether object storage responded with a stale or invalid announcement. Its versions may still be intact.
+    pub(crate) fn is_rejected_announcement(&self) -> bool {
+        match self {
+            Self::Announcement { .. } => self.kind() == Kind::Verification,
+            other => matches!(other, Self::AnnouncementStale { .. }),
         }
     }
 
@@ -114,7 +133,7 @@ impl Error {
             Self::NoSpace { .. } => Kind::NoSpace,
             Self::Disk(disk::Error::Io { source, .. }) => disk_kind(source),
             Self::Disk(_) | Self::Version(_) | Self::Panicked { .. } | Self::Cancelled => Kind::Local,
-            Self::Server { .. } | Self::ServerUnreachable { .. } => Kind::Local,
+            Self::Server { .. } | Self::Rejected { .. } | Self::ServerUnreachable { .. } => Kind::Local,
         }
     }
 

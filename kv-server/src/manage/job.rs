@@ -6,12 +6,10 @@ use std::sync::{
 };
 
 use dataset::VersionId;
+use kv_admin::{Announcement, Progress, State};
 use tokio_util::sync::CancellationToken;
 
-use super::{
-    error::Error,
-    status::{Announcement, Progress, State},
-};
+use super::error::Error;
 
 /// A running job.
 pub(super) struct Job {

@@ -5,6 +5,7 @@
 
 use std::{fmt, sync::Arc};
 
+use kv_admin::{Kind, Status};
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric},
@@ -13,10 +14,7 @@ use prometheus_client::{
 };
 use service::clock::unix_millis;
 
-use super::{
-    datasets::Datasets,
-    status::{Kind, Status},
-};
+use super::datasets::Datasets;
 
 const PREFIX: &str = "dragnet_kv_dataset";
 
@@ -52,7 +50,7 @@ impl Collector for Versions {
         })?;
         let seconds = Some(Unit::Seconds);
         table.gauge("age", "Time since the served version was built", seconds.clone(), |status| {
-            Some(status.age()?.as_secs_f64())
+            Some(status.age(unix_millis())?.as_secs_f64())
         })?;
         table.gauge(
             "announcement_age",

@@ -5,6 +5,7 @@
 //!                                           │ decide (pure)
 //!                                           ▼ open · switch · close · report
 //! admins ── switch · rollback ───────────► open versions ───► catalog ──► event loops
+//! or an owner ── desired state ──────────►
 //! ```
 //!
 //! Each dataset has a reconcile loop, which controls its [`OpenVersions`]. The same loop runs in the server's process
@@ -16,6 +17,7 @@
 mod args;
 mod datasets;
 pub mod decide;
+mod desired_file;
 mod disk;
 mod download;
 mod error;
@@ -28,13 +30,13 @@ mod retry;
 mod run;
 mod server;
 mod sidecar_client;
-mod status;
 mod storage;
 mod throttle;
 mod verify;
 
 pub use args::{Switch, VersionArgs};
 pub use datasets::Datasets;
+pub use desired_file::{DesiredFileReader, OwnerConfig};
 pub use disk::{Error as DiskError, Lock};
 pub use error::Error;
 pub use metrics::register;
@@ -42,4 +44,3 @@ pub use open_versions::{Instruction, OpenVersions, VersionError, WarmUp};
 pub use reconciler::Config;
 pub use retry::{Backoff, BackoffPolicy};
 pub use run::{Manager, run, start_without_manager};
-pub use status::{Announcement, Counters, Kind, LastError, Progress, Report, State, Status};

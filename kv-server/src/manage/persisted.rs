@@ -1,11 +1,11 @@
 //! Manager state that survives restarts, stored in `announced.json`.
 
+use kv_admin::Announcement;
 use serde::{Deserialize, Serialize};
 
 use super::{
     disk::{self, DatasetDir, read_json, write_json},
     retry::Failures,
-    status::Announcement,
 };
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!         each poll ─► announcement ─┐
-//!      an override, or a job's end ──┼─► decide ─► switch · close · remove · cancel       immediately
+//!        a request, or a job's end ──┼─► decide ─► switch · close · remove · cancel       immediately
 //!                disk, server ───────┘         └─► download · verify · open               one background job at a time
 //! ```
 //!
@@ -20,6 +20,7 @@ use std::{
 };
 
 use dataset::{RateLimit, VersionId};
+use kv_admin::{Announcement, ErrorCode, Kind, LastError, Observed, Report, State};
 use service::clock::unix_millis;
 use telemetry::chain;
 use tokio::{
@@ -30,7 +31,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::{debug, error, field::display, info, warn};
 
 use super::{
-    decide::{Announced, IdleReason, Local, Observed, Policy, Step, decide, target},
+    decide::{Announced, IdleReason, Local, Policy, Step, decide, ready},
     disk::{DatasetDir, remove_slowly},
     download::Download,
     error::Error,
@@ -39,7 +40,6 @@ use super::{
     persisted::PersistedState,
     retry::BackoffPolicy,
     server::Server,
-    status::{Announcement, Kind, LastError, Report, State},
     storage::Storage,
     throttle::{Throttle, limit},
     verify,
@@ -154,7 +154,7 @@ impl DatasetReconciler {
                 _ = report_tick.tick(), if self.job.is_some() || self.report.retry_at_ms.is_some() => {}
                 Some(result_of_task) = self.tasks.join_next() => self.on_task_finished(result_of_task).await,
                 Some(_) = self.removals.join_next() => {}
-                () = self.server.wait_for_override() => {}
+                () = self.server.wait_for_request() => {}
                 () = transfer_complete(&self.job, self.report.state) => {}
             }
         }
@@ -177,7 +177,7 @@ impl DatasetReconciler {
             let stalled = |_| Error::StorageTimeout { object: "the announcement".to_owned(), timeout: max_wait };
             let request = async {
                 let read = storage.repository().await?.announcement().await;
-                read.map(|read| Announcement::from(&read)).map_err(|source| Error::Announcement { source })
+                read.map(summarize).map_err(|source| Error::Announcement { source })
             };
             TaskResult::Poll(timeout(max_wait, request).await.map_err(stalled).flatten())
         });
@@ -201,7 +201,7 @@ impl DatasetReconciler {
             self.local.is_downloaded = self.job.as_ref().is_some_and(|job| job.state() != State::Downloading);
             let announced = self.persisted.announcement.as_ref().map(Announced::from);
             let step = decide(&observed, announced.as_ref(), &self.local, self.config.policy);
-            self.report.ready = self.ready(&observed);
+            self.report.ready = ready(&observed, announced.as_ref());
             if !self.execute(step, &observed).await {
                 break;
             }
@@ -234,6 +234,9 @@ impl DatasetReconciler {
             }
             Step::Switch(version) => {
                 let switched = self.server.switch(version).await;
+                if switched.as_ref().is_err_and(|error| error.code() == Some(ErrorCode::NotDesired)) {
+                    return true; // the owner has changed its selection since `observed`
+                }
                 if switched.is_ok() {
                     (self.abandoned_download, self.local.protected_download) = (false, None);
                 }
@@ -259,7 +262,7 @@ impl DatasetReconciler {
                 let discarded = self.discard_download(version);
                 return self.record_result(version, discarded);
             }
-            Step::Idle(reason) => self.report_idle(reason),
+            Step::Idle(reason) => self.report_idle(reason, observed),
         }
         false
     }
@@ -270,13 +273,14 @@ impl DatasetReconciler {
         result.map_err(|error| self.fail(Some(version), &error)).is_ok()
     }
 
-    fn report_idle(&mut self, reason: IdleReason) {
+    fn report_idle(&mut self, reason: IdleReason, observed: &Observed) {
         self.report.retry_at_ms = None;
         self.report.progress = None;
         (self.report.state, self.report.version) = match reason {
             IdleReason::Serving => (State::Serving, None),
             IdleReason::Ready(version) => (State::Ready, Some(version)),
             IdleReason::Unreachable(version) => (State::Unreachable, Some(version)),
+            IdleReason::NothingAllowed if observed.owned => (State::AwaitingOwner, None),
             IdleReason::NothingAllowed => (State::NothingAllowed, None),
             IdleReason::BackingOff { version, until } => {
                 self.report.retry_at_ms = Some(until);
@@ -380,7 +384,9 @@ impl DatasetReconciler {
     async fn on_poll(&mut self, result: Result<Announcement, Error>) {
         self.polling = false;
         let last_known = self.persisted.announcement.clone().unwrap_or_default();
-        match result.and_then(|read| self.reject_stale(read, &last_known)) {
+        let result = result.and_then(|read| self.reject_stale(read, &last_known));
+        self.local.announcement_rejected = result.as_ref().is_err_and(Error::is_rejected_announcement);
+        match result {
             Ok(announcement) => {
                 if !self.local.reachable {
                     self.local.reachable = true;
@@ -537,10 +543,11 @@ impl DatasetReconciler {
             error!(dataset = %self.name, error = chain(&error), "failed to save the announcement and failure history");
         }
     }
+}
 
-    fn ready(&self, observed: &Observed) -> Option<VersionId> {
-        let announced = self.persisted.announcement.as_ref().map(Announced::from);
-        let target = target(observed, announced.as_ref())?;
-        (observed.serving != Some(target) && observed.opened.contains(&target)).then_some(target)
-    }
+/// Returns the parts of the announcement that the status reports.
+fn summarize(read: dataset::Announcement) -> Announcement {
+    let dataset::Announcement { format: _, epoch, lineage, version, previous, pin, bad } = read;
+    let bad = bad.into_keys().collect();
+    Announcement { epoch, lineage, announced: version, announced_previous: previous, pinned: pin, bad }
 }

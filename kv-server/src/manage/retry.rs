@@ -3,12 +3,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use dataset::VersionId;
+use kv_admin::{Kind, LastError, Millis};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    decide::{Failure, Millis},
-    status::{Kind, LastError},
-};
+use super::decide::Failure;
 
 /// Exponential backoff settings. Each delay starts at its initial value and doubles with each failure, up to its
 /// maximum.
@@ -117,7 +115,15 @@ mod tests {
     }
 
     fn error(kind: Kind, at_ms: Millis) -> LastError {
-        LastError { at_ms, version: Some(version()), kind, error: "no".to_owned(), file: None, offset: None }
+        LastError {
+            at_ms,
+            version: Some(version()),
+            kind,
+            code: None,
+            error: "no".to_owned(),
+            file: None,
+            offset: None,
+        }
     }
 
     #[test]

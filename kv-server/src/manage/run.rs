@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
 use dataset::VersionId;
+use kv_admin::Report;
 use service::clock::unix_millis;
 use telemetry::chain;
 use tokio::{sync::oneshot, task::JoinSet};
@@ -19,7 +20,6 @@ use super::{
     reconciler::DatasetReconciler,
     server::Server,
     sidecar_client::{self, SidecarClient},
-    status::Report,
     storage::Storage,
     verify,
 };

@@ -4,13 +4,12 @@
 use std::sync::Arc;
 
 use dataset::VersionId;
+use kv_admin::{Observed, Report};
 
 use super::{
-    decide::Observed,
     error::Error,
     open_versions::{Instruction, OpenVersions, WarmUp},
     sidecar_client::SidecarClient,
-    status::Report,
 };
 
 #[derive(Clone)]
@@ -61,10 +60,11 @@ impl Server {
         }
     }
 
-    /// Waits for a manual switch or rollback. Never completes for a sidecar, which sees overrides on its next poll.
-    pub(crate) async fn wait_for_override(&self) {
+    /// Waits for a manual switch, rollback or new desired state. Never completes for a sidecar, which sees them on its
+    /// next poll.
+    pub(crate) async fn wait_for_request(&self) {
         match self {
-            Self::InProcess(versions) => versions.wait_for_override().await,
+            Self::InProcess(versions) => versions.wait_for_request().await,
             Self::Remote(_) => std::future::pending().await,
         }
     }

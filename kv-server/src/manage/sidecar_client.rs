@@ -2,11 +2,12 @@
 
 use std::{sync::Arc, time::Duration};
 
+use kv_admin::{ErrorCode, ErrorResponse, Status};
 use reqwest::{Client, Method, RequestBuilder, Response, StatusCode};
 use telemetry::chain;
 use url::Url;
 
-use super::{error::Error, open_versions::Instruction, status::Status};
+use super::{error::Error, open_versions::Instruction};
 use crate::admin::Token;
 
 /// Timeout for all requests except opening a version. The server answers these requests from memory.
@@ -73,9 +74,9 @@ impl SidecarClient {
         }
         let status = response.status();
         let body = response.text().await.unwrap_or_default();
-        let error = serde_json::from_str::<serde_json::Value>(&body).ok();
-        let error = error.and_then(|body| body.get("error")?.as_str().map(str::to_owned)).unwrap_or(body);
-        Err(server_error(format!("{status}: {error}")))
+        let ErrorResponse { error, code } =
+            serde_json::from_str(&body).unwrap_or(ErrorResponse { error: body, code: ErrorCode::Unknown });
+        Err(Error::Rejected { code, reason: format!("{status}: {error}") })
     }
 }
 

@@ -1,4 +1,4 @@
-//! Periodic background tasks: page residency checks, and reloading of credentials and the topology.
+//! Periodic background tasks: page residency checks, and reloading of credentials, the topology and the desired file.
 
 use std::{
     ops::ControlFlow,
@@ -14,6 +14,7 @@ use tracing::{info, warn};
 use crate::{
     catalog::{Catalog, Version},
     cluster::{self, Cluster},
+    manage::{Datasets, DesiredFileReader},
     shared::Shared,
 };
 
@@ -48,6 +49,19 @@ pub(super) async fn watch_credentials(shared: Arc<Shared>, stop: CancellationTok
         let shared = shared.clone();
         // the panic hook has already reported any panic
         let _ = tokio::task::spawn_blocking(move || shared.client_auth.reload()).await;
+    }
+}
+
+/// Applies the owner's file when it changes. Returns early if reloading panics, which stops the server.
+pub(super) async fn watch_desired_file(mut file: DesiredFileReader, datasets: Arc<Datasets>, stop: CancellationToken) {
+    while !is_stopped_within(&stop, POLL_INTERVAL).await {
+        let datasets = datasets.clone();
+        let reloading = tokio::task::spawn_blocking(move || {
+            file.reload(&datasets);
+            file
+        });
+        let Ok(reloaded) = reloading.await else { return };
+        file = reloaded;
     }
 }
 

@@ -31,7 +31,7 @@ use crate::{
     catalog::{self, Catalog, MemoryBudget, Source},
     cluster::{self, Cluster},
     config::{Config, ManageConfig, ManagerMode},
-    manage::{self, Datasets, Lock, Manager},
+    manage::{self, Datasets, DesiredFileReader, Lock, Manager},
     metrics,
     net::{Acceptor, AcceptorHandle, EventLoop, Mailbox, Message, Pool},
     shared::{Settings, Shared},
@@ -132,6 +132,7 @@ impl Server {
             cluster_node,
             announce,
             shards,
+            owner,
             manager,
             versions,
             admin_token_file,
@@ -156,10 +157,16 @@ impl Server {
         let (dir, served) = (data_dir.clone(), catalog.clone());
         let opening = tokio::task::spawn_blocking(move || {
             let lock = has_versions.then(|| Lock::for_server(&dir)).transpose()?;
-            Ok((lock, Arc::new(Datasets::new(served, &dir)?)))
+            let managed = Arc::new(Datasets::new(served, &dir, owner.is_some())?);
+            // Read the file before serving anything, because the owner may have rejected the persisted version.
+            let mut desired_file = owner.map(DesiredFileReader::new);
+            if let Some(file) = &mut desired_file {
+                file.reload(&managed);
+            }
+            Ok((lock, managed, desired_file))
         });
         let opened = opening.await.map_err(|error| Error::Task { reason: error.to_string() })?;
-        let (lock, managed) = opened.map_err(unusable)?;
+        let (lock, managed, desired_file) = opened.map_err(unusable)?;
         let token = admin_token_file.as_deref().map(Token::read).transpose().map_err(Error::Admin)?;
 
         let max_connections = connection_limit(max_connections, raise_file_limit());
@@ -201,7 +208,7 @@ impl Server {
         let wake = threads.loops.clone();
         catalog.on_change(move || wake.iter().for_each(|it| drop(it.wake()))); // fails only if the loop has exited
 
-        let (admin, stop_admin) = (admin(&shared, managed, token), stop.clone());
+        let (admin, stop_admin) = (admin(&shared, managed.clone(), token), stop.clone());
         let serve_admin =
             move || log_failure("admin API failed", admin::run(admin_server, admin, scraping, stop_admin));
         threads.handles.push(spawn("kv-admin".to_owned(), &exit_sender, serve_admin).map_err(Error::Start)?);
@@ -212,6 +219,9 @@ impl Server {
         }
         if let Some(topology) = topology {
             tasks.spawn(topology.watch(cluster, stop.clone()));
+        }
+        if let Some(file) = desired_file {
+            tasks.spawn(housekeeping::watch_desired_file(file, managed, stop.clone()));
         }
         if let Some(path) = port_file {
             let written = write_port_file(&path, kv, admin_address);

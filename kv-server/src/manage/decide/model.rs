@@ -3,37 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dataset::VersionId;
+use kv_admin::{Announcement, Millis, Observed};
 use serde::{Deserialize, Serialize};
 
-/// Milliseconds since the Unix epoch. Time is an input, so decisions never read a clock.
-pub type Millis = u64;
-
-/// The server's open versions and manual overrides.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Observed {
-    pub serving: Option<VersionId>,
-    /// The version served before `serving`. Kept open so that a rollback is a single pointer store.
-    pub previous: Option<VersionId>,
-    /// All versions that are open and warm, including `serving` and `previous`.
-    pub opened: BTreeSet<VersionId>,
-    /// Closed versions that a reader still holds.
-    pub readers: BTreeSet<VersionId>,
-    /// The version last served, which is persisted so that the server can return to it after a restart.
-    pub last_served: Option<VersionId>,
-    pub order: Option<ManualOverride>,
-    /// Versions that this server was rolled back from.
-    pub rolled_back: BTreeSet<VersionId>,
-}
-
-/// A manual override of the version to serve. It lasts until the announcement's epoch changes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ManualOverride {
-    pub version: VersionId,
-    /// The announcement's epoch when the override was set.
-    pub epoch: u64,
-    /// Time of the override. Earlier failures are ignored, so repeating a switch request forces a retry.
-    pub at: Millis,
+/// The versions that a server should serve and prepare now.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Goal {
+    /// The version to switch to as soon as it is open.
+    pub(super) serve: Option<VersionId>,
+    /// The version to open without switching to it, once `serve` is served.
+    pub(super) prepare: Option<VersionId>,
+    /// The version to open if there is nothing else to do, so that a rollback is immediate.
+    pub(super) standby: Option<VersionId>,
+    /// Versions whose partial downloads are kept. `None` keeps all, because it is not known yet which are needed.
+    pub(super) resumable: Option<BTreeSet<VersionId>>,
+    pub(super) may_download: bool,
 }
 
 /// The announcement, as last read from object storage.
@@ -44,6 +28,13 @@ pub struct Announced {
     pub previous: Option<VersionId>,
     pub pin: Option<VersionId>,
     pub bad: BTreeSet<VersionId>,
+}
+
+impl From<&Announcement> for Announced {
+    fn from(announcement: &Announcement) -> Self {
+        let Announcement { epoch, lineage: _, announced, announced_previous, pinned, bad } = announcement.clone();
+        Self { epoch, version: announced, previous: announced_previous, pin: pinned, bad }
+    }
 }
 
 /// The state of the local disk and of the manager's work.
@@ -66,7 +57,27 @@ pub struct Local {
     pub protected_download: Option<VersionId>,
     /// Whether the last poll of object storage succeeded.
     pub reachable: bool,
+    /// Whether object storage responded to the last poll, but with a stale or invalid announcement.
+    pub announcement_rejected: bool,
     pub now: Millis,
+}
+
+impl Local {
+    /// Returns whether the version is completely on disk.
+    pub(super) fn has(&self, version: VersionId) -> bool {
+        self.verified.contains(&version) || self.unverified.contains(&version)
+    }
+
+    /// Returns the end of a version's backoff, or `None` if it may be tried now. A manual switch or a new selection by
+    /// the owner ends the backoff of earlier failures.
+    pub(super) fn retry_at(&self, version: VersionId, observed: &Observed) -> Option<Millis> {
+        let failure = self.failures.get(&version)?;
+        let overridden_at = observed.order.filter(|order| order.version == version).map(|order| order.at);
+        // Ignore a time in the future, which would disable the backoff after the clock was set back.
+        let selected_at = observed.desired_at_ms.filter(|at| *at <= self.now);
+        let is_requested = overridden_at.or(selected_at).is_some_and(|at| at > failure.at);
+        (failure.retry_at > self.now && !is_requested).then_some(failure.retry_at)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,7 +134,7 @@ pub enum Step {
 pub enum IdleReason {
     /// The target version is being served.
     Serving,
-    /// The version is ready and awaits a manual switch.
+    /// The version is ready and awaits a switch.
     Ready(VersionId),
     Working(VersionId),
     BackingOff {
@@ -132,6 +143,6 @@ pub enum IdleReason {
     },
     /// The version must be downloaded, but object storage is unreachable.
     Unreachable(VersionId),
-    /// No announced version may be served.
+    /// No announced version may be served, or the owner has selected none.
     NothingAllowed,
 }

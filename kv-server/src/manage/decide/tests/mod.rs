@@ -1,5 +1,6 @@
 //! Scenario tests and property tests for the decision function.
 
+mod owned;
 mod properties;
 mod scenarios;
 mod simulation;

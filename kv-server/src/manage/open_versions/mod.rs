@@ -1,7 +1,13 @@
-//! The server's side of version management: a dataset's open versions, its current version, and manual overrides.
+//! The server's side of version management: a dataset's open versions, its current version, and requests to
+//! change it.
 //!
 //! [`OpenVersions`] executes instructions from a manager, which runs in this process or as a sidecar and chooses the
-//! versions. A manual switch or rollback to an open version takes effect immediately, even without a manager.
+//! versions. A request for an open version takes effect immediately, even without a manager. Requests come either from
+//! the server's owner or, if it has none, from manual switches and rollbacks.
+
+mod error;
+mod manual;
+mod owner;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,6 +18,7 @@ use std::{
 };
 
 use dataset::{Manifest, VersionId};
+use kv_admin::{Desired, ManualOverride, Millis, Observed, Report, Status};
 use serde::{Deserialize, Serialize};
 use service::clock::unix_millis;
 use shard::Shard;
@@ -20,39 +27,15 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{error, info};
 
+pub use self::error::VersionError;
 use super::{
-    decide::{ManualOverride, Millis, Observed},
     disk::{self, DatasetDir, read_json, write_json},
-    status::{Report, Status},
     throttle::{Throttle, limit},
 };
-use crate::catalog::{Catalog, OpenError, Version};
+use crate::catalog::{Catalog, Version};
 
+const STATE_FILE: &str = "serving.json";
 const MAX_WARM_UP_TIME: Duration = Duration::from_secs(20 * 60);
-
-#[derive(Debug, thiserror::Error)]
-pub enum VersionError {
-    #[error("unknown dataset {name}")]
-    UnknownDataset { name: String },
-    #[error("dataset {name} is an external RocksDB directory and has no versions")]
-    Unversioned { name: String },
-    #[error("version {pin} is pinned; run `dragnet dataset unpin` first")]
-    Pinned { pin: VersionId },
-    #[error("no good version is ready or announced; specify a version")]
-    NothingReady,
-    #[error("no good local version to roll back to")]
-    NoPreviousVersion,
-    #[error("version {version} is not open")]
-    NotOpen { version: VersionId },
-    #[error("failed to read the local manifest of version {version}")]
-    Manifest { version: VersionId, source: Box<dyn std::error::Error + Send + Sync> },
-    #[error("failed to open version {version}")]
-    Open { version: VersionId, source: OpenError },
-    #[error("failed to warm version {version}")]
-    Warm { version: VersionId, source: shard::Error },
-    #[error("opening version {version} was aborted: {reason}")]
-    Panicked { version: VersionId, reason: String },
-}
 
 /// An instruction from a sidecar manager.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -82,6 +65,21 @@ struct ServingState {
     previous: Option<VersionId>,
     order: Option<ManualOverride>,
     rolled_back: BTreeSet<VersionId>,
+    desired: Option<Desired>,
+    desired_at_ms: Option<Millis>,
+    /// The owner that the desired file named when it was last read.
+    file_owner: Option<String>,
+}
+
+impl ServingState {
+    /// Reads the state and drops the requests of the other mode, which would be outdated if the mode changed back.
+    fn read(dataset_dir: &DatasetDir, owned: bool) -> Self {
+        let state: Self = read_json(&dataset_dir.path().join(STATE_FILE));
+        match owned {
+            true => Self { order: None, ..state },
+            false => Self { desired: None, desired_at_ms: None, file_owner: None, ..state },
+        }
+    }
 }
 
 /// The serving state of one versioned dataset.
@@ -92,13 +90,15 @@ pub struct OpenVersions {
     catalog: Arc<Catalog>,
     state: Mutex<Inner>,
     served: watch::Sender<Option<VersionId>>,
-    /// Notified on each manual switch or rollback.
-    override_set: Notify,
+    /// Notified on each manual switch, rollback or new desired state.
+    requested: Notify,
     /// Held while a version is opened, so that concurrent requests open it only once.
     opening: tokio::sync::Mutex<()>,
 }
 
 struct Inner {
+    /// Whether the server obeys an owner instead of following the announcement.
+    owned: bool,
     serving: Option<VersionId>,
     since: Option<Millis>,
     opened: BTreeMap<VersionId, Arc<Version>>,
@@ -113,10 +113,17 @@ struct Inner {
 
 impl OpenVersions {
     /// Opens the directory of dataset `name` in `data_dir` and restores the persisted state. Opens no versions.
-    pub fn new(data_dir: &Path, name: &str, url: &str, catalog: Arc<Catalog>) -> Result<Self, disk::Error> {
+    pub fn new(
+        data_dir: &Path,
+        name: &str,
+        url: &str,
+        owned: bool,
+        catalog: Arc<Catalog>,
+    ) -> Result<Self, disk::Error> {
         let dataset_dir = DatasetDir::open(data_dir, name)?;
-        let persisted = read_json(&dataset_dir.path().join("serving.json"));
+        let persisted = ServingState::read(&dataset_dir, owned);
         let inner = Inner {
+            owned,
             serving: None,
             since: None,
             opened: BTreeMap::new(),
@@ -127,17 +134,8 @@ impl OpenVersions {
             rollbacks: 0,
         };
         let (name, url) = (name.to_owned(), url.to_owned());
-        let (state, served, override_set) = (Mutex::new(inner), watch::Sender::new(None), Notify::new());
-        Ok(Self {
-            name,
-            url,
-            dataset_dir,
-            catalog,
-            state,
-            served,
-            override_set,
-            opening: tokio::sync::Mutex::default(),
-        })
+        let (state, served, requested) = (Mutex::new(inner), watch::Sender::new(None), Notify::new());
+        Ok(Self { name, url, dataset_dir, catalog, state, served, requested, opening: tokio::sync::Mutex::default() })
     }
 
     pub fn name(&self) -> &str {
@@ -188,9 +186,9 @@ impl OpenVersions {
         state.report = report;
     }
 
-    /// Waits until there has been a manual switch or rollback since the last call.
-    pub async fn wait_for_override(&self) {
-        self.override_set.notified().await;
+    /// Waits until there has been a manual switch, rollback or new desired state since the last call.
+    pub async fn wait_for_request(&self) {
+        self.requested.notified().await;
     }
 
     /// Waits until `version` is served.
@@ -198,61 +196,6 @@ impl OpenVersions {
         let mut served = self.served.subscribe();
         // This cannot fail, because the sender lives as long as `self`.
         let _ = served.wait_for(|serving| *serving == Some(version)).await;
-    }
-
-    /// Switches to the previous version and excludes the current one from automatic selection.
-    ///
-    /// Returns the version to be served. If that version is not open, the switch happens once the manager has opened
-    /// it.
-    pub fn roll_back(&self) -> Result<VersionId, VersionError> {
-        let mut state = self.lock();
-        state.check_pin(None)?;
-        let Some(current) = state.serving else { return Err(VersionError::NoPreviousVersion) };
-        let is_good = |version: &VersionId| !state.is_bad(*version);
-        // Check the disk only for versions that are not open, because it may hang.
-        let is_local =
-            |version: &VersionId| state.opened.contains_key(version) || self.dataset_dir.version(*version).is_dir();
-        let older = || {
-            let local = self.dataset_dir.versions().unwrap_or_default();
-            let all = state.opened.keys().copied().chain(local);
-            all.filter(|version| *version < current).filter(is_good).max()
-        };
-        let before = state.persisted.previous.filter(|version| is_good(version) && is_local(version));
-        let target = before.or_else(older).ok_or(VersionError::NoPreviousVersion)?;
-        info!(dataset = %self.name, from = %current, to = %target, "rolled back on request");
-        state.persisted.rolled_back.insert(current);
-        state.rollbacks += 1;
-        self.set_override(state, target);
-        Ok(target)
-    }
-
-    /// Sets an override to serve `version`, even if it is marked bad, was rolled back or has failed.
-    ///
-    /// If `version` is `None`, selects the first of these that exists: the pinned version, the ready version, the
-    /// announced version. A ready or announced version is skipped if it is bad. Returns the selected version, which is
-    /// served now or as soon as a manager has opened it.
-    pub fn switch_manually(&self, version: Option<VersionId>) -> Result<VersionId, VersionError> {
-        let mut state = self.lock();
-        let (ready, announced) = (state.report.ready, &state.report.announcement);
-        let good = |version: &VersionId| !state.is_bad(*version);
-        let default_version = || announced.pinned.or(ready.filter(good)).or(announced.announced.filter(good));
-        let version = version.or_else(default_version);
-        let version = version.ok_or(VersionError::NothingReady)?;
-        state.check_pin(Some(version))?;
-        state.persisted.rolled_back.remove(&version);
-        self.set_override(state, version);
-        Ok(version)
-    }
-
-    fn set_override(&self, mut state: MutexGuard<'_, Inner>, version: VersionId) {
-        let epoch = state.report.announcement.epoch;
-        state.persisted.order = Some(ManualOverride { version, epoch, at: unix_millis() });
-        match state.opened.contains_key(&version) {
-            true => self.switch_locked(&mut state, version),
-            false => self.persist(&state.persisted),
-        }
-        drop(state);
-        self.override_set.notify_one();
     }
 
     /// Opens `version` from disk alongside the current one and warms it as `warm` specifies. Runs at low priority if
@@ -309,9 +252,10 @@ impl OpenVersions {
         Ok(opened)
     }
 
-    /// Starts serving `version`, which must be open.
+    /// Starts serving `version`, which must be open and, if the server has an owner, selected by it.
     pub fn switch(&self, version: VersionId) -> Result<(), VersionError> {
         let mut state = self.lock();
+        state.check_desired(version)?;
         if !state.opened.contains_key(&version) {
             return Err(VersionError::NotOpen { version });
         }
@@ -362,7 +306,7 @@ impl OpenVersions {
     /// Saves the state file. A failure is only logged, because the file matters only after a restart and must not
     /// prevent a switch.
     fn persist(&self, persisted: &ServingState) {
-        if let Err(error) = write_json(&self.dataset_dir.path().join("serving.json"), persisted) {
+        if let Err(error) = write_json(&self.dataset_dir.path().join(STATE_FILE), persisted) {
             error!(dataset = %self.name, error = chain(&error), "failed to save the serving state; a restart may serve a different version");
         }
     }
@@ -388,18 +332,10 @@ impl Inner {
             last_served: self.persisted.last_served,
             order: self.persisted.order,
             rolled_back: self.persisted.rolled_back.clone(),
+            owned: self.owned,
+            desired: self.persisted.desired.clone(),
+            desired_at_ms: self.persisted.desired_at_ms,
         }
-    }
-
-    fn check_pin(&self, to: Option<VersionId>) -> Result<(), VersionError> {
-        match self.report.announcement.pinned {
-            Some(pin) if to != Some(pin) => Err(VersionError::Pinned { pin }),
-            _ => Ok(()),
-        }
-    }
-
-    fn is_bad(&self, version: VersionId) -> bool {
-        self.persisted.rolled_back.contains(&version) || self.report.announcement.bad.contains(&version)
     }
 }
 

@@ -1,0 +1,175 @@
+//! Derives the goal of a standalone server from the announcement and from manual switches and rollbacks.
+//!
+//! In order of precedence, the target is the pinned version, a manual override (until the next announcement), the
+//! announced version, or the previously announced one. In addition:
+//!
+//! - A version that is marked bad or was rolled back is chosen only by a pin or an override.
+//! - The current version is served until another one is open and warm.
+//! - A version that was fully downloaded when a later one was announced is served first.
+//! - At most one download in a row is abandoned for a later version.
+//! - If the target is corrupt in storage, a server with nothing to serve uses the previous version meanwhile.
+//! - A current version that is marked bad is replaced at once by a good open one, and later by the target.
+
+use dataset::VersionId;
+use kv_admin::{Millis, Observed};
+
+use super::model::{Announced, Goal, Local, SwitchMode};
+
+/// Returns the goal of a server that has no owner.
+pub(super) fn follow(observed: &Observed, announced: Option<&Announced>, local: &Local, switch: SwitchMode) -> Goal {
+    let inputs = Inputs { observed, announced, local, switch };
+    let (target, next) = (target(observed, announced), inputs.next());
+    let (serve, prepare) = match next {
+        Some(next) if !inputs.may_switch(next) => (observed.serving, Some(next)),
+        next => (next, None),
+    };
+    let resumable = [target, next, target.and_then(|target| inputs.fallback(target))];
+    Goal {
+        serve,
+        prepare,
+        standby: observed.previous.filter(|previous| !inputs.is_bad(*previous)),
+        resumable: announced.map(|_| resumable.into_iter().flatten().collect()),
+        may_download: local.reachable,
+    }
+}
+
+/// Returns the version that should be served according to the pin, override or announcement, or `None` if none is
+/// allowed.
+pub fn target(observed: &Observed, announced: Option<&Announced>) -> Option<VersionId> {
+    let Some(announced) = announced else { return observed.order.map(|order| order.version) };
+    let overridden = observed.order.filter(|order| order.epoch >= announced.epoch).map(|order| order.version);
+    let good = |version: &VersionId| !is_bad(observed, Some(announced), *version);
+    let chosen = announced.version.filter(good).or(announced.previous.filter(good));
+    announced.pin.or(overridden).or(chosen)
+}
+
+/// Returns whether a version is marked bad or was rolled back, and so must not be chosen automatically.
+pub fn is_bad(observed: &Observed, announced: Option<&Announced>, version: VersionId) -> bool {
+    observed.rolled_back.contains(&version) || announced.is_some_and(|announced| announced.bad.contains(&version))
+}
+
+struct Inputs<'a> {
+    observed: &'a Observed,
+    announced: Option<&'a Announced>,
+    local: &'a Local,
+    switch: SwitchMode,
+}
+
+impl Inputs<'_> {
+    /// Returns the version to work towards now. If nothing is being served, this is the best local version.
+    fn next(&self) -> Option<VersionId> {
+        let target = target(self.observed, self.announced);
+        let local_version = match self.observed.serving {
+            Some(_) => None,
+            None => self.best_local(target),
+        };
+        let escape = || self.escape_from_bad(target?);
+        local_version
+            .or_else(escape)
+            .or_else(|| self.superseded(target?))
+            .or_else(|| self.active_fallback(target?))
+            .or(target)
+    }
+
+    /// Returns an open version that is not bad, to replace a bad current version while the target is not open yet.
+    /// Returns `None` if the target was pinned or chosen manually.
+    fn escape_from_bad(&self, target: VersionId) -> Option<VersionId> {
+        let Observed { serving, opened, .. } = self.observed;
+        let is_ready = opened.contains(&target) || *serving == Some(target);
+        let stays = is_ready || self.is_explicit(target) || self.switch == SwitchMode::Manual;
+        serving.filter(|serving| !stays && self.is_bad(*serving))?;
+        opened.iter().rev().copied().find(|version| !self.is_bad(*version))
+    }
+
+    /// Returns the fallback version while a corrupt target is backing off.
+    ///
+    /// A running job for the fallback is allowed to finish. Otherwise, each retry of the target would discard that
+    /// job's progress.
+    fn active_fallback(&self, target: VersionId) -> Option<VersionId> {
+        let fallback = self.fallback(target)?;
+        let is_running = self.local.working == Some(fallback);
+        let target_backs_off = self.local.working != Some(target) && self.retry_at(target).is_some();
+        ((is_running || target_backs_off) && self.retry_at(fallback).is_none()).then_some(fallback)
+    }
+
+    /// Returns the previous version as a fallback if nothing is being served and the target is corrupt.
+    fn fallback(&self, target: VersionId) -> Option<VersionId> {
+        // With manual switching, nothing would move this server off the fallback later.
+        let is_manual = self.switch == SwitchMode::Manual;
+        if self.observed.serving.is_some() || is_manual || self.is_explicit(target) || !self.is_corrupt(target) {
+            return None;
+        }
+        self.announced?.previous.filter(|previous| *previous != target && !self.is_bad(*previous))
+    }
+
+    /// Returns whether the version failed because its copy in storage is corrupt.
+    fn is_corrupt(&self, version: VersionId) -> bool {
+        self.local.failures.get(&version).is_some_and(|failure| failure.is_corrupt)
+    }
+
+    /// Returns whether the target was chosen explicitly, by a pin or an override.
+    fn is_explicit(&self, target: VersionId) -> bool {
+        let is_pinned = self.announced.is_some_and(|announced| announced.pin.is_some());
+        is_pinned || self.observed.order.is_some_and(|order| order.version == target)
+    }
+
+    /// Returns a version to serve first, although the target has superseded it. Such a version is either fully
+    /// downloaded, or its download started after an earlier download was abandoned.
+    ///
+    /// Without this rule, no version would ever be served if builds arrived faster than they can be downloaded,
+    /// verified and opened. Does not apply to a pinned or manually chosen target.
+    fn superseded(&self, target: VersionId) -> Option<VersionId> {
+        let Local { verified, partial, working, is_downloaded, protected_download, .. } = self.local;
+        let is_next = *working == Some(target) || verified.contains(&target);
+        if self.switch == SwitchMode::Manual || self.is_explicit(target) || is_next {
+            return None;
+        }
+        // Older versions have already been served and replaced.
+        let newest = self.observed.serving.max(self.observed.previous);
+        let is_progress = |version: &VersionId| Some(*version) > newest && *version < target;
+        let may_be_served = |version: &VersionId| !self.is_bad(*version) && self.retry_at(*version).is_none();
+        let running = working.filter(|version| *is_downloaded || *protected_download == Some(*version));
+        let mut local_versions = running.into_iter().chain(verified.iter().rev().copied());
+        // Wait out a transient storage failure, which would otherwise waste the partial download.
+        let can_resume =
+            |version: &VersionId| partial.contains(version) && !self.is_bad(*version) && !self.is_corrupt(*version);
+        let stalled = || protected_download.filter(|version| is_progress(version) && can_resume(version));
+        local_versions.find(|version| is_progress(version) && may_be_served(version)).or_else(stalled)
+    }
+
+    /// Returns a local version to serve when nothing is being served, even if object storage is unreachable.
+    ///
+    /// Prefers the target, then the last served version, then (unless there is a pin) the newest. Verified versions
+    /// come before unverified ones.
+    fn best_local(&self, target: Option<VersionId>) -> Option<VersionId> {
+        let pinned = self.announced.is_some_and(|announced| announced.pin.is_some());
+        let overridden = self.observed.order.map(|order| order.version);
+        let last = self.observed.last_served;
+        // With manual switching, a restart must not cause a switch.
+        let stays = self.switch == SwitchMode::Manual && target != overridden && !pinned;
+        let preferred = if stays { [last, target] } else { [target, last] };
+
+        // The last served version may stand in for a pinned one that is not downloaded yet, as it would without a
+        // restart.
+        let may_substitute = |version| (!pinned || Some(version) == last) && !self.is_bad(version);
+        let allowed = |version: VersionId| Some(version) == target || may_substitute(version);
+        [&self.local.verified, &self.local.unverified].into_iter().find_map(|local| {
+            let mut candidates = preferred.into_iter().flatten().chain(local.iter().rev().copied());
+            candidates.find(|it| local.contains(it) && allowed(*it) && self.retry_at(*it).is_none())
+        })
+    }
+
+    /// Returns whether the server may switch to `version` now. A server that serves nothing may always switch.
+    fn may_switch(&self, version: VersionId) -> bool {
+        let has_override = || self.observed.order.is_some_and(|order| order.version == version);
+        self.observed.serving.is_none() || self.switch == SwitchMode::Auto || has_override()
+    }
+
+    fn retry_at(&self, version: VersionId) -> Option<Millis> {
+        self.local.retry_at(version, self.observed)
+    }
+
+    fn is_bad(&self, version: VersionId) -> bool {
+        is_bad(self.observed, self.announced, version)
+    }
+}

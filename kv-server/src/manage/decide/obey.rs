@@ -1,0 +1,22 @@
+//! Derives the goal of an owned server from its owner's desired state. The announcement is not an input.
+
+use dataset::VersionId;
+use kv_admin::{Observed, Selection};
+
+use super::model::{Goal, Local};
+
+/// Returns the goal of a server that has an owner. Without a desired state, the goal is to change nothing.
+pub(super) fn obey(observed: &Observed, local: &Local) -> Goal {
+    let Some(desired) = &observed.desired else { return Goal::default() };
+    let Selection { serve, prepare, fallback } = desired.selection;
+    let is_available = |version: &VersionId| local.has(*version) && local.retry_at(*version, observed).is_none();
+    let needs_fallback = observed.serving.is_none() && serve.is_some_and(|serve| !is_available(&serve));
+    Goal {
+        serve: fallback.filter(|fallback| needs_fallback && is_available(fallback)).or(serve),
+        prepare: observed.serving.and(prepare),
+        // If the previous version is the newer one, the owner rolled it back, and opening it may be what failed.
+        standby: observed.previous.filter(|previous| Some(*previous) < observed.serving),
+        resumable: Some(serve.into_iter().chain(prepare).collect()),
+        may_download: local.reachable || local.announcement_rejected,
+    }
+}

@@ -1,0 +1,81 @@
+//! Accepts desired states from the server's owner, which arrive over HTTP and in a file.
+
+use std::sync::MutexGuard;
+
+use dataset::VersionId;
+use kv_admin::{Desired, Selection};
+use service::clock::unix_millis;
+use tracing::info;
+
+use super::{Inner, OpenVersions, VersionError};
+
+impl OpenVersions {
+    /// Applies and persists a desired state. If its version is open, the switch is immediate, even without a manager.
+    ///
+    /// Repeating the current value has no effect. Any other value needs a higher generation or a different owner.
+    pub fn set_desired(&self, desired: Desired) -> Result<(), VersionError> {
+        let state = self.lock();
+        if !state.owned {
+            return Err(VersionError::NotOwned);
+        }
+        match &state.persisted.desired {
+            Some(current) if *current == desired => {}
+            Some(current) if current.owner == desired.owner && current.generation >= desired.generation => {
+                return Err(VersionError::StaleGeneration {
+                    generation: desired.generation,
+                    current: current.generation,
+                });
+            }
+            _ => self.apply_desired(state, desired),
+        }
+        Ok(())
+    }
+
+    /// Applies a desired state from the file, unless the file lags behind the owner's requests.
+    ///
+    /// A lagging file has a lower generation, or still names an owner that a request has replaced. At an equal
+    /// generation the file wins, because the persisted value may belong to an earlier server that used the same disk.
+    pub(crate) fn set_desired_from_file(&self, desired: Desired) {
+        let mut state = self.lock();
+        let has_new_owner = state.persisted.file_owner.replace(desired.owner.clone()).as_ref() != Some(&desired.owner);
+        let applies = state.persisted.desired.as_ref().is_none_or(|current| match current.owner == desired.owner {
+            true => desired.generation >= current.generation && desired != *current,
+            false => has_new_owner,
+        });
+        if applies {
+            self.apply_desired(state, desired);
+        } else if has_new_owner {
+            self.persist(&state.persisted);
+        }
+    }
+
+    fn apply_desired(&self, mut state: MutexGuard<'_, Inner>, desired: Desired) {
+        // A generation that changes only other servers' selections must not end a backoff.
+        if state.persisted.desired.as_ref().is_none_or(|current| current.selection != desired.selection) {
+            state.persisted.desired_at_ms = Some(unix_millis());
+        }
+        let Selection { serve, prepare, .. } = desired.selection;
+        info!(
+            dataset = %self.name, owner = ?desired.owner, generation = desired.generation, serve = serve.map(display),
+            prepare = prepare.map(display), "desired state applied"
+        );
+        state.persisted.desired = Some(desired);
+        match serve.filter(|serve| state.opened.contains_key(serve)) {
+            Some(serve) => self.switch_locked(&mut state, serve),
+            None => self.persist(&state.persisted),
+        }
+        drop(state);
+        self.requested.notify_one();
+    }
+}
+
+impl Inner {
+    /// Rejects a manager's switch to a version that the owner has not selected. The manager may have decided on the
+    /// switch before the latest desired state arrived, or it may be a sidecar that predates owners.
+    pub(super) fn check_desired(&self, version: VersionId) -> Result<(), VersionError> {
+        let Selection { serve, fallback, .. } =
+            self.persisted.desired.as_ref().map(|it| it.selection).unwrap_or_default();
+        let is_selected = serve == Some(version) || (self.serving.is_none() && fallback == Some(version));
+        if self.owned && !is_selected { Err(VersionError::NotDesired { version }) } else { Ok(()) }
+    }
+}

@@ -8,8 +8,8 @@ use std::fmt;
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use ConditionType::{
-    BackupHealthy, Complete, Degraded, Listed, Paused, Progressing, QuorumHealthy, Ready, RulesValid, ScalingActive,
-    Secured, SourceBuilt, StorageHealthy,
+    BackupHealthy, Complete, Degraded, Fresh, Listed, Paused, Progressing, QuorumHealthy, Ready, RulesValid,
+    ScalingActive, Secured, SourceBuilt, StorageHealthy,
 };
 
 /// A kind of Dragnet custom resource.
@@ -38,6 +38,7 @@ pub enum ConditionType {
     Secured,
     ScalingActive,
     SourceBuilt,
+    Fresh,
     Listed,
     RulesValid,
     Complete,
@@ -56,6 +57,7 @@ impl ConditionType {
             Secured => "Secured",
             ScalingActive => "ScalingActive",
             SourceBuilt => "SourceBuilt",
+            Fresh => "Fresh",
             Listed => "Listed",
             RulesValid => "RulesValid",
             Complete => "Complete",
@@ -78,6 +80,7 @@ impl ConditionType {
             Secured => "members require a client certificate (mTLS)",
             ScalingActive => "the number of pods follows the backlog",
             SourceBuilt => "the newest build of the source succeeded",
+            Fresh => "the served version is no older than spec.maxAge or spec.build.schedule allows",
             Listed => "at least one listing of the corpus completed, and the last listing did not fail",
             RulesValid => "all rules compile",
             Complete => "every file of every corpus has a result or a recorded exception for this version",
@@ -99,7 +102,7 @@ impl Kind {
                 &[Ready, Progressing, Degraded, Paused, QuorumHealthy, BackupHealthy, StorageHealthy, Secured]
             }
             Self::ScanWorker => &[Ready, Progressing, Degraded, Paused, ScalingActive],
-            Self::BatchDataset => &[Ready, Progressing, Degraded, Paused, SourceBuilt],
+            Self::BatchDataset => &[Ready, Progressing, Degraded, Paused, SourceBuilt, Fresh],
             Self::Corpus => &[Ready, Progressing, Degraded, Paused, Listed],
             Self::YaraRuleset => &[Ready, Progressing, Degraded, Paused, RulesValid, Complete],
         }
@@ -200,6 +203,8 @@ pub mod reason {
     pub const BUILDING: &str = "Building";
     /// A build failed.
     pub const BUILD_FAILED: &str = "BuildFailed";
+    /// The served version is too old.
+    pub const STALE: &str = "Stale";
     /// A version is being rolled out to the servers.
     pub const ROLLING_OUT: &str = "RollingOut";
     /// A rollout failed, and the previous version is served.

@@ -11,9 +11,16 @@ use crate::{Resources, Span, StorageLocation, schemas};
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("!has(self.value) || !has(self.columns)", "a source may set either value (one column) or columns (combined into one JSON object), but not both"))]
+#[x_kube(validation = ("!has(self.partitioned) || !self.partitioned || !has(self.onDuplicate) || self.onDuplicate == 'error'", "a partitioned source has no row order, so onDuplicate must be error; remove duplicates in the job that writes the source"))]
 pub struct DatasetSource {
     /// A file, or a directory whose files are read in order.
     pub storage: StorageLocation,
+    /// Whether the source is a directory with a `_SUCCESS` marker and a `dragnet_shard=I` subdirectory per shard. Each
+    /// build pod then reads only its own subdirectory. The source must be partitioned for the same `shards` and
+    /// `prefix`.
+    // Omitted if false, so that the digest of a source without this field stays the same.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub partitioned: bool,
     /// File format of the input.
     pub format: Format,
     /// Name of the key column.
@@ -61,10 +68,18 @@ pub enum OnDuplicate {
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Build {
+    /// Times at which to build again: a cron expression in UTC such as `30 2 * * *`, `@hourly`, `@daily`, `@weekly`,
+    /// `@monthly`, or an interval such as `@every 6h`. A scheduled build is skipped if the source's files have not
+    /// changed. Default: build only when `source` changes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256))]
+    #[x_kube(validation = ("self.matches('^(@(hourly|daily|weekly|monthly)|@every ([0-9]{1,6}[hms]){1,3}|[-0-9A-Za-z*/,]+( +[-0-9A-Za-z*/,]+){4})$')", "build.schedule must be a cron expression with 5 fields such as '30 2 * * *', @hourly, @daily, @weekly, @monthly, or an interval such as '@every 6h'"))]
+    pub schedule: Option<String>,
     /// Compute resources of each build pod; there is one pod per shard. Default requests: 512Mi of memory and 100m CPU.
     #[serde(default)]
     pub resources: Resources,
-    /// Ephemeral volume for each build pod. It must hold all input rows and one shard. Default: the node's disk.
+    /// Ephemeral volume for each build pod. It must hold one shard and all input rows, or only that shard's
+    /// rows if the source is partitioned. Default: the node's disk.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scratch: Option<Scratch>,
     /// Maximum number of build pods that run at once. Default: one per shard.
@@ -104,6 +119,7 @@ pub struct Scratch {
 impl Default for Build {
     fn default() -> Self {
         Self {
+            schedule: None,
             resources: Resources::default(),
             scratch: None,
             parallelism: None,

@@ -47,6 +47,12 @@ pub struct BatchDatasetSpec {
     /// Settings of the build Job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<Build>,
+    /// Maximum age of the served version, after which the `Fresh` condition is false. Default: with `build.schedule`,
+    /// the dataset is stale once 2 scheduled builds in a row have not led to a new served version. Without a schedule,
+    /// it is never stale.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = ("duration(self) >= duration('10s')", "maxAge must be at least 10s"))]
+    pub max_age: Option<Span>,
     /// Number of shards. Versions built elsewhere must have the same number of shards. `replicas` sets the number of
     /// pods that serve each shard.
     #[serde(default = "one")]
@@ -57,7 +63,7 @@ pub struct BatchDatasetSpec {
     #[serde(default = "two")]
     #[x_kube(validation = ("self >= 0 && self <= 16", "replicas must be between 0 and 16"))]
     pub replicas: i32,
-    /// Version to serve: `latest`, or a version name, which pins that version.
+    /// Version to serve: `latest`, or a version name, which pins that version and overrides a pin in storage.
     #[serde(default = "latest")]
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = ("self == 'latest' || self.matches('^[0-9]{6,10}-[0-9a-f]{8}$')", "version must be latest, or the name of a version such as 000007-1f0c22ab, as shown in the status and by dragnet dataset list"))]
@@ -230,10 +236,33 @@ mod tests {
     }
 
     #[test]
+    fn partitioned_source_cannot_choose_among_duplicates() {
+        let mut dataset = dataset();
+        dataset.spec.source.as_mut().unwrap().partitioned = true;
+        dataset.validate_cel().unwrap();
+        dataset.spec.source.as_mut().unwrap().on_duplicate = OnDuplicate::Last;
+        assert!(dataset.validate_cel().unwrap_err().to_string().contains("no row order"));
+    }
+
+    #[test]
+    fn schedule_must_have_a_known_form() {
+        let is_accepted = |schedule: &&str| {
+            let mut dataset = dataset();
+            dataset.spec.build = Some(Build { schedule: Some((*schedule).to_owned()), ..Build::default() });
+            dataset.validate_cel().is_ok()
+        };
+        let valid = ["30 2 * * *", "*/15  0-6,22 1 JAN mon-fri", "@daily", "@every 1h30m"];
+        assert!(valid.iter().all(is_accepted));
+        let invalid = ["", "daily", "24h", "0 3 * *", "0 0 3 * * *", "TZ=UTC 0 3 * * *", "@every day"];
+        assert_eq!(invalid.into_iter().find(is_accepted), None);
+    }
+
+    #[test]
     fn validation_messages_give_a_remedy() {
         assert!(rejection(|spec| spec.version = "newest".into()).contains("000007-1f0c22ab"));
         assert!(rejection(|spec| spec.rollout.wait = Span("169h".into())).contains("rollout.wait"));
         assert!(rejection(|spec| spec.shards = 65).contains("between 1 and 64"));
+        assert!(rejection(|spec| spec.max_age = Some(Span("1s".into()))).contains("at least 10s"));
         assert!(rejection(|spec| spec.keep = 1).contains("needed for going back"));
         assert!(
             rejection(|spec| (spec.source, spec.build) = (None, Some(Build::default())))

@@ -34,6 +34,15 @@ pub struct BatchDatasetStatus {
     /// Most recent build.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub build: Option<BuildStatus>,
+    /// Time at which the next scheduled build is due.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_build_time: Option<String>,
+    /// Time at which the served version was built.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub built_time: Option<String>,
+    /// Time from which the served version is stale. See `spec.maxAge`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub stale_time: Option<String>,
     /// Number of keys in the served version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys: Option<i64>,
@@ -178,13 +187,23 @@ pub struct BuildStatus {
     pub id: String,
     /// `Running`, `Succeeded` or `Failed`.
     pub phase: String,
+    /// Time at which the build started.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub start_time: Option<String>,
+    /// Whether this is a scheduled build that does nothing if the source's files have not changed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub if_changed: bool,
+    /// Whether the build was skipped because the source's files had not changed. `version` is then the existing
+    /// version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unchanged: bool,
     /// Version that the build produced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     /// Number of completed shards.
     #[serde(default)]
     pub shards_done: i32,
-    /// Human-readable progress: `3/4`, `finishing`, `done` or `failed`.
+    /// Human-readable progress: `3/4`, `finishing`, `done`, `unchanged` or `failed`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub progress: String,
     /// Total size of the keys and values in the version, in bytes.

@@ -1,10 +1,11 @@
-//! Client for the admin HTTP API of dataset servers, which reports and switches the served version.
+//! Client for the admin HTTP API of dataset servers, which reports and selects the served version.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::time::Duration;
 
 use futures::future::join_all;
+use jiff::Timestamp;
+use kv_admin::{Desired, ErrorCode, ErrorResponse, Kind, State, Status, SwitchRequest, VersionId};
 use reqwest::{Client, Method, Response, redirect::Policy};
-use serde::Deserialize;
 
 use super::{
     names::ADMIN_PORT,
@@ -20,15 +21,12 @@ const SWITCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// without a limit one tenant could exhaust the memory of the operator, which all tenants share.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
-/// Text that identifies a server's error as "version is missing". Servers have no separate error kind for this case.
-const VERSION_MISSING: &str = "there is no version";
-
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
     #[error("{host} does not respond")]
     Unreachable { host: String, source: reqwest::Error },
     #[error("{host} rejected the request: {text}")]
-    Rejected { host: String, status: u16, text: String },
+    Rejected { host: String, status: u16, code: ErrorCode, text: String },
     #[error("the response of {host} exceeds 1 MiB")]
     TooLong { host: String },
     #[error("{host} sent an invalid response")]
@@ -56,41 +54,6 @@ pub(crate) struct Tokens {
     pub(crate) legacy: Option<String>,
 }
 
-/// The fields of the `GET /datasets/{name}` response that the operator uses.
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct StatusResponse {
-    serving: Option<String>,
-    opened: BTreeSet<String>,
-    ready: Option<String>,
-    order: Option<VersionOverride>,
-    state: String,
-    keys: u64,
-    bytes: Option<u64>,
-    /// Epoch of the announcement.
-    epoch: u64,
-    announced: Option<String>,
-    pinned: Option<String>,
-    bad: BTreeSet<String>,
-    last_error: Option<LastError>,
-}
-
-/// A manual version override, valid until the announcement's next epoch.
-#[derive(Debug, Deserialize)]
-struct VersionOverride {
-    version: String,
-    epoch: u64,
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(default)]
-struct LastError {
-    version: Option<String>,
-    kind: String,
-    error: String,
-    file: Option<String>,
-}
-
 impl AdminClient {
     pub(crate) fn new(client: Client, tokens: Tokens, dataset: String) -> Self {
         Self { client, tokens, dataset }
@@ -108,14 +71,24 @@ impl AdminClient {
             self.request(host, Method::GET, "/metrics", None)
         );
         let response = response?;
-        let response: StatusResponse = serde_json::from_slice(&response)
+        let status: Status = serde_json::from_slice(&response)
             .map_err(|source| Error::InvalidResponse { host: host.to_owned(), source })?;
-        Ok(to_server_report(response, &String::from_utf8_lossy(&metrics.unwrap_or_default())))
+        Ok(to_server_report(&status, &String::from_utf8_lossy(&metrics.unwrap_or_default())))
     }
 
-    /// Asks a server to switch to a version. Also succeeds if the switch is still in progress.
-    pub(crate) async fn switch(&self, host: &str, version: &str) -> Result<(), Error> {
-        let body = serde_json::json!({ "version": version }).to_string();
+    /// Sends an owned server its desired state. It is not an error if the server has a newer one, because the next
+    /// reconcile sees that in the server's status.
+    pub(crate) async fn send_desired(&self, host: &str, desired: &Desired) -> Result<(), Error> {
+        let body = serde_json::to_string(desired).unwrap_or_default();
+        match self.request(host, Method::PUT, &format!("/datasets/{}/desired", self.dataset), Some(body)).await {
+            Ok(_) | Err(Error::Rejected { code: ErrorCode::StaleGeneration, .. }) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Asks an older server to switch to a version. Also succeeds if the switch is still in progress.
+    pub(crate) async fn switch(&self, host: &str, version: VersionId) -> Result<(), Error> {
+        let body = serde_json::to_string(&SwitchRequest { version: Some(version) }).unwrap_or_default();
         self.request(host, Method::POST, &format!("/datasets/{}/switch", self.dataset), Some(body)).await.map(drop)
     }
 
@@ -161,8 +134,11 @@ impl AdminClient {
         match status.is_success() {
             true => Ok(bytes),
             false => {
-                let text = String::from_utf8_lossy(&bytes).trim().chars().take(300).collect();
-                Err(Error::Rejected { host: host.to_owned(), status: status.as_u16(), text })
+                let plain =
+                    |_| ErrorResponse { error: String::from_utf8_lossy(&bytes).into_owned(), code: ErrorCode::Unknown };
+                let ErrorResponse { error, code } = serde_json::from_slice(&bytes).unwrap_or_else(plain);
+                let text = error.trim().chars().take(300).collect();
+                Err(Error::Rejected { host: host.to_owned(), status: status.as_u16(), code, text })
             }
         }
     }
@@ -181,27 +157,39 @@ async fn read_body(mut response: Response, host: &str) -> Result<Vec<u8>, Error>
     Ok(bytes)
 }
 
-fn to_server_report(response: StatusResponse, metrics: &str) -> ServerReport {
-    let announced = response.announced;
-    let prepared = response.ready.or_else(|| announced.clone().filter(|version| response.opened.contains(version)));
+fn to_server_report(status: &Status, metrics: &str) -> ServerReport {
+    let Status { observed, report, .. } = status;
+    let announcement = &report.announcement;
+    let name = |version: Option<VersionId>| version.map(String::from);
+    let next = observed.desired.as_ref().and_then(|desired| desired.selection.prepare).or(announcement.announced);
     // The server drops an override from an older epoch, so it must be sent again.
-    let version_override = response.order.filter(|version_override| version_override.epoch >= response.epoch);
+    let version_override = observed.order.filter(|order| order.epoch >= announcement.epoch);
+    let built_at = status.serving_created_at_ms.and_then(|millis| i64::try_from(millis / 1000).ok());
+    let count = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
     ServerReport {
-        serving: response.serving,
-        prepared,
-        requested: version_override.map(|version_override| version_override.version),
-        state: response.state,
-        keys: i64::try_from(response.keys).unwrap_or(i64::MAX),
-        bytes: response.bytes.map(|bytes| i64::try_from(bytes).unwrap_or(i64::MAX)),
-        announced,
-        pinned: response.pinned,
-        bad: response.bad,
-        last_error: response.last_error.map(|error| VersionError {
-            version: error.version,
-            is_permanent: error.kind == "verification",
-            is_missing: error.error.contains(VERSION_MISSING),
-            is_storage_error: error.kind == "storage",
-            text: error.file.map_or_else(|| error.error.clone(), |file| format!("{file}: {}", error.error)),
+        serving: name(observed.serving),
+        prepared: name(report.ready.or(next.filter(|version| observed.opened.contains(version)))),
+        is_owned: observed.owned,
+        desired: observed.desired.clone(),
+        is_opening: matches!(report.state, State::Verifying | State::Opening),
+        requested: name(version_override.map(|order| order.version)),
+        state: report.state.as_str().to_owned(),
+        keys: count(status.keys),
+        bytes: (status.bytes > 0 || status.keys == 0).then(|| count(status.bytes)),
+        built_at: built_at.and_then(|second| Timestamp::from_second(second).ok()),
+        epoch: announcement.epoch,
+        lineage: announcement.lineage.clone(),
+        read_at_ms: report.announcement_read_at_ms,
+        announced: name(announcement.announced),
+        pinned: name(announcement.pinned),
+        bad: announcement.bad.iter().map(VersionId::to_string).collect(),
+        last_error: report.last_error.as_ref().map(|error| VersionError {
+            version: name(error.version),
+            is_permanent: error.kind == Kind::Verification
+                && error.version.and_then(|it| status.failure_of(it)).is_some(),
+            is_missing: error.is_version_missing(),
+            is_storage_error: error.kind == Kind::Storage,
+            text: error.file.as_ref().map_or_else(|| error.error.clone(), |file| format!("{file}: {}", error.error)),
         }),
         requests: sum_counter(metrics, "dragnet_kv_requests_total"),
         errors: sum_counter(metrics, "dragnet_kv_read_errors_total"),
@@ -226,6 +214,7 @@ fn sum_counter(metrics: &str, name: &str) -> i64 {
 #[cfg(test)]
 mod tests {
     use axum::{Router, response::Redirect, routing::get};
+    use serde_json::{Value, json};
     use tokio::{net::TcpListener, task::JoinSet};
 
     use super::*;
@@ -248,25 +237,29 @@ mod tests {
         assert_eq!(fetch("/elsewhere").await.status(), 307);
     }
 
-    #[test]
-    fn override_from_an_older_epoch_is_ignored() {
-        let ordered = |epoch: u64| {
-            let response = serde_json::json!({ "epoch": epoch, "order": { "version": "a", "epoch": 5, "at": 1 } });
-            to_server_report(serde_json::from_value(response).unwrap(), "").requested
-        };
-        assert_eq!((ordered(5), ordered(6)), (Some("a".to_owned()), None));
+    const VERSION: &str = "000002-bbbbbbbb";
+
+    fn report(status: Value) -> ServerReport {
+        to_server_report(&serde_json::from_value(status).unwrap(), "")
     }
 
     #[test]
-    fn missing_version_is_distinguished_from_a_corrupt_one() {
-        let is_missing = |error: &str| {
-            let error = serde_json::json!({ "version": "a", "kind": "verification", "error": error });
-            let response = serde_json::json!({ "last_error": error });
-            let error = to_server_report(serde_json::from_value(response).unwrap(), "").last_error.unwrap();
+    fn override_from_an_older_epoch_is_ignored() {
+        let ordered = |epoch: u64| {
+            report(json!({ "epoch": epoch, "order": { "version": VERSION, "epoch": 5, "at": 1 } })).requested
+        };
+        assert_eq!((ordered(5), ordered(6)), (Some(VERSION.to_owned()), None));
+    }
+
+    #[test]
+    fn errors_are_classified_by_code_and_time() {
+        let classify = |code: &str, desired_at_ms: u64| {
+            let error = json!({ "at_ms": 5, "version": VERSION, "kind": "verification", "code": code, "error": "there is no version" });
+            let error = report(json!({ "last_error": error, "desired_at_ms": desired_at_ms })).last_error.unwrap();
             (error.is_permanent, error.is_missing)
         };
-        let missing = "failed to read the manifest of version 9: there is no version 9 at s3://facts/p";
-        assert_eq!([is_missing(missing), is_missing("chunk 3 is wrong")], [(true, true), (true, false)]);
+        assert_eq!([classify("version_not_found", 4), classify("invalid_manifest", 4)], [(true, true), (true, false)]);
+        assert_eq!(classify("invalid_manifest", 6), (false, false), "an earlier attempt must not fail a retry");
     }
 
     #[test]

@@ -18,6 +18,7 @@ use k8s_openapi::{
     apimachinery::pkg::api::resource::Quantity,
 };
 use kube::{Api, ResourceExt as _};
+use kv_admin::{Assignment, DesiredFile};
 use tokio::time::Instant;
 use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_util::sync::CancellationToken;
@@ -26,11 +27,11 @@ use tracing::{debug, info};
 use super::{
     admin::{self, AdminClient, Tokens},
     build::{self, sync_build},
-    names::{self, TOKEN_FILE, TOPOLOGY_FILE},
+    names::{self, DESIRED_FILE, TOKEN_FILE, TOPOLOGY_FILE},
     objects,
     observe::{address, is_terminating, observe_servers},
-    observed::Server,
-    rollout::{ACTIVE_POLL_INTERVAL, IDLE_POLL_INTERVAL, RolloutInputs, decide},
+    push::push_versions,
+    rollout::{ACTIVE_POLL_INTERVAL, IDLE_POLL_INTERVAL, RolloutInputs, decide, initial_assignment, next_assignment},
     status::{StatusInputs, status},
     topology::{Topology, topology},
     volume_resize::{ResizeStep, plan_resize},
@@ -70,7 +71,10 @@ struct DatasetState {
     uid: Option<String>,
     /// Admin tokens and the time at which they were read.
     token: Option<(Instant, Tokens)>,
+    /// Whether `topology` and `assignment` have been restored from the ConfigMap.
+    is_loaded: bool,
     topology: Option<Topology>,
+    assignment: Option<Assignment>,
     /// Topology epoch that was sent to each pod, by UID.
     sent_epochs: BTreeMap<String, u64>,
     /// Tracks missing server pods and missing build pods.
@@ -100,7 +104,7 @@ pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
     };
     let reconcile = move |dataset: Arc<BatchDataset>, ctx: Arc<Context>| {
         let (state, client) = (Arc::clone(&state), client.clone());
-        async move { reconcile(&dataset, &ctx, &state, client).await }
+        async move { Box::pin(reconcile(&dataset, &ctx, &state, client)).await }
     };
     runtime::run(ctx, Kind::BatchDataset, stop, Box::pin(futures::stream::empty()), reconcile, on_delete).await;
 }
@@ -176,11 +180,15 @@ async fn sync(
     // The Secret may have been deleted, and new pods would wait for it.
     cached.token.take_if(|(read_at, _)| is_waiting && read_at.elapsed() >= TOKEN_REFRESH_INTERVAL);
     let token = admin_tokens(dataset, key, ctx, &pods, cached).await?;
-    let topology = current_topology(dataset, key, &pods, before, ctx, cached).await?;
+    load_config_map(key, ctx, cached).await?;
+    let topology = current_topology(dataset, key, &pods, before, cached);
+    let owner = dataset.uid().unwrap_or_default();
     issue_credentials(dataset, key, ctx).await?; // Also while paused, because a pause can outlast a certificate.
     let mut applied = ServerChanges::default();
     if !paused {
-        apply_objects(dataset, ctx, topology.as_ref()).await?;
+        cached.assignment = cached.assignment.take().or_else(|| initial_assignment(&owner, before, Timestamp::now()));
+        apply_objects(dataset, ctx, &objects::config_map(dataset, topology.as_ref(), cached.assignment.as_ref()))
+            .await?;
         applied = apply_servers(dataset, ctx, limiter).await?;
     }
     let build = sync_build(dataset, key, before, ctx).await?;
@@ -199,17 +207,21 @@ async fn sync(
         before,
         now: Timestamp::now(),
     });
+    let mut switch_errors = BTreeMap::new();
+    if !paused {
+        // Store the assignment before the push and the status, so that a new pod is never behind either of them.
+        cached.assignment = next_assignment(&owner, &decision, &servers, cached.assignment.as_ref(), Timestamp::now());
+        let assignment = cached.assignment.as_ref();
+        apply(ctx, &objects::config_map(dataset, topology.as_ref(), assignment)).await?;
+        switch_errors = push_versions(&admin, &pods, &servers, &decision, assignment).await;
+        send_topology(&admin, &pods, topology.as_ref(), cached).await;
+    }
     if let Some(failed) = &decision.failed {
         let note = format!("rollout of version {} failed ({}): {}", failed.version, failed.reason, failed.message);
         ctx.warning(dataset, "RolloutFailed", note).await;
     }
     if let Some(version) = &decision.finished {
         ctx.event(dataset, "RolledOut", format!("all servers serve version {version}")).await;
-    }
-    let mut switch_errors = BTreeMap::new();
-    if !paused {
-        switch_errors = switch_servers(name, &admin, &pods, &servers, &decision.switch).await;
-        send_topology(&admin, &pods, topology.as_ref(), cached).await;
     }
     let builders = ctx.children.pods.with_labels(namespace, &selector(Component::DatasetBuild, name));
     let running = build.as_ref().is_some_and(|build| build.phase == build::RUNNING);
@@ -235,6 +247,7 @@ async fn sync(
         staged: applied.staged,
         in_progress: applied.in_progress,
         before,
+        now,
     });
     status.volume_capacity = applied.capacity.or(status.volume_capacity);
     let phase = |rollout: &Option<RolloutStatus>| rollout.as_ref().map(|rollout| rollout.phase);
@@ -243,7 +256,9 @@ async fn sync(
         wait if phase(&status.rollout) != phase(&before.rollout) => wait.min(NEXT_PHASE_DELAY),
         wait => wait,
     };
-    Ok((status, updates, Outcome::After(wait)))
+    let next_build = status.build.as_ref().and_then(|build| build::next_build_time(&dataset.spec, build));
+    let until_build = next_build.and_then(|due| Duration::try_from(due.duration_since(now)).ok());
+    Ok((status, updates, Outcome::After(wait.min(until_build.unwrap_or(wait)))))
 }
 
 /// Returns the first pod that the StatefulSet should have but does not.
@@ -252,27 +267,6 @@ fn missing_server(ctx: &Context, (namespace, name): &(String, String), pods: &[A
     let wanted = set.spec.as_ref()?.replicas.filter(|_| set.metadata.deletion_timestamp.is_none())?;
     let mut servers = (0..u16::try_from(wanted).ok()?).map(|ordinal| names::pod(name, ordinal));
     servers.find(|server| pods.iter().all(|pod| pod.name_any() != *server))
-}
-
-/// Asks servers concurrently to switch versions. Returns the errors by pod name.
-async fn switch_servers(
-    name: &str,
-    admin: &AdminClient,
-    pods: &[Arc<Pod>],
-    servers: &[Server],
-    wanted: &BTreeMap<String, String>,
-) -> BTreeMap<String, String> {
-    let requests = wanted.iter().filter_map(|(pod, version)| {
-        let in_progress = servers.iter().any(|server| server.pod == *pod && server.is_preparing(version));
-        let address = pods.iter().find(|it| it.name_any() == *pod).and_then(|pod| address(pod))?;
-        let request = async move {
-            info!(dataset = name, pod, version, "switching server to version");
-            let rejection = admin.switch(&address, version).await.err()?;
-            Some((pod.clone(), rejection.to_string()))
-        };
-        (!in_progress).then_some(request)
-    });
-    join_all(requests).await.into_iter().flatten().collect()
 }
 
 /// Issues the certificates and passwords with which servers and scan workers authenticate.
@@ -293,7 +287,7 @@ async fn issue_credentials(dataset: &BatchDataset, key: &(String, String), ctx: 
 }
 
 /// Applies all objects except the StatefulSet and the Jobs.
-async fn apply_objects(dataset: &BatchDataset, ctx: &Context, topology: Option<&Topology>) -> Result<(), Error> {
+async fn apply_objects(dataset: &BatchDataset, ctx: &Context, config_map: &ConfigMap) -> Result<(), Error> {
     let set = names::servers(&dataset.name_any());
     let is_new = ctx.children.stateful_sets.get(&dataset.namespace().unwrap_or_default(), &set).is_none();
     network_policies::ensure(ctx, dataset, Component::KvServer, is_new && dataset.status.is_none()).await?;
@@ -301,7 +295,7 @@ async fn apply_objects(dataset: &BatchDataset, ctx: &Context, topology: Option<&
     for service in objects::services(dataset) {
         apply(ctx, &service).await?;
     }
-    apply(ctx, &objects::topology_map(dataset, topology)).await?;
+    apply(ctx, config_map).await?;
     apply(ctx, &objects::disruption_budget(dataset)).await?;
     Ok(())
 }
@@ -327,9 +321,9 @@ async fn apply_servers(
     ctx: &Context,
     limiter: &UpgradeLimiter,
 ) -> Result<ServerChanges, Error> {
-    let mut wanted = objects::stateful_set(&ctx.settings, dataset);
     let (namespace, name) = (dataset.namespace().unwrap_or_default(), dataset.name_any());
-    let existing = ctx.children.stateful_sets.get(&namespace, &wanted.name_any());
+    let existing = ctx.children.stateful_sets.get(&namespace, &names::servers(&name));
+    let mut wanted = objects::stateful_set(&ctx.settings, dataset, existing.as_deref());
     if existing.as_ref().is_some_and(|set| set.metadata.deletion_timestamp.is_some()) {
         return Ok(ServerChanges { in_progress: Some(RESIZING), ..ServerChanges::default() });
     }
@@ -440,24 +434,36 @@ fn random_token() -> Result<String, Error> {
     }))
 }
 
+/// Restores the topology and the assignment from the ConfigMap, once per resource.
+async fn load_config_map(
+    (namespace, name): &(String, String),
+    ctx: &Context,
+    cached: &mut DatasetState,
+) -> Result<(), Error> {
+    if cached.is_loaded {
+        return Ok(());
+    }
+    let maps: Api<ConfigMap> = Api::namespaced(ctx.client.clone(), namespace);
+    let map = names::topology(name);
+    ctx.metrics.request("get");
+    let found = maps.get_opt(&map).await.map_err(Error::api(format!("read ConfigMap {map}")))?;
+    let files = found.and_then(|map| map.data).unwrap_or_default();
+    cached.topology = files.get(TOPOLOGY_FILE).and_then(|text| serde_json::from_str(text).ok());
+    cached.assignment =
+        files.get(DESIRED_FILE).and_then(|text| serde_json::from_str::<DesiredFile>(text).ok()?.remove(name));
+    cached.is_loaded = true;
+    Ok(())
+}
+
 /// Computes the current topology.
-async fn current_topology(
+fn current_topology(
     dataset: &BatchDataset,
     key: &(String, String),
     pods: &[Arc<Pod>],
     before: &BatchDatasetStatus,
-    ctx: &Context,
     cached: &mut DatasetState,
-) -> Result<Option<Topology>, Error> {
+) -> Option<Topology> {
     let spec = &dataset.spec;
-    if spec.shards > 1 && cached.topology.is_none() {
-        let maps: Api<ConfigMap> = Api::namespaced(ctx.client.clone(), &key.0);
-        let name = names::topology(&key.1);
-        ctx.metrics.request("get");
-        let found = maps.get_opt(&name).await.map_err(Error::api(format!("read ConfigMap {name}")))?;
-        let text = found.and_then(|map| map.data?.remove(TOPOLOGY_FILE));
-        cached.topology = text.and_then(|text| serde_json::from_str(&text).ok());
-    }
     let is_ready = |name: &str| pods.iter().any(|pod| pod.name_any() == name && pods::is_ready(pod));
     let count = |number: i32| u16::try_from(number.max(0)).unwrap_or(u16::MAX);
     let epoch = before.topology_epoch.and_then(|epoch| u64::try_from(epoch).ok()).unwrap_or(0);
@@ -467,7 +473,7 @@ async fn current_topology(
     if topology.is_some() {
         cached.topology.clone_from(&topology);
     }
-    Ok(topology)
+    topology
 }
 
 async fn send_topology(admin: &AdminClient, pods: &[Arc<Pod>], topology: Option<&Topology>, cached: &mut DatasetState) {

@@ -3,9 +3,11 @@
 //! ```text
 //! source ──build──► Jobs build the shards and publish a version ──► announced in object storage
 //!                                                                      │ servers poll it
-//! server status ──► observed ──rollout──► version for each server ──► admin HTTP API
+//! server status ──► observed ──rollout──► version for each server ──► ConfigMap and admin HTTP API
 //! ready pods ──topology──► hash slot assignment ──► ConfigMap and admin HTTP API
 //! ```
+//!
+//! The operator is the only writer of the servers' desired version. Servers report the announcement but do not act on it.
 //!
 //! `build`, `rollout`, `topology` and `volume_resize` are pure planning functions. `objects` builds the Kubernetes
 //! objects.
@@ -18,6 +20,7 @@ mod names;
 mod objects;
 mod observe;
 mod observed;
+mod push;
 mod rollout;
 mod status;
 mod topology;

@@ -10,6 +10,8 @@ pub(crate) const REDIS_PORT: i32 = 6379;
 pub(crate) const ADMIN_PORT: i32 = 9121;
 /// Key of the topology in its ConfigMap, and the name of the mounted file.
 pub(crate) const TOPOLOGY_FILE: &str = "topology.json";
+/// Key of the desired versions in the topology ConfigMap, and the name of the mounted file.
+pub(crate) const DESIRED_FILE: &str = "desired.json";
 /// File name of the admin token, and its key in the legacy Secret.
 pub(crate) const TOKEN_FILE: &str = "token";
 
@@ -77,23 +79,22 @@ pub(crate) fn build_input(dataset: &BatchDataset, source: &DatasetSource) -> Str
     Digest::of(described.to_string().as_bytes()).to_string()[..10].to_owned()
 }
 
-/// Returns the ID of the build for `input`.
+/// Returns the ID of a build. An older operator recorded no ID, and named builds by their input.
+pub(crate) fn build_id(build: &BuildStatus) -> &str {
+    if build.id.is_empty() { &build.input } else { &build.id }
+}
+
+/// Returns the ID of the build that follows the one in the dataset's status.
 ///
-/// The ID is stable while the input is unchanged. Returning to an earlier input gives a new ID, because the files at
-/// the source may have changed since.
-pub(crate) fn build_id(dataset: &BatchDataset, input: &str) -> String {
-    let before = dataset.status.as_ref().and_then(|status| status.build.as_ref());
-    // An older operator recorded no ID, and named builds by their input.
-    let id_of = |build: &BuildStatus| if build.id.is_empty() { build.input.clone() } else { build.id.clone() };
-    match before {
-        Some(build) if build.input == input => id_of(build),
-        other => {
-            // Without a previous build, use the generation: the same source may have been set, removed and set again.
-            let since = other.map_or_else(|| dataset.metadata.generation.unwrap_or_default().to_string(), id_of);
-            let seed = (dataset.uid(), input, since);
-            Digest::of(format!("{seed:?}").as_bytes()).to_string()[..10].to_owned()
-        }
-    }
+/// Returning to an earlier input gives a new ID, because the files at the source may have changed since.
+pub(crate) fn next_build_id(dataset: &BatchDataset, input: &str) -> String {
+    let since = match dataset.status.as_ref().and_then(|status| status.build.as_ref()) {
+        Some(build) => build_id(build).to_owned(),
+        // The same source may have been set, removed and set again.
+        None => dataset.metadata.generation.unwrap_or_default().to_string(),
+    };
+    let seed = (dataset.uid(), input, since);
+    Digest::of(format!("{seed:?}").as_bytes()).to_string()[..10].to_owned()
 }
 
 pub(crate) fn build_job(dataset: &str, id: &str) -> String {

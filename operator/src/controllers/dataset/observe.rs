@@ -26,6 +26,7 @@ pub(crate) async fn observe_servers(
     let mut responses: BTreeMap<_, _> = requested.iter().cloned().zip(admin.fetch_statuses(&requested).await).collect();
     let server = |((ordinal, pod), address): ((u16, Option<&Arc<Pod>>), &String)| Server {
         pod: names::pod(name, ordinal),
+        uid: pod.and_then(|pod| pod.uid()),
         shard: ordinal % shards,
         ready: pod.is_some_and(|pod| pods::is_ready(pod)),
         terminating: pod.is_some_and(|pod| is_terminating(pod)),

@@ -3,11 +3,15 @@
 use std::collections::BTreeSet;
 
 use crd::Baseline;
+use jiff::Timestamp;
+use kv_admin::Desired;
 
 /// One server pod.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Server {
     pub(crate) pod: String,
+    /// UID of the pod, or `None` if the pod does not exist.
+    pub(crate) uid: Option<String>,
     /// Shard that the server holds.
     pub(crate) shard: u16,
     /// Whether Kubernetes reports the pod as ready.
@@ -27,13 +31,27 @@ pub(crate) struct ServerReport {
     pub(crate) serving: Option<String>,
     /// Version that is open and warmed up, so that a switch is immediate.
     pub(crate) prepared: Option<String>,
-    /// Version that the server was asked to serve.
+    /// Whether the server serves only what the operator selects. Older servers follow the announcement until they are
+    /// asked to switch.
+    pub(crate) is_owned: bool,
+    /// Desired state that an owned server has accepted.
+    pub(crate) desired: Option<Desired>,
+    /// Whether the server is verifying or opening a version that is on its disk.
+    pub(crate) is_opening: bool,
+    /// Version that an older server was asked to serve.
     pub(crate) requested: Option<String>,
     /// Description of the server's current activity.
     pub(crate) state: String,
     pub(crate) keys: i64,
     /// Total size of keys and values. Older servers do not report it.
     pub(crate) bytes: Option<i64>,
+    /// Time at which the served version was built.
+    pub(crate) built_at: Option<Timestamp>,
+    /// Epoch of the announcement. Epochs are comparable only within one lineage.
+    pub(crate) epoch: u64,
+    pub(crate) lineage: Option<String>,
+    /// Time at which the server last read the announcement.
+    pub(crate) read_at_ms: Option<u64>,
     /// Version that is announced in object storage.
     pub(crate) announced: Option<String>,
     /// Version that is pinned in object storage.
@@ -59,7 +77,28 @@ pub(crate) struct VersionError {
     pub(crate) text: String,
 }
 
+/// Returns the report with the most recent announcement. Servers poll it at different times, and the most recent one
+/// may name an older version, for example after a rollback.
+pub(crate) fn latest_announcement(servers: &[Server]) -> Option<&ServerReport> {
+    let reports =
+        servers.iter().filter_map(|server| server.report.as_ref()).filter(|report| report.selected().is_some());
+    let lineage = &reports.clone().max_by_key(|report| report.read_at_ms)?.lineage;
+    reports.filter(|report| report.lineage == *lineage).max_by_key(|report| report.epoch)
+}
+
+impl ServerReport {
+    /// Returns the version that object storage selects: the pinned one, or else the announced one unless it is marked
+    /// bad.
+    pub(crate) fn selected(&self) -> Option<&str> {
+        self.pinned.as_deref().or(self.announced.as_deref().filter(|version| !self.bad.contains(*version)))
+    }
+}
+
 impl Server {
+    pub(crate) fn is_owned(&self) -> bool {
+        self.report.as_ref().is_some_and(|report| report.is_owned)
+    }
+
     pub(crate) fn serving(&self) -> Option<&str> {
         self.report.as_ref()?.serving.as_deref()
     }

@@ -1,10 +1,13 @@
 //! Computes the status of a dataset build, and the next Job to create, from the existing Jobs.
 //!
 //! ```text
-//! source changed ──► build Job, one pod per shard ──► finish Job, which publishes the version ──► servers
+//! trigger ──► build Job, one pod per shard ──► finish Job, which publishes the version ──► servers
 //! ```
 
+mod cron_field;
+mod schedule;
 mod sync;
+mod trigger;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -13,7 +16,9 @@ use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt as _;
 use serde::Deserialize;
 
+pub(crate) use schedule::{Schedule, ScheduleError};
 pub(crate) use sync::sync_build;
+pub(crate) use trigger::{next_build_time, schedule_of};
 
 /// Labels that Kubernetes sets on the pods of a Job.
 const JOB_NAME: &str = "batch.kubernetes.io/job-name";
@@ -24,17 +29,14 @@ pub(crate) const FAILED: &str = "Failed";
 
 /// Observed state of a build.
 pub(crate) struct Observed<'a> {
-    pub(crate) input: &'a str,
-    /// ID of the build for this input.
-    pub(crate) id: &'a str,
+    /// Last recorded status of the build, or its initial status.
+    pub(crate) before: &'a BuildStatus,
     pub(crate) shards: i32,
     /// Number of retries for each shard's pod.
     pub(crate) retries: i32,
-    pub(crate) build_name: String,
     pub(crate) build: Option<&'a Job>,
     pub(crate) finish: Option<&'a Job>,
     pub(crate) pods: &'a [Arc<Pod>],
-    pub(crate) before: Option<&'a BuildStatus>,
 }
 
 /// The Job to create next.
@@ -48,24 +50,18 @@ pub(crate) enum NextJob {
 #[derive(Debug, Deserialize)]
 struct Report {
     version: String,
-    bytes: i64,
+    bytes: Option<i64>,
+    #[serde(default)]
+    unchanged: bool,
 }
 
-/// Returns the status of the build for this input, and the Job to create, if any.
+/// Returns the status of the build, and the Job to create, if any.
 pub(crate) fn plan(observed: &Observed<'_>) -> (BuildStatus, Option<NextJob>) {
-    let same = observed.before.filter(|before| before.input == observed.input);
-    if let Some(before) = same.filter(|before| before.phase != RUNNING) {
+    if observed.before.phase != RUNNING {
         // A finished build keeps its result after its Jobs are deleted.
-        return (before.clone(), None);
+        return (observed.before.clone(), None);
     }
-    let status = BuildStatus {
-        job: observed.build_name.clone(),
-        input: observed.input.to_owned(),
-        id: observed.id.to_owned(),
-        phase: RUNNING.to_owned(),
-        progress: format!("0/{}", observed.shards),
-        ..BuildStatus::default()
-    };
+    let status = BuildStatus { shards_done: 0, progress: format!("0/{}", observed.shards), ..observed.before.clone() };
     let Some(build) = observed.build else {
         // The build Job may be gone while the finish Job runs. Its output remains in storage.
         return match observed.finish {
@@ -100,14 +96,14 @@ fn finishing(observed: &Observed<'_>, finish: &Job, status: BuildStatus) -> Buil
         Some(JobResult::Complete) => {
             let messages = termination_messages(observed.pods, &finish.name_any());
             let report = messages.iter().find_map(|(_, text)| serde_json::from_str::<Report>(text).ok());
-            let (version, bytes) = report.map_or((None, None), |report| (Some(report.version), Some(report.bytes)));
-            let shards_done = observed.shards;
+            let unchanged = report.as_ref().is_some_and(|report| report.unchanged);
             BuildStatus {
                 phase: SUCCEEDED.to_owned(),
-                progress: "done".to_owned(),
-                shards_done,
-                version,
-                bytes,
+                progress: if unchanged { "unchanged" } else { "done" }.to_owned(),
+                shards_done: observed.shards,
+                unchanged,
+                bytes: report.as_ref().and_then(|report| report.bytes),
+                version: report.map(|report| report.version),
                 ..status
             }
         }
@@ -126,7 +122,7 @@ fn failed(observed: &Observed<'_>, job: &Job, status: BuildStatus, cause: String
 /// failures, so without this check the Job would retry indefinitely.
 fn disk_eviction_error(observed: &Observed<'_>) -> Option<String> {
     let mut evicted: BTreeMap<&str, i32> = BTreeMap::new();
-    for pod in observed.pods.iter().filter(|pod| pod.labels().get(JOB_NAME) == Some(&observed.build_name)) {
+    for pod in observed.pods.iter().filter(|pod| pod.labels().get(JOB_NAME) == Some(&observed.before.job)) {
         let status = pod.status.as_ref();
         let eviction_message =
             status.filter(|status| status.reason.as_deref() == Some("Evicted")).and_then(|it| it.message.as_deref());
@@ -227,8 +223,16 @@ mod tests {
         pods: &[Arc<Pod>],
         before: Option<&BuildStatus>,
     ) -> (BuildStatus, Option<NextJob>) {
-        let build_name = "b".into();
-        plan(&Observed { input: "abc", id: "1", shards: 3, retries: 1, build_name, build, finish, pods, before })
+        let new = BuildStatus { job: "b".into(), phase: RUNNING.into(), ..BuildStatus::default() };
+        plan(&Observed { before: before.unwrap_or(&new), shards: 3, retries: 1, build, finish, pods })
+    }
+
+    #[test]
+    fn skipped_build_reports_the_existing_version() {
+        let report = pod("f", 0, r#"{"version":"000001-aaaaaaaa","bytes":12,"unchanged":true}"#);
+        let (status, _) = plan_for(None, Some(&job("f", 1, Some("Complete"))), &[report], None);
+        assert_eq!((status.phase.as_str(), status.progress.as_str(), status.unchanged), (SUCCEEDED, "unchanged", true));
+        assert_eq!(status.version.as_deref(), Some("000001-aaaaaaaa"));
     }
 
     #[test]
@@ -288,11 +292,5 @@ mod tests {
             "{eviction_message}"
         );
         assert_eq!(plan_for(None, None, &[], Some(&status)), (status.clone(), None), "a failed build is not retried");
-        let other = BuildStatus { input: "before".into(), ..status };
-        assert_eq!(
-            plan_for(None, None, &[], Some(&other)).1,
-            Some(NextJob::Build),
-            "a changed source starts a new build"
-        );
     }
 }

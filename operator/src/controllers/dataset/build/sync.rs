@@ -1,10 +1,11 @@
 //! Creates and deletes the Jobs of a dataset's builds.
 
 use crd::{BatchDataset, BatchDatasetStatus, BuildStatus};
+use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use kube::{Api, ResourceExt as _, api::DeleteParams};
 
-use super::{FAILED, NextJob, Observed, SUCCEEDED, is_running, plan};
+use super::{FAILED, NextJob, Observed, SUCCEEDED, is_running, plan, trigger::current_build};
 use crate::{
     controllers::dataset::{names, objects},
     runtime::{
@@ -25,21 +26,17 @@ pub(crate) async fn sync_build(
     if dataset.spec.paused {
         return Ok(before.build.clone());
     }
-    let input = names::build_input(dataset, source);
-    let id = names::build_id(dataset, &input);
-    let (build_name, finish_name) = (names::build_job(name, &id), names::finish_job(name, &id));
+    let current = current_build(dataset, source, Timestamp::now());
+    let (build_name, finish_name) = (current.job.clone(), names::finish_job(name, names::build_id(&current)));
     let (job, finish) = (ctx.children.jobs.get(namespace, &build_name), ctx.children.jobs.get(namespace, &finish_name));
     let pods = ctx.children.pods.with_labels(namespace, &selector(Component::DatasetBuild, name));
     let (status, missing) = plan(&Observed {
-        input: &input,
-        id: &id,
+        before: &current,
         shards: dataset.spec.shards,
         retries: dataset.spec.build.as_ref().map_or(crd::Build::default().retries, |build| build.retries),
-        build_name: build_name.clone(),
         build: job.as_deref(),
         finish: finish.as_deref(),
         pods: &pods,
-        before: before.build.as_ref(),
     });
     match missing {
         Some(NextJob::Build) => {
@@ -49,23 +46,26 @@ pub(crate) async fn sync_build(
                     delete_job(ctx, namespace, &old.name_any()).await?;
                 }
             }
-            if apply(ctx, &objects::build_job(&ctx.settings, dataset, source, &id)).await? {
+            if apply(ctx, &objects::build_job(&ctx.settings, dataset, source, &current)).await? {
                 ctx.event(dataset, "BuildStarted", format!("Job {build_name} builds a version from spec.source")).await;
             }
         }
         Some(NextJob::Finish) => {
-            apply(ctx, &objects::finish_job(&ctx.settings, dataset, source, &id)).await?;
+            apply(ctx, &objects::finish_job(&ctx.settings, dataset, source, &current)).await?;
         }
         None => {}
     }
-    let previous_phase = before.build.as_ref().filter(|build| build.input == input).map(|build| build.phase.as_str());
     // The failure is already recorded, and the Job would otherwise run until its deadline.
-    if previous_phase == Some(FAILED) && job.as_deref().is_some_and(is_running) {
+    if current.phase == FAILED && job.as_deref().is_some_and(is_running) {
         delete_job(ctx, namespace, &build_name).await?;
     }
-    if previous_phase != Some(SUCCEEDED) && status.phase == SUCCEEDED {
-        let version = status.version.as_deref().unwrap_or("a version");
-        ctx.event(dataset, "Built", format!("version {version} was built and announced")).await;
+    if current.phase != SUCCEEDED && status.phase == SUCCEEDED {
+        let version = status.version.as_deref().unwrap_or("unknown");
+        let (reason, note) = match status.unchanged {
+            true => ("BuildSkipped", format!("the source has not changed since version {version} was built")),
+            false => ("Built", format!("version {version} was built and announced")),
+        };
+        ctx.event(dataset, reason, note).await;
     }
     Ok(Some(status))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crd::{BatchDataset, Build, DatasetSource, Format, OnDuplicate, Scratch};
+use crd::{BatchDataset, Build, BuildStatus, DatasetSource, Format, OnDuplicate, Scratch};
 use k8s_openapi::api::{
     batch::v1::{
         Job, JobSpec, PodFailurePolicy, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyOnPodConditionsPattern,
@@ -22,51 +22,55 @@ use crate::{
     runtime::{affinity, labels::Component, pods, storage},
 };
 
+/// Prefix of the variables with the storage settings for `--from`.
+const SOURCE_ENV_PREFIX: &str = "DRAGNET_SOURCE_";
 /// Exit code for a usage error, which a retry cannot fix.
 const EXIT_USAGE: i32 = 64;
 /// Finished Jobs are kept for one day for inspection.
 const FINISHED_JOB_TTL_SECONDS: i32 = 86_400;
 
 /// Returns the indexed Job that builds one shard per pod.
-pub(crate) fn build_job(settings: &Settings, dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Job {
+pub(crate) fn build_job(
+    settings: &Settings,
+    dataset: &BatchDataset,
+    source: &DatasetSource,
+    status: &BuildStatus,
+) -> Job {
     let build = dataset.spec.build.clone().unwrap_or_default();
-    let mut args = build_args(dataset, source, id);
-    args.push("--from=/scratch/source".to_owned());
+    let (mut container, mut volumes) = builder(settings, dataset, source, status);
+    let mut init_container = None;
+    let args = container.args.get_or_insert_default();
+    if !reads_storage(dataset, source, status) {
+        let (fetch, source_volume) = fetcher(settings, dataset, source, &build);
+        init_container = Some(fetch);
+        volumes = source_volume.into_iter().chain(volumes).collect();
+        args.push("--from=/scratch/source".to_owned());
+    }
     args.push("--part=$(JOB_COMPLETION_INDEX)".to_owned());
     args.push("--temp-dir=/scratch".to_owned());
     args.push(format!("--memory={}MiB", memory_mib(&build.resources)));
-    let mut fetch = pods::container(settings, dataset.spec.image.as_ref(), "fetch", &["/dragnet"]);
-    fetch.args = Some(vec![
-        "dataset".to_owned(),
-        "fetch".to_owned(),
-        source.storage.url.clone(),
-        "--to=/scratch/source".to_owned(),
-    ]);
-    fetch.resources = Some(requirements(&build));
-    let source_volume = storage::configure(&mut fetch, &source.storage.credentials(), "source-storage", "");
-    let (mut container, versions_volume) = builder(settings, dataset, args);
-    for container in [&mut fetch, &mut container] {
+    for container in init_container.iter_mut().chain([&mut container]) {
         container.volume_mounts.get_or_insert_default().push(pods::mount("work", "/scratch"));
     }
-    let volumes = source_volume.into_iter().chain(versions_volume).chain([scratch(&build)]).collect();
-    let mut spec = job_spec(settings, dataset, container, Some(fetch), volumes);
+    volumes.push(scratch(&build));
+    let mut spec = job_spec(settings, dataset, container, init_container, volumes);
     spec.completion_mode = Some("Indexed".to_owned());
     spec.completions = Some(dataset.spec.shards);
     spec.parallelism = Some(build.parallelism.unwrap_or(dataset.spec.shards).min(dataset.spec.shards));
     spec.backoff_limit = None;
     spec.backoff_limit_per_index = Some(build.retries);
-    Job {
-        metadata: object_meta(dataset, names::build_job(&dataset.name_any(), id), Component::DatasetBuild),
-        spec: Some(spec),
-        status: None,
-    }
+    Job { metadata: object_meta(dataset, status.job.clone(), Component::DatasetBuild), spec: Some(spec), status: None }
 }
 
 /// Returns the Job that assembles the built shards into a version and announces it.
-pub(crate) fn finish_job(settings: &Settings, dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Job {
-    let mut args = build_args(dataset, source, id);
-    args.push("--finish".to_owned());
-    let (mut container, versions_volume) = builder(settings, dataset, args);
+pub(crate) fn finish_job(
+    settings: &Settings,
+    dataset: &BatchDataset,
+    source: &DatasetSource,
+    status: &BuildStatus,
+) -> Job {
+    let (mut container, volumes) = builder(settings, dataset, source, status);
+    container.args.get_or_insert_default().push("--finish".to_owned());
     if let Some(keep) = dataset.spec.build.as_ref().and_then(|build| build.keep) {
         // Spare the versions that servers may still download but that the announcement does not list.
         let status = dataset.status.clone().unwrap_or_default();
@@ -79,16 +83,21 @@ pub(crate) fn finish_job(settings: &Settings, dataset: &BatchDataset, source: &D
         let variables = variables.iter().filter(|(_, value)| !value.is_empty());
         container.env.get_or_insert_default().extend(variables.map(|(name, value)| pods::variable(name, value)));
     }
-    let spec = job_spec(settings, dataset, container, None, versions_volume.into_iter().collect());
+    let spec = job_spec(settings, dataset, container, None, volumes);
     Job {
-        metadata: object_meta(dataset, names::finish_job(&dataset.name_any(), id), Component::DatasetBuild),
+        metadata: object_meta(
+            dataset,
+            names::finish_job(&dataset.name_any(), names::build_id(status)),
+            Component::DatasetBuild,
+        ),
         spec: Some(spec),
         status: None,
     }
 }
 
-fn build_args(dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Vec<String> {
-    let DatasetSource { storage: _, format, key, value, columns, prefix, on_duplicate, revision: _ } = source;
+fn build_args(dataset: &BatchDataset, source: &DatasetSource, status: &BuildStatus) -> Vec<String> {
+    let DatasetSource { storage: _, partitioned, format, key, value, columns, prefix, on_duplicate, revision: _ } =
+        source;
     let format = match format {
         Format::Parquet => "parquet",
         Format::Csv => "csv",
@@ -109,7 +118,7 @@ fn build_args(dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Vec<S
         format!("--key={key}"),
         format!("--shards={}", dataset.spec.shards),
         format!("--on-duplicate={on_duplicate}"),
-        format!("--build-id={id}"),
+        format!("--build-id={}", names::build_id(status)),
         // The operator reads the report from the pod's termination message.
         "--report=/dev/termination-log".to_owned(),
     ];
@@ -121,16 +130,56 @@ fn build_args(dataset: &BatchDataset, source: &DatasetSource, id: &str) -> Vec<S
     if !prefix.is_empty() {
         args.push(format!("--prefix={prefix}"));
     }
+    args.extend(partitioned.then(|| "--partitioned".to_owned()));
+    args.extend(status.if_changed.then(|| "--if-changed".to_owned()));
     args
 }
 
-/// Returns the build container and the volume with its storage credentials.
-fn builder(settings: &Settings, dataset: &BatchDataset, args: Vec<String>) -> (Container, Option<Volume>) {
+/// Returns whether the builder reads the source from object storage itself, which it must do to select a partition or
+/// to detect changes. Other builds read a local copy, because the builders of older images accept no URL.
+fn reads_storage(dataset: &BatchDataset, source: &DatasetSource, status: &BuildStatus) -> bool {
+    let is_scheduled = dataset.spec.build.as_ref().is_some_and(|build| build.schedule.is_some());
+    source.partitioned || is_scheduled || status.if_changed
+}
+
+/// Returns the build container, with the arguments that all steps share, and the volumes with its storage credentials.
+fn builder(
+    settings: &Settings,
+    dataset: &BatchDataset,
+    source: &DatasetSource,
+    status: &BuildStatus,
+) -> (Container, Vec<Volume>) {
     let mut container = pods::container(settings, dataset.spec.image.as_ref(), "build", &["/dragnet"]);
-    container.args = Some(args);
     container.resources = Some(requirements(&dataset.spec.build.clone().unwrap_or_default()));
-    let storage_volume = storage::configure(&mut container, &dataset.spec.versions.credentials(), "storage", "");
-    (container, storage_volume)
+    let mut volumes =
+        Vec::from_iter(storage::configure(&mut container, &dataset.spec.versions.credentials(), "storage", ""));
+    let mut args = build_args(dataset, source, status);
+    if reads_storage(dataset, source, status) {
+        args.push(format!("--from={}", source.storage.url));
+        let credentials = source.storage.credentials();
+        volumes.extend(storage::configure(&mut container, &credentials, "source-storage", SOURCE_ENV_PREFIX));
+        // Without any prefixed variable, the builder would read the source with the settings of `spec.versions`.
+        if credentials.allow_http != Some(true) {
+            let variable = pods::variable(&format!("{SOURCE_ENV_PREFIX}AWS_ALLOW_HTTP"), "false");
+            container.env.get_or_insert_default().push(variable);
+        }
+    }
+    container.args = Some(args);
+    (container, volumes)
+}
+
+/// Returns the init container that copies the source to the scratch volume, and the volume with its credentials.
+fn fetcher(
+    settings: &Settings,
+    dataset: &BatchDataset,
+    source: &DatasetSource,
+    build: &Build,
+) -> (Container, Option<Volume>) {
+    let mut fetch = pods::container(settings, dataset.spec.image.as_ref(), "fetch", &["/dragnet"]);
+    fetch.args = Some(["dataset", "fetch", &source.storage.url, "--to=/scratch/source"].map(str::to_owned).into());
+    fetch.resources = Some(requirements(build));
+    let volume = storage::configure(&mut fetch, &source.storage.credentials(), "source-storage", "");
+    (fetch, volume)
 }
 
 /// Returns the resource requirements of each build container. Every container needs them, because a namespace with a

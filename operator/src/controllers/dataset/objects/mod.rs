@@ -11,8 +11,8 @@ use k8s_openapi::{
             StatefulSet, StatefulSetPersistentVolumeClaimRetentionPolicy, StatefulSetSpec, StatefulSetUpdateStrategy,
         },
         core::v1::{
-            ConfigMap, ConfigMapVolumeSource, Container, PersistentVolumeClaim, PersistentVolumeClaimSpec, PodSpec,
-            Service, ServiceAccount, ServicePort, ServiceSpec, Volume, VolumeResourceRequirements,
+            ConfigMap, ConfigMapVolumeSource, Container, EnvVar, PersistentVolumeClaim, PersistentVolumeClaimSpec,
+            PodSpec, Service, ServiceAccount, ServicePort, ServiceSpec, Volume, VolumeResourceRequirements,
         },
         policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
     },
@@ -22,10 +22,11 @@ use k8s_openapi::{
     },
 };
 use kube::ResourceExt as _;
+use kv_admin::{Assignment, DESIRED_FILE_ENV, DesiredFile, SERVER_NAME_ENV};
 
 use super::{
     access,
-    names::{self, ADMIN_PORT, REDIS_PORT, TOKEN_FILE, TOPOLOGY_FILE},
+    names::{self, ADMIN_PORT, DESIRED_FILE, REDIS_PORT, TOKEN_FILE, TOPOLOGY_FILE},
     topology::Topology,
 };
 use crate::{
@@ -53,12 +54,30 @@ fn object_meta(dataset: &BatchDataset, name: String, component: Component) -> Ob
     meta(dataset, name, labels(component, &dataset.name_any()))
 }
 
-pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset) -> StatefulSet {
+/// Returns the StatefulSet of the servers.
+///
+/// Servers that an older operator started get an owner only when their pods are replaced for another reason. Their
+/// image is probably too old to obey one, and a restart would interrupt shards that have a single replica.
+pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset, existing: Option<&StatefulSet>) -> StatefulSet {
+    let unchanged = existing.and_then(|existing| {
+        let unowned = render_stateful_set(settings, dataset, Vec::new());
+        upgrade_limit::is_same_template(existing.annotations(), unowned.annotations()).then_some(unowned)
+    });
+    // Older images ignore these variables, whereas they would reject flags.
+    let owner_env = vec![
+        pods::variable(DESIRED_FILE_ENV, &format!("/etc/dragnet/topology/{DESIRED_FILE}")),
+        pods::from_field(SERVER_NAME_ENV, "metadata.uid"),
+    ];
+    unchanged.unwrap_or_else(|| render_stateful_set(settings, dataset, owner_env))
+}
+
+fn render_stateful_set(settings: &Settings, dataset: &BatchDataset, owner_env: Vec<EnvVar>) -> StatefulSet {
     let (name, spec) = (dataset.name_any(), &dataset.spec);
     let component = Component::KvServer;
-    let (server, volumes) = server(settings, dataset);
+    let (mut server, volumes) = server(settings, dataset);
+    server.env.get_or_insert_default().extend(owner_env);
     let mut mounted = vec![
-        // Servers wait for this ConfigMap. The topology may be added to it later, and a single shard has none.
+        // Servers wait for this ConfigMap. Its files may be added later.
         from_config_map("topology", &names::topology(&name)),
         pki::files("admin", [(names::token(&name), TOKEN_FILE.to_owned())]),
     ];
@@ -142,7 +161,7 @@ fn server(settings: &Settings, dataset: &BatchDataset) -> (Container, Vec<Volume
         format!("--listen={}:{REDIS_PORT}", settings.wildcard_address()),
         format!("--admin-listen={}:{ADMIN_PORT}", settings.wildcard_address()),
         format!("--admin-token-file=/etc/dragnet/admin/{TOKEN_FILE}"),
-        // The operator triggers each switch, which allows canary rollouts.
+        // Keeps older servers, which have no owner, from switching on their own.
         "--switch=when-told".to_owned(),
         format!("--keep={}", spec.keep.max(2) - 1),
     ];
@@ -234,12 +253,21 @@ pub(crate) fn disruption_budget(dataset: &BatchDataset) -> PodDisruptionBudget {
     }
 }
 
-/// Returns the topology ConfigMap. It is empty for a single shard, but pods always mount it.
-pub(crate) fn topology_map(dataset: &BatchDataset, topology: Option<&Topology>) -> ConfigMap {
-    let json = topology.map(|topology| serde_json::to_string_pretty(topology).unwrap_or_default());
+/// Returns the ConfigMap with the topology and the desired versions. Pods always mount it, although a single shard has
+/// no topology and a new dataset has no version.
+pub(crate) fn config_map(
+    dataset: &BatchDataset,
+    topology: Option<&Topology>,
+    assignment: Option<&Assignment>,
+) -> ConfigMap {
+    let desired = assignment.map(|assignment| DesiredFile::from([(dataset.name_any(), assignment.clone())]));
+    let files = [
+        (TOPOLOGY_FILE, topology.map(serde_json::to_string_pretty)),
+        (DESIRED_FILE, desired.as_ref().map(serde_json::to_string_pretty)),
+    ];
     ConfigMap {
         metadata: object_meta(dataset, names::topology(&dataset.name_any()), Component::KvServer),
-        data: Some(json.into_iter().map(|json| (TOPOLOGY_FILE.to_owned(), json)).collect()),
+        data: Some(files.into_iter().filter_map(|(name, json)| Some((name.to_owned(), json?.ok()?))).collect()),
         ..ConfigMap::default()
     }
 }

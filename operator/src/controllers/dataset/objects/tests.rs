@@ -19,13 +19,17 @@ fn dataset() -> BatchDataset {
     dataset
 }
 
+fn build() -> BuildStatus {
+    BuildStatus { id: "0123456789".to_owned(), job: "packages-build-0123456789".to_owned(), ..BuildStatus::default() }
+}
+
 fn args(container: &Container) -> String {
     container.args.as_ref().unwrap().join(" ")
 }
 
 #[test]
 fn servers_hold_their_shard_and_switch_on_request() {
-    let set = stateful_set(&settings(), &dataset()).spec.unwrap();
+    let set = stateful_set(&settings(), &dataset(), None).spec.unwrap();
     assert_eq!(set.replicas, Some(6));
     let pod = set.template.spec.unwrap();
     assert_eq!(
@@ -36,15 +40,26 @@ fn servers_hold_their_shard_and_switch_on_request() {
     );
     let mut single_shard = dataset();
     single_shard.spec.shards = 1;
-    let pod = stateful_set(&settings(), &single_shard).spec.unwrap().template.spec.unwrap();
+    let pod = stateful_set(&settings(), &single_shard, None).spec.unwrap().template.spec.unwrap();
     assert!(!args(&pod.containers[0]).contains("--cluster"), "a single shard needs no topology");
+}
+
+#[test]
+fn operator_upgrade_alone_does_not_restart_servers() {
+    let mut existing = StatefulSet::default();
+    let released = "6b064f68ce"; // The digest that release 61ba717 computes.
+    existing.annotations_mut().insert(upgrade_limit::TEMPLATE.to_owned(), released.to_owned());
+    let kept = stateful_set(&settings(), &dataset(), Some(&existing));
+    assert_eq!(kept.annotations()[upgrade_limit::TEMPLATE], released);
+    let upgraded = stateful_set(&Settings { image: "dragnet:2".to_owned(), ..settings() }, &dataset(), Some(&existing));
+    assert!(serde_json::to_string(&upgraded).unwrap().contains(DESIRED_FILE_ENV));
 }
 
 #[test]
 fn build_has_one_pod_per_shard_and_its_own_source_credentials() {
     let dataset = dataset();
     let source = dataset.spec.source.clone().unwrap();
-    let job = build_job(&settings(), &dataset, &source, "0123456789");
+    let job = build_job(&settings(), &dataset, &source, &build());
     assert_eq!(job.metadata.name.as_deref(), Some("packages-build-0123456789"));
     let spec = job.spec.unwrap();
     assert_eq!((spec.completions, spec.completion_mode.as_deref()), (Some(3), Some("Indexed")));
@@ -57,8 +72,31 @@ fn build_has_one_pod_per_shard_and_its_own_source_credentials() {
          --on-duplicate=error --build-id=0123456789 --report=/dev/termination-log --value=package --prefix=p: \
          --from=/scratch/source --part=$(JOB_COMPLETION_INDEX) --temp-dir=/scratch --memory=512MiB"
     );
-    let finish = finish_job(&settings(), &dataset, &source, "0123456789").spec.unwrap();
+    let finish = finish_job(&settings(), &dataset, &source, &build()).spec.unwrap();
     assert!(args(&finish.template.spec.unwrap().containers[0]).ends_with("--prefix=p: --finish"));
+}
+
+#[test]
+fn partitioned_and_scheduled_builds_read_the_source_from_storage() {
+    for (partitioned, schedule, if_changed, flags) in [
+        (true, None, false, "--partitioned"),
+        (false, Some("@daily"), false, "--prefix=p:"),
+        (true, Some("@daily"), true, "--partitioned --if-changed"),
+        (false, None, true, "--if-changed"), // The schedule was removed during the build.
+    ] {
+        let mut dataset = dataset();
+        dataset.spec.build.as_mut().unwrap().schedule = schedule.map(str::to_owned);
+        let source = crd::DatasetSource { partitioned, ..dataset.spec.source.clone().unwrap() };
+        for job in [build_job, finish_job] {
+            let job = job(&settings(), &dataset, &source, &BuildStatus { if_changed, ..build() });
+            let pod = job.spec.unwrap().template.spec.unwrap();
+            let (args, env) = (args(&pod.containers[0]), pod.containers[0].env.clone().unwrap());
+            assert_eq!(pod.init_containers, None);
+            assert!(args.contains(&format!("{flags} --from=s3://in/rows.csv --")), "{args}");
+            let has_own_settings = env.iter().any(|variable| variable.name.starts_with("DRAGNET_SOURCE_AWS_"));
+            assert!(has_own_settings, "the source must not inherit the endpoint and keys of the versions");
+        }
+    }
 }
 
 #[test]
@@ -69,7 +107,7 @@ fn pruning_spares_versions_in_use() {
     dataset.status = Some(BatchDatasetStatus { serving_version: serving, ..BatchDatasetStatus::default() });
     dataset.spec.version = "000001-aaaaaaaa".to_owned();
     let build_variables = |dataset: &BatchDataset| {
-        let finish = finish_job(&settings(), dataset, &source, "a").spec.unwrap().template.spec.unwrap();
+        let finish = finish_job(&settings(), dataset, &source, &build()).spec.unwrap().template.spec.unwrap();
         let variables = finish.containers[0].env.clone().unwrap().into_iter();
         let ours = variables.filter(|variable| variable.name.starts_with("DRAGNET_BUILD_"));
         ours.map(|variable| variable.value.unwrap()).collect::<Vec<_>>()
@@ -84,9 +122,9 @@ fn every_pod_is_restricted_and_has_resource_requests() {
     let dataset = dataset();
     let source = dataset.spec.source.clone().unwrap();
     let templates = [
-        stateful_set(&settings(), &dataset).spec.unwrap().template,
-        build_job(&settings(), &dataset, &source, "a").spec.unwrap().template,
-        finish_job(&settings(), &dataset, &source, "a").spec.unwrap().template,
+        stateful_set(&settings(), &dataset, None).spec.unwrap().template,
+        build_job(&settings(), &dataset, &source, &build()).spec.unwrap().template,
+        finish_job(&settings(), &dataset, &source, &build()).spec.unwrap().template,
     ];
     for template in templates {
         let pod = template.spec.unwrap();
@@ -105,53 +143,19 @@ fn every_pod_is_restricted_and_has_resource_requests() {
 }
 
 #[test]
-fn build_input_depends_only_on_the_source() {
-    let mut dataset = dataset();
-    let source = dataset.spec.source.clone().unwrap();
-    let input = names::build_input(&dataset, &source);
-    assert_eq!(names::build_input(&dataset, &source), input);
-    let mut other = source.clone();
-    other.revision = Some("2".to_owned());
-    assert_ne!(names::build_input(&dataset, &other), input);
-    dataset.spec.replicas = 7;
-    assert_eq!(names::build_input(&dataset, &source), input, "the number of replicas does not affect the build");
-}
-
-#[test]
-fn returning_to_an_earlier_source_rebuilds() {
-    let mut dataset = dataset();
-    let mut ids = Vec::new();
-    for input in ["a", "b", "a"] {
-        let id = names::build_id(&dataset, input);
-        assert_eq!(names::build_id(&dataset, input), id, "the ID is stable before the status is written");
-        let build = BuildStatus { input: input.to_owned(), id: id.clone(), ..BuildStatus::default() };
-        dataset.status = Some(BatchDatasetStatus { build: Some(build), ..BatchDatasetStatus::default() });
-        assert_eq!(names::build_id(&dataset, input), id, "the ID is stable after the status is written");
-        ids.push(id);
-    }
-    let saved = dataset.status.take();
-    dataset.metadata.generation = Some(9); // The source was removed and added again.
-    ids.push(names::build_id(&dataset, "a"));
-    dataset.status = saved;
-    ids.sort();
-    ids.dedup();
-    assert_eq!(ids.len(), 4, "{ids:?}");
-}
-
-#[test]
 fn topology_is_stored_in_a_config_map() {
     let topology = topology(("team", "packages"), 3, 2, |_| true, None, 0);
-    let map = topology_map(&dataset(), topology.as_ref());
+    let map = config_map(&dataset(), topology.as_ref(), None);
     let json: Topology = serde_json::from_str(&map.data.unwrap()[TOPOLOGY_FILE]).unwrap();
     assert_eq!(Some(json), topology);
-    assert_eq!(topology_map(&dataset(), None).data.unwrap().len(), 0);
+    assert_eq!(config_map(&dataset(), None, None).data.unwrap().len(), 0);
 }
 
 #[test]
 fn annotations_record_the_template_inputs() {
     let rendered = |image: &str, dataset: &BatchDataset| {
         let settings = Settings { image: image.to_owned(), ..settings() };
-        stateful_set(&settings, dataset).metadata.annotations.unwrap()
+        stateful_set(&settings, dataset, None).metadata.annotations.unwrap()
     };
     let differ = |other: &BTreeMap<String, String>| {
         let before = rendered("dragnet:1", &dataset());
@@ -175,14 +179,16 @@ fn objects_match_the_golden_file() {
     (dataset.metadata.uid, dataset.metadata.generation) = (Some("uid".to_owned()), Some(4));
     let source = dataset.spec.source.clone().unwrap();
     let topology = topology(("team", "packages"), 3, 2, |_| true, None, 0);
+    let assignment = serde_json::json!({"owner": "uid", "generation": 7, "serve": "000001-aaaaaaaa"});
+    let assignment = serde_json::from_value(assignment).unwrap();
     let rendered = serde_json::json!([
         service_account(&dataset),
         services(&dataset),
         disruption_budget(&dataset),
-        topology_map(&dataset, topology.as_ref()),
-        stateful_set(&settings(), &dataset),
-        build_job(&settings(), &dataset, &source, "0123456789"),
-        finish_job(&settings(), &dataset, &source, "0123456789"),
+        config_map(&dataset, topology.as_ref(), Some(&assignment)),
+        stateful_set(&settings(), &dataset, None),
+        build_job(&settings(), &dataset, &source, &build()),
+        finish_job(&settings(), &dataset, &source, &build()),
     ]);
     golden::check("batch-dataset", &rendered);
 }

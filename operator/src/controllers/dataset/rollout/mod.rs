@@ -12,15 +12,26 @@
 //! A failed version is retried only when the spec changes and names that version, so a rollout must not fail on weak
 //! evidence. A server that is terminating, was already unready, or does not respond therefore does not fail the
 //! rollout. Such a server delays the rollout until the server returns, and meanwhile a newer version may supersede the
-//! rollout. A new server would serve the announced version by default, so it is switched to the version that the other
-//! servers serve.
+//! rollout.
+//!
+//! The `assignment` module turns a decision into the desired state of owned servers. Older servers need switch requests
+//! instead, also when they are new and would start with the announced version.
 
-use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
+mod assignment;
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use crd::{BadVersion, Baseline, BatchDatasetStatus, Phase, Rollout, RolloutStatus, reason};
 use jiff::{SignedDuration, Timestamp};
+use kv_admin::VersionId;
 
-use super::observed::Server;
+use super::observed::{Server, latest_announcement};
+
+pub(crate) use assignment::{initial_assignment, next_assignment};
 
 /// Poll interval while something changes. A poll costs one request per server and none to the Kubernetes API.
 pub(crate) const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -53,7 +64,9 @@ pub(crate) struct RolloutInputs<'a> {
 /// The actions to take and the resulting status.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Decision {
-    /// Version to switch to, by pod name.
+    /// Names of the pods that should serve the version being rolled out.
+    pub(crate) updated: BTreeSet<String>,
+    /// Version to switch to, by pod name. Owned servers get an assignment instead.
     pub(crate) switch: BTreeMap<String, String>,
     pub(crate) serving: Option<String>,
     pub(crate) previous: Option<String>,
@@ -131,22 +144,15 @@ fn majority_version(servers: &[Server]) -> Option<String> {
     most.map(|(version, _)| version.to_owned())
 }
 
+/// Returns the version to roll out. In order of precedence, that is `spec.version`, the version pinned in storage, or
+/// the announced version. If that version was rejected, the served version stays.
 fn target(inputs: &RolloutInputs<'_>, bad: &[BadVersion], serving: Option<&str>) -> Option<String> {
-    let is_bad = |version: &str| bad.iter().any(|it| it.version == version);
-    if let Some(pin) = inputs.pin {
-        return if is_bad(pin) { serving.map(str::to_owned) } else { Some(pin.to_owned()) };
-    }
-    let report = || inputs.servers.iter().filter_map(|server| server.report.as_ref());
-    // Servers poll the announcement at different times. Version names sort by age.
-    let pinned = report().filter_map(|report| report.pinned.as_deref()).max();
-    let announced = pinned.or_else(|| report().filter_map(|report| report.announced.as_deref()).max());
-    let is_marked = |version: &str| report().any(|report| report.bad.contains(version));
-    let announced = announced.filter(|version| !is_bad(version) && (pinned.is_some() || !is_marked(version)));
     // If no server responds, for example because the version crashes them, the rollout is still in effect.
-    let all_unreachable = report().next().is_none();
-    let in_progress = inputs.before.rollout.as_ref().map(|rollout| rollout.version.as_str());
-    let in_progress = in_progress.filter(|version| all_unreachable && !is_bad(version));
-    announced.or(in_progress).or(serving).map(str::to_owned)
+    let all_unreachable = inputs.servers.iter().all(|server| server.report.is_none());
+    let in_progress =
+        inputs.before.rollout.as_ref().filter(|_| all_unreachable).map(|rollout| rollout.version.as_str());
+    let wanted = inputs.pin.or_else(|| latest_announcement(inputs.servers)?.selected()).or(in_progress);
+    wanted.filter(|version| bad.iter().all(|it| it.version != *version)).or(serving).map(str::to_owned)
 }
 
 fn start(inputs: &RolloutInputs<'_>, version: &str, from: &str) -> RolloutStatus {
@@ -204,14 +210,13 @@ fn advance(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Decisi
     let canaries = canaries(inputs);
     let enter_phase =
         |rollout: &mut RolloutStatus, phase| (rollout.phase, rollout.since) = (phase, inputs.now.to_string());
-    // Servers download an unannounced version only when they are asked to serve it.
+    // Older servers download an unannounced version only when they are asked to serve it.
     let is_announced = inputs
         .servers
         .iter()
         .any(|server| server.report.as_ref().is_some_and(|report| report.announced.as_deref() == Some(&version)));
-    if rollout.phase == Phase::Preparing
-        && (!is_announced || canaries.iter().all(|server| server.is_prepared(&version)))
-    {
+    let can_switch = |server: &&Server| server.is_prepared(&version) || !(is_announced || server.is_owned());
+    if rollout.phase == Phase::Preparing && canaries.iter().all(can_switch) {
         enter_phase(&mut rollout, Phase::Canary);
     }
     let canaries_serve = canaries.iter().all(|server| server.serves(&version) && server.ready);
@@ -242,7 +247,8 @@ fn advance(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Decisi
     } else {
         ACTIVE_POLL_INTERVAL
     };
-    Decision { switch, rollout: Some(rollout), requeue_after: Some(requeue_after), ..decision }
+    let updated = targets.iter().map(|server| server.pod.clone()).collect();
+    Decision { updated, switch, rollout: Some(rollout), requeue_after: Some(requeue_after), ..decision }
 }
 
 fn fail(inputs: &RolloutInputs<'_>, rollout: RolloutStatus, failure: BadVersion, mut decision: Decision) -> Decision {
@@ -381,6 +387,10 @@ fn failure(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> Option<BadVer
     let bad = |reason: &str, message: String| {
         Some(BadVersion { version: version.to_owned(), reason: reason.to_owned(), message })
     };
+    // The schema of `spec.version` also accepts names that no version can have, such as those with extra zeros.
+    if let Err(error) = version.parse::<VersionId>() {
+        return bad(reason::VERSION_NOT_FOUND, error.to_string());
+    }
     for server in inputs.servers {
         let error = server.report.as_ref().and_then(|report| report.last_error.as_ref());
         if let Some(error) = error.filter(|error| error.is_permanent && error.version.as_deref() == Some(version)) {

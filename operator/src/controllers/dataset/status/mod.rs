@@ -1,5 +1,7 @@
 //! Computes the status and conditions of a BatchDataset.
 
+mod freshness;
+
 use std::collections::BTreeMap;
 
 use crd::{
@@ -7,11 +9,12 @@ use crd::{
     ConditionType::{Degraded, Paused, Progressing, Ready, SourceBuilt},
     Phase, RolloutStatus, ServerStatus, StorageLocation, reason,
 };
+use jiff::Timestamp;
 
 use super::{
-    build::{FAILED, RUNNING, SUCCEEDED},
+    build::{FAILED, RUNNING, SUCCEEDED, next_build_time, schedule_of},
     names::REDIS_PORT,
-    observed::{Server, ServerReport},
+    observed::{Server, ServerReport, latest_announcement},
     rollout::Decision,
 };
 use crate::runtime::{conditions::ConditionUpdate, pods};
@@ -39,6 +42,7 @@ pub(crate) struct StatusInputs<'a> {
     /// The API server's reason why the volumes cannot be expanded.
     pub(crate) resize_error: Option<&'a str>,
     pub(crate) before: &'a BatchDatasetStatus,
+    pub(crate) now: Timestamp,
 }
 
 pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<ConditionUpdate>) {
@@ -53,6 +57,8 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<Cond
     let sum =
         |value_of: fn(&ServerReport) -> Option<i64>| sum(servers, serving.as_deref(), inputs.spec.shards, value_of);
     let bytes = sum(|report| report.bytes).or(built.and_then(|build| build.bytes)).or(same.and_then(|it| it.bytes));
+    let built_time = freshness::built_time(inputs);
+    let format_time = |time: Timestamp| format!("{time:.0}");
     let status = BatchDatasetStatus {
         observed_generation: inputs.generation,
         serving_version: serving.clone(),
@@ -61,6 +67,9 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (BatchDatasetStatus, Vec<Cond
         bad_versions: decision.bad.clone(),
         rollout: decision.rollout.clone(),
         build: inputs.build.clone(),
+        next_build_time: inputs.build.as_ref().and_then(|build| next_build_time(inputs.spec, build)).map(format_time),
+        built_time: built_time.map(format_time),
+        stale_time: built_time.and_then(|built| freshness::stale_time(inputs.spec, built)).map(format_time),
         keys: sum(|report| Some(report.keys)).or(same.and_then(|it| it.keys)),
         bytes,
         servers: Some(format!("{good}/{all}")),
@@ -167,7 +176,9 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
             ),
         },
         // A build that just finished is announced, and servers will see it shortly.
-        (None, Some(build)) if build.phase == RUNNING || (build.phase == SUCCEEDED && was_building(inputs)) => {
+        (None, Some(build))
+            if build.phase == RUNNING || (build.phase == SUCCEEDED && !build.unchanged && was_building(inputs)) =>
+        {
             ConditionUpdate::yes(
                 Progressing,
                 reason::BUILDING,
@@ -189,6 +200,9 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
     let switch_errors = inputs.switch_errors.iter().next();
     let degraded = match (&problem, rejected_version(inputs), switch_errors) {
         (Some((cause, message)), ..) => ConditionUpdate::yes(Degraded, cause, message.clone()),
+        _ if let Err(error) = schedule_of(inputs.spec) => {
+            ConditionUpdate::yes(Degraded, reason::INVALID_SPEC, format!("spec.build.schedule is invalid: {error}"))
+        }
         _ if source_built.reason == reason::BUILD_FAILED => {
             ConditionUpdate::yes(Degraded, reason::BUILD_FAILED, source_built.message.clone())
         }
@@ -220,7 +234,7 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
         true => ConditionUpdate::yes(Paused, reason::PAUSED_BY_SPEC, "spec.paused is true; the servers keep serving"),
         false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
     };
-    vec![ready, progressing, degraded, paused, source_built]
+    vec![ready, progressing, degraded, paused, source_built, freshness::condition(inputs, status)]
 }
 
 fn was_building(inputs: &StatusInputs<'_>) -> bool {
@@ -256,8 +270,7 @@ fn source_condition(build: Option<&BuildStatus>) -> ConditionUpdate {
 
 /// Returns the pinned or announced version if it was rejected.
 fn rejected_version<'a>(inputs: &'a StatusInputs<'_>) -> Option<&'a BadVersion> {
-    let announced = || inputs.servers.iter().filter_map(|server| server.report.as_ref()?.announced.as_deref()).max();
-    let wanted = inputs.spec.pin().or_else(announced)?;
+    let wanted = inputs.spec.pin().or_else(|| latest_announcement(inputs.servers)?.selected())?;
     inputs.decision.bad.iter().find(|bad| bad.version == wanted)
 }
 

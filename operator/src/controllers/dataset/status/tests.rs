@@ -1,3 +1,4 @@
+use crd::ConditionType::Fresh;
 
 use super::*;
 use crate::controllers::dataset::observed::{ServerReport, VersionError};
@@ -27,7 +28,7 @@ fn summarize(
     (status, updates.into_iter().map(formatted).collect::<Vec<_>>().join(" "))
 }
 
-/// Errors from Kubernetes, and the previous status.
+/// Errors from Kubernetes, the previous status, and the inputs that determine freshness.
 #[derive(Default)]
 struct Problems<'a> {
     servers: Option<&'a str>,
@@ -35,6 +36,9 @@ struct Problems<'a> {
     resize_error: Option<&'a str>,
     in_progress: Option<(&'static str, &'static str)>,
     before: BatchDatasetStatus,
+    schedule: Option<&'a str>,
+    max_age: Option<&'a str>,
+    now: Timestamp,
 }
 
 /// Like the function above, with all messages.
@@ -47,8 +51,9 @@ fn evaluate(
     let source = serde_json::json!({
         "storage": {"url": "s3://in/rows.csv", "credentialsSecret": {"name": "of-rows"}}, "format": "csv", "key": "k"
     });
+    let build_spec = serde_json::json!({"schedule": problem.schedule});
     let versions = serde_json::json!({"url": "s3://facts/p", "credentialsSecret": {"name": "keys"}});
-    let spec = serde_json::json!({"versions": versions, "source": source, "shards": 2});
+    let spec = serde_json::json!({"versions": versions, "source": source, "shards": 2, "build": build_spec, "maxAge": problem.max_age});
     let spec: BatchDatasetSpec = serde_json::from_value(spec).unwrap();
     let inputs = StatusInputs {
         spec: &spec,
@@ -65,6 +70,7 @@ fn evaluate(
         staged: false,
         in_progress: problem.in_progress,
         before: &problem.before,
+        now: problem.now,
     };
     status(&inputs)
 }
@@ -88,8 +94,8 @@ fn serving_dataset_is_ready_and_counts_each_shard_once() {
     let (status, conditions) = summarize(&servers, &serving(A), None, None);
     assert_eq!((status.keys, status.servers.as_deref()), (Some(20), Some("4/4")));
     assert_eq!(status.address.as_deref(), Some("redis://p-kv.team.svc:6379"));
-    let expected =
-        "Ready+AsExpected Progressing-AsExpected Degraded-AsExpected Paused-AsExpected SourceBuilt+NotConfigured";
+    let expected = "Ready+AsExpected Progressing-AsExpected Degraded-AsExpected Paused-AsExpected SourceBuilt+NotConfigured \
+         Fresh+NotConfigured";
     assert_eq!(conditions, expected);
 }
 
@@ -148,7 +154,7 @@ fn failed_build_degrades_a_serving_dataset() {
     let (_, conditions) = summarize(&[server(0, Some(A), true)], &serving(A), Some(build), None);
     assert!(conditions.starts_with("Ready+AsExpected"), "{conditions}");
     assert!(
-        conditions.contains("Degraded+BuildFailed") && conditions.ends_with("SourceBuilt-BuildFailed"),
+        conditions.contains("Degraded+BuildFailed") && conditions.contains("SourceBuilt-BuildFailed"),
         "{conditions}"
     );
 }
@@ -262,4 +268,70 @@ fn server_errors_appear_in_the_status() {
     failing.report.as_mut().unwrap().last_error = Some(error);
     let (status, _) = summarize(&[failing], &Decision::default(), None, None);
     assert_eq!(status.replicas[0].error.as_deref(), Some("chunk 3 is wrong"));
+}
+
+/// Returns the given hour of a day in January 2027. The first day is a Friday.
+fn january(day: u8, hour: u8) -> Timestamp {
+    format!("2027-01-{day:02}T{hour:02}:00:00Z").parse().unwrap()
+}
+
+fn server_with_build_time(built_at: Timestamp) -> [Server; 1] {
+    let mut server = server(0, Some(A), true);
+    server.report.as_mut().unwrap().built_at = Some(built_at);
+    [server]
+}
+
+#[test]
+fn dataset_is_stale_after_max_age_or_two_scheduled_builds() {
+    for (schedule, max_age, stale) in [
+        (Some("0 3 * * *"), None, january(3, 15)),
+        (Some("0 3 * * mon-fri"), None, january(5, 15)),
+        (Some("@hourly"), Some("30h"), january(2, 10)),
+        (None, Some("30h"), january(2, 10)),
+    ] {
+        let servers = server_with_build_time(january(1, 4));
+        let at =
+            |now| evaluate(&servers, &serving(A), None, &Problems { schedule, max_age, now, ..Problems::default() });
+        let (status, updates) = at(stale - jiff::SignedDuration::from_secs(1));
+        assert_eq!((status.stale_time, find(&updates, Fresh).0), (Some(stale.to_string()), Some(true)), "{schedule:?}");
+        assert_eq!(find(&at(stale).1, Fresh).1, "Stale", "{schedule:?}");
+    }
+}
+
+#[test]
+fn stale_dataset_names_the_cause() {
+    let late = Problems { schedule: Some("@daily"), now: january(9, 0), ..Problems::default() };
+    let mut servers = server_with_build_time(january(1, 4));
+    let cause = |servers: &[Server], decision: &Decision, phase: &str| {
+        let build = BuildStatus { phase: phase.into(), unchanged: phase == SUCCEEDED, ..BuildStatus::default() };
+        let (_, updates) = evaluate(servers, decision, Some(build), &late);
+        assert_eq!((find(&updates, Fresh).0, find(&updates, Ready).0), (Some(false), Some(true)));
+        find(&updates, Fresh).2.to_owned()
+    };
+    assert!(cause(&servers, &serving(A), SUCCEEDED).contains("the source has not changed"));
+    assert!(cause(&servers, &serving(A), FAILED).contains("the last build failed"));
+    servers[0].report.as_mut().unwrap().announced = Some(B.into());
+    let rejected = Decision { bad: vec![BadVersion { version: B.into(), ..BadVersion::default() }], ..serving(A) };
+    assert!(cause(&servers, &rejected, SUCCEEDED).contains("was rejected"));
+    servers[0].report.as_mut().unwrap().pinned = Some(A.into());
+    assert!(cause(&servers, &rejected, SUCCEEDED).contains("pinned in storage"));
+}
+
+#[test]
+fn build_time_is_remembered_while_no_server_responds() {
+    let mut problems = Problems { max_age: Some("1h"), now: january(9, 0), ..Problems::default() };
+    let silent = [Server::default()];
+    assert_eq!(find(&evaluate(&silent, &serving(A), None, &problems).1, Fresh).0, None);
+    problems.before = evaluate(&server_with_build_time(january(1, 4)), &serving(A), None, &problems).0;
+    assert_eq!(find(&evaluate(&silent, &serving(A), None, &problems).1, Fresh).0, Some(false));
+    assert_eq!(find(&evaluate(&silent, &serving(B), None, &problems).1, Fresh).0, None);
+}
+
+#[test]
+fn invalid_schedule_degrades_a_serving_dataset() {
+    let problems = Problems { schedule: Some("0 24 * * *"), ..Problems::default() };
+    let (_, updates) = evaluate(&server_with_build_time(january(1, 4)), &serving(A), None, &problems);
+    let (_, reason, message) = find(&updates, Degraded);
+    assert!(reason == "InvalidSpec" && message.contains("not a valid hour"), "{message}");
+    assert_eq!((find(&updates, Ready).0, find(&updates, Fresh).0), (Some(true), Some(false)));
 }

@@ -1,5 +1,7 @@
 //! Rollout scenarios with servers that follow or ignore instructions.
 
+mod owned;
+
 use super::*;
 use crate::controllers::dataset::observed::{ServerReport, VersionError};
 
@@ -22,6 +24,7 @@ impl Scenario {
     fn new(count: u16) -> Self {
         let server = |ordinal: u16| Server {
             pod: format!("kv-{ordinal}"),
+            uid: Some(format!("uid-{ordinal}")),
             shard: 0,
             ready: true,
             terminating: false,

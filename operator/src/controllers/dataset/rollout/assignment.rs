@@ -1,0 +1,75 @@
+//! Turns a rollout decision into the assignment that owned servers obey.
+//!
+//! The default is always the version that has completed its rollout. Only pods with an override serve a newer one, and
+//! overrides are keyed by pod UID. A new or replaced pod therefore never starts with an untested or rejected version,
+//! whether or not the operator is running.
+
+use std::collections::BTreeMap;
+
+use crd::{BatchDatasetStatus, Phase};
+use jiff::Timestamp;
+use kv_admin::{Assignment, Selection};
+
+use super::Decision;
+use crate::controllers::dataset::observed::Server;
+
+/// Returns the assignment for a dataset that has none, as after an upgrade from an older operator. It must be stored
+/// before pods are replaced, so that they resume serving without waiting for the operator.
+pub(crate) fn initial_assignment(owner: &str, status: &BatchDatasetStatus, now: Timestamp) -> Option<Assignment> {
+    let decision = Decision { serving: Some(status.serving_version.clone()?), ..Decision::default() };
+    next_assignment(owner, &decision, &[], None, now)
+}
+
+/// Returns the assignment that carries out `decision`, or `known` while there is no version to assign.
+///
+/// The generation changes only if the assignment does, or if a server would refuse it.
+pub(crate) fn next_assignment(
+    owner: &str,
+    decision: &Decision,
+    servers: &[Server],
+    known: Option<&Assignment>,
+    now: Timestamp,
+) -> Option<Assignment> {
+    let Some((default, overrides)) = selections(decision, servers) else { return known.cloned() };
+    let generation = known.map_or(0, |known| known.generation);
+    let mut next = Assignment { owner: owner.to_owned(), generation, default, servers: overrides };
+    let conflicts = servers.iter().filter_map(|server| {
+        let accepted = server.report.as_ref()?.desired.as_ref()?;
+        let is_current = accepted.owner == owner && accepted.generation >= generation;
+        (is_current && *accepted != next.desired_for(server.uid.as_deref())).then_some(accepted.generation)
+    });
+    let highest_conflict = conflicts.max();
+    if known != Some(&next) || highest_conflict.is_some() {
+        // The clock keeps generations increasing if the ConfigMap is lost while servers are down.
+        let clock = u64::try_from(now.as_millisecond()).unwrap_or(0);
+        next.generation = highest_conflict.unwrap_or(generation).saturating_add(1).max(clock);
+    }
+    Some(next)
+}
+
+/// Returns the default selection and the overrides by pod UID.
+fn selections(decision: &Decision, servers: &[Server]) -> Option<(Selection, BTreeMap<String, Selection>)> {
+    let serve = decision.serving.as_deref().or_else(|| first_version(decision, servers))?.parse().ok()?;
+    let mut default = Selection { serve: Some(serve), ..Selection::default() };
+    let Some(rollout) = decision.rollout.as_ref().filter(|rollout| rollout.phase != Phase::RollingBack) else {
+        return Some((default, BTreeMap::new()));
+    };
+    let (version, is_stopped) = (rollout.version.parse().ok(), rollout.phase == Phase::Stopped);
+    default.prepare = version.filter(|_| !is_stopped);
+    // A stopped rollout leaves each server as it is.
+    let is_updated = |server: &&Server| {
+        if is_stopped { server.serves(&rollout.version) } else { decision.updated.contains(&server.pod) }
+    };
+    let updated = Selection { serve: version, prepare: None, fallback: Some(serve) };
+    let overrides = servers.iter().filter(is_updated).filter_map(|server| Some((server.uid.clone()?, updated)));
+    Some((default, overrides.collect()))
+}
+
+/// Returns the version for a dataset that serves nothing yet, and so needs no rollout.
+///
+/// Servers with volumes from a deleted resource may be about to resume their version. That version is then adopted, and
+/// the target gets a rollout.
+fn first_version<'a>(decision: &'a Decision, servers: &[Server]) -> Option<&'a str> {
+    let is_resuming = servers.iter().any(|server| server.report.as_ref().is_some_and(|report| report.is_opening));
+    decision.target.as_deref().filter(|_| !is_resuming)
+}

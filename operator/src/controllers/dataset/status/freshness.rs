@@ -1,0 +1,79 @@
+//! Decides whether a dataset is stale, and names the likely cause.
+//!
+//! Only the build time of the served version counts. A stopped upstream job, failing builds, rejected versions and a
+//! forgotten pin all keep that time from advancing, whereas skipped builds would hide the first of these.
+
+use crd::{BatchDatasetSpec, BatchDatasetStatus, ConditionType::Fresh, reason};
+use jiff::Timestamp;
+
+use super::{StatusInputs, rejected_version};
+use crate::{
+    controllers::dataset::{
+        build::{FAILED, RUNNING, schedule_of},
+        observed::latest_announcement,
+    },
+    runtime::conditions::ConditionUpdate,
+};
+
+/// Returns the build time of the served version, which is remembered while no server responds.
+pub(super) fn built_time(inputs: &StatusInputs<'_>) -> Option<Timestamp> {
+    let version = inputs.decision.serving.as_deref()?;
+    let mut servers = inputs.servers.iter().filter(|server| server.serves(version));
+    let before = Some(inputs.before).filter(|before| before.serving_version.as_deref() == Some(version));
+    let remembered = || before?.built_time.as_ref()?.parse().ok();
+    servers.find_map(|server| server.report.as_ref()?.built_at).or_else(remembered)
+}
+
+/// Returns the time from which a version is stale, or `None` if the spec sets no limit.
+pub(super) fn stale_time(spec: &BatchDatasetSpec, built: Timestamp) -> Option<Timestamp> {
+    if let Some(max_age) = &spec.max_age {
+        return built.checked_add(max_age.duration().ok()?).ok();
+    }
+    // Count scheduled times instead of intervals, so that the weekend of a weekday schedule is not a delay.
+    let schedule = schedule_of(spec).ok()??;
+    let second = schedule.next_after(schedule.next_after(built)?)?;
+    // The second build and its rollout get half of the time until the third.
+    second.checked_add(schedule.next_after(second)?.duration_since(second) / 2).ok()
+}
+
+pub(super) fn condition(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus) -> ConditionUpdate {
+    let spec = inputs.spec;
+    if spec.max_age.is_none() && schedule_of(spec) == Ok(None) {
+        return ConditionUpdate::yes(
+            Fresh,
+            reason::NOT_CONFIGURED,
+            "neither spec.maxAge nor spec.build.schedule is set",
+        );
+    }
+    let (Some(version), Some(built)) = (&status.serving_version, built_time(inputs)) else {
+        let message = "no server has reported a version yet".to_owned();
+        return ConditionUpdate { condition: Fresh, status: None, reason: reason::NO_VERSION, message };
+    };
+    let age = format!("version {version} was built at {built:.0}");
+    match stale_time(spec, built) {
+        Some(stale) if inputs.now < stale => ConditionUpdate::yes(Fresh, reason::AS_EXPECTED, age),
+        Some(stale) => {
+            let message = format!("{age} and has been stale since {stale:.0}: {}", cause(inputs));
+            ConditionUpdate::no(Fresh, reason::STALE, message)
+        }
+        None => ConditionUpdate::no(Fresh, reason::INVALID_SPEC, "spec.build.schedule or spec.maxAge is invalid"),
+    }
+}
+
+fn cause(inputs: &StatusInputs<'_>) -> &'static str {
+    let is_pinned = latest_announcement(inputs.servers).is_some_and(|report| report.pinned.is_some());
+    match &inputs.build {
+        _ if inputs.spec.paused => "spec.paused is true",
+        _ if inputs.spec.pin().is_some() => "spec.version pins a version; set it to latest",
+        _ if is_pinned => "a version is pinned in storage; run `dragnet dataset unpin`",
+        Some(build) if build.phase == FAILED => "the last build failed; see status.build.error",
+        _ if rejected_version(inputs).is_some() => "the newest version was rejected; see status.badVersions",
+        _ if inputs.decision.rollout.is_some() => "a rollout has not completed; see status.rollout",
+        Some(build) if build.phase == RUNNING => "a build is running; see status.build",
+        Some(build) if build.unchanged => {
+            "the source has not changed; check the job that writes it, or raise spec.maxAge"
+        }
+        Some(_) => "no newer version has been announced; check spec.build.schedule",
+        None => "no newer version has been announced; check the job that builds the versions",
+    }
+}

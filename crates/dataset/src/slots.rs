@@ -90,4 +90,34 @@ mod tests {
         let mut tagged = SlotHasher::new("{files}:");
         assert_eq!(tagged.slot(b"a"), tagged.slot(b"b"));
     }
+
+    #[test]
+    fn published_vectors_match_the_shard_function() {
+        #[derive(Debug, Deserialize)]
+        struct Vector {
+            prefix: String,
+            key_hex: String,
+            slot: u16,
+            shards: u16,
+            shard: u16,
+        }
+        let vectors: Vec<Vector> = serde_json::from_str(include_str!("../testdata/shard-vectors.json")).unwrap();
+        assert!(!vectors.is_empty());
+        for vector in vectors {
+            let slot = SlotHasher::new(&vector.prefix).slot(&hex::decode(&vector.key_hex).unwrap());
+            assert_eq!(slot, vector.slot, "{vector:?}");
+            assert!(SlotRange::for_shard(vector.shard, vector.shards).contains(slot), "{vector:?}");
+        }
+    }
+
+    #[test]
+    fn published_formula_matches_the_slot_ranges() {
+        for shards in 1..=MAX_SHARDS {
+            let formula = |slot: u16| ((u32::from(slot) + 1) * u32::from(shards) - 1) / u32::from(HASH_SLOTS);
+            for index in 0..shards {
+                let SlotRange { first, last } = SlotRange::for_shard(index, shards);
+                assert_eq!([formula(first), formula(last)], [u32::from(index); 2], "{shards} shards");
+            }
+        }
+    }
 }

@@ -76,6 +76,8 @@ impl Dataset {
         let build = Build {
             name: Name::new(NAME).context("invalid dataset name")?,
             sources: vec![SourceFile::new(path, Format::Jsonl)],
+            listing: None,
+            partitioned: false,
             key: "sha256".to_owned(),
             value: Value::Json,
             shards: SHARDS,

@@ -134,6 +134,8 @@ fn build(dir: &Path, name: &str, pairs: &[&Pair]) -> String {
     let build = Build {
         name: Name::new(name).unwrap(),
         sources: vec![SourceFile::new(source, Format::Parquet)],
+        listing: None,
+        partitioned: false,
         key: "key".to_owned(),
         value: Value::Column("value".to_owned()),
         shards: 2,
@@ -152,7 +154,7 @@ fn build(dir: &Path, name: &str, pairs: &[&Pair]) -> String {
 }
 
 /// Sends an HTTP GET and returns the full response, or `None` if the request fails.
-fn get(port: u16, path: &str) -> Option<String> {
+pub(crate) fn get(port: u16, path: &str) -> Option<String> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
     let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
     stream.write_all(request.as_bytes()).ok()?;

@@ -10,14 +10,12 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use client::storage::missing_dir;
+use dataset::build::{is_tool_metadata, list_files};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
 use store::Store;
 
-use super::{
-    NewDirsGuard,
-    sources::{is_tool_metadata, list_files},
-};
+use super::NewDirsGuard;
 use crate::{
     commands::Context,
     render::{bytes, plural},

@@ -9,7 +9,6 @@ mod progress;
 mod prune;
 mod server;
 mod show;
-mod sources;
 mod verify;
 
 use std::{

@@ -28,6 +28,7 @@ impl Bar {
     pub(super) fn step(&self, step: BuildProgress) {
         let in_bytes = |done, total| format!("{} of {}", bytes(done), bytes(total));
         let (stage, done, total, text) = match step {
+            BuildProgress::Download { done, total } => ("fetching", done, total, in_bytes(done, total)),
             BuildProgress::Read { done, total } => ("reading", done, total, in_bytes(done, total)),
             BuildProgress::Write { done, total } => {
                 ("sorting", done, total, format!("{} of {} rows", count(done), count(total)))

@@ -5,9 +5,9 @@
 //! machine 1 ──► builds/<id>/shard-0001/… and .json ├──► finish: sequence number, copies, manifest ──► versions/<version>/
 //! …                                                ┘
 //! ```
-//! Each machine reads the whole source and keeps only its shard's rows, since reading is cheap compared with sorting
-//! and writing. The version's path depends on the content of all shards, so the shards are uploaded to a temporary
-//! path, and the final step copies them within object storage.
+//! Each machine reads only its own directory of a partitioned source. It reads all of any other source, and keeps only
+//! its shard's rows. The version's path depends on the content of all shards, so the shards are uploaded to a
+//! temporary path, and the final step copies them within object storage.
 //!
 //! Every step is idempotent and can be retried on any machine: the same build ID yields the same version. A machine
 //! that was presumed dead may still be running, so the first writer of each object wins.
@@ -16,20 +16,15 @@ use std::{fmt, pin::pin, slice, str::FromStr, sync::Arc};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
-use serde_json::json;
 use store::Store;
-use types::Timestamp;
 
 use super::{
-    Build, Built, Error, ProgressFn, cancellable,
-    publish::{announce, clean_up, new_manifest, put_manifest, upload},
+    Build, Error, Part, ProgressFn, cancellable,
+    publish::{clean_up, upload},
     shards::WrittenShards,
+    unchanged::input_of,
 };
-use crate::{
-    ContentDigest, Manifest, Repository, VersionId, layout,
-    manifest::{Builder, ShardEntry},
-    random::random_id,
-};
+use crate::{Repository, VersionId, layout, random::random_id};
 
 /// The ID of a distributed build, unique within its dataset: 1 to 63 lowercase letters, digits and dashes. The caller
 /// chooses it.
@@ -42,32 +37,10 @@ pub struct BuildIdError {
     text: String,
 }
 
-/// A completed shard of a distributed build.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Part {
-    pub entry: ShardEntry,
-    /// Number of source rows in this shard, including dropped duplicates.
-    pub rows: u64,
-    /// Digest of all source rows as this machine read them. Absent in parts written by older releases.
-    #[serde(default)]
-    source: Option<ContentDigest>,
-    /// The attempt that wrote the files. Two attempts at the same shard do not produce identical bytes.
-    attempt: String,
-}
-
-/// The manifest values, such as the sequence number, that the first call of [`Build::finish`] chose for a build. The
-/// rest of the manifest is deterministic.
+/// The record of a finished build.
 #[derive(Debug, Serialize, Deserialize)]
-struct FinishPlan {
-    sequence: u32,
-    parent: Option<VersionId>,
-    now: Timestamp,
-    builder: Builder,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-struct Finished {
-    version: VersionId,
+pub(super) struct Finished {
+    pub(super) version: VersionId,
 }
 
 impl Build {
@@ -83,20 +56,21 @@ impl Build {
         on_progress: ProgressFn,
         stop: impl Future<Output = ()>,
     ) -> Result<Part, Error> {
+        self.check_options()?;
         if shard >= self.shards {
             return Err(Error::NoSuchShard { shard, total: self.shards });
         }
         let store = repository.store();
         let mut stop = pin!(stop);
-        if let Some(part) = cancellable(stop.as_mut(), read_part(store, id, shard)).await? {
+        if let Some(part) = cancellable(stop.as_mut(), self.existing_part(shard, id, repository)).await? {
             return Ok(part);
         }
         let dir = self.create_temp_dir(repository)?;
         let build = Arc::new(self);
-        let (WrittenShards { shards, rows, source }, dir) =
+        let (WrittenShards { shards, rows, source, source_bytes_read }, dir) =
             cancellable(stop.as_mut(), build.prepare(Some(shard), dir, &on_progress)).await?;
         let entry = shards.into_iter().next().ok_or(Error::Panicked)?;
-        let uploaded_part = Part { entry, rows, source: Some(source), attempt: random_id() };
+        let uploaded_part = Part { source, ..build.new_part(entry, rows, random_id()) };
         let key = |shard, name: &str| layout::part_file(&id.0, shard, &uploaded_part.attempt, name);
         let uploaded = upload(store, slice::from_ref(&uploaded_part.entry), dir.path(), key, &on_progress, stop).await;
         // Removing many files can block.
@@ -115,107 +89,61 @@ impl Build {
         }
         // If the build finished meanwhile, its cleanup has already run and missed these files.
         if matches!(store.size(&layout::finished(&id.0)).await, Ok(Some(_))) {
-            clean_up(store, &layout::build(&id.0)).await;
+            id.discard_parts(repository).await;
         }
-        Ok(existing.unwrap_or(uploaded_part))
+        let part = existing.unwrap_or(uploaded_part);
+        build.check_part(id, &part)?;
+        Ok(Part { source_bytes_read, ..part })
     }
 
-    /// Assembles the uploaded shards into a version. Repeated calls return the same version.
-    ///
-    /// Returns [`Error::PartMissing`] if a shard has not been built.
-    pub async fn finish(self, id: &BuildId, repository: &Repository) -> Result<Built, Error> {
-        let store = repository.store();
-        let (key, should_announce) = (layout::finished(&id.0), self.announce);
-        let manifest = match read_json(store, &key).await? {
-            Some(Finished { version }) => repository.manifest(&version).await?,
-            None => match self.assemble(id, repository).await {
-                Ok(manifest) => {
-                    store.put(&key, to_json(&Finished { version: manifest.version })).await?;
-                    manifest
-                }
-                // Another machine may have finished meanwhile and removed the parts.
-                Err(error) => match read_json(store, &key).await {
-                    Ok(Some(Finished { version })) => repository.manifest(&version).await?,
-                    _ => return Err(error),
-                },
-            },
-        };
-        let announced = if should_announce { Some(announce(repository, manifest.version).await?) } else { None };
-        clean_up(store, &layout::build(&id.0)).await;
-        Ok(Built { manifest, announced })
-    }
-
-    async fn assemble(self, id: &BuildId, repository: &Repository) -> Result<Manifest, Error> {
-        let store = repository.store();
-        let (mut shards, mut attempts, mut rows, mut source) = (Vec::new(), Vec::new(), 0, None);
-        for shard in 0..self.shards {
-            let missing = || Error::PartMissing { build: id.clone(), shard, total: self.shards };
-            let part = read_part(store, id, shard).await?.ok_or_else(missing)?;
-            if let Some(digest) = part.source
-                && *source.get_or_insert(digest) != digest
-            {
-                return Err(Error::SourcesDiffer { build: id.clone(), shard });
-            }
-            rows += part.rows;
-            shards.push(part.entry);
-            attempts.push(part.attempt);
+    /// Returns the shard if an earlier attempt has built it. Fails if that attempt had a different input.
+    async fn existing_part(&self, shard: u16, id: &BuildId, repository: &Repository) -> Result<Option<Part>, Error> {
+        if let Some(part) = read_part(repository.store(), id, shard).await? {
+            return self.check_part(id, &part).map(|()| Some(part));
         }
-        let content_digest: ContentDigest = shards.iter().map(|shard| shard.content_digest).sum();
-        let FinishPlan { sequence, parent, now, builder } = self.plan_finish(id, &content_digest, repository).await?;
-        let version = VersionId::new(sequence, &content_digest);
-        let build = Self { now, builder, ..self };
-        let manifest = new_manifest(
-            &build,
-            WrittenShards { shards, rows, source: source.unwrap_or_default() },
-            parent,
-            version,
-            content_digest,
-        );
-        for (shard, attempt) in manifest.shards.iter().zip(&attempts) {
-            for file in &shard.files {
-                let from = layout::part_file(&id.0, shard.index, attempt, &file.name);
-                store.copy(&from, &layout::file(version, shard.index, &file.name)).await?;
-            }
+        // Only the listing of a partitioned source is known to be the same on all machines.
+        let Some(input) = self.input_digest().filter(|_| self.partitioned) else { return Ok(None) };
+        let Some(version) = id.version(repository).await? else { return Ok(None) };
+        if input_of(repository, version).await? != Some(input) {
+            return Err(Error::BuildIdReused { build: id.clone(), version });
         }
-        put_manifest(repository, &manifest).await?;
-        Ok(manifest)
-    }
-
-    /// Allocates a sequence number, or reuses the one from an earlier attempt.
-    async fn plan_finish(
-        &self,
-        id: &BuildId,
-        digest: &ContentDigest,
-        repository: &Repository,
-    ) -> Result<FinishPlan, Error> {
-        let (store, key) = (repository.store(), layout::finish_plan(&id.0));
-        loop {
-            if let Some(plan) = read_json(store, &key).await? {
-                return Ok(plan);
-            }
-            let parent = repository.announcement().await?.target();
-            let record = json!({ "builder": self.builder, "at_ms": self.now, "content_digest": digest, "build": id.0 });
-            let sequence = repository.reserve_sequence(&record.to_string()).await?;
-            let plan = FinishPlan { sequence, parent, now: self.now, builder: self.builder.clone() };
-            if store.put_new(&key, to_json(&plan)).await? {
-                return Ok(plan);
-            }
-        }
+        let entry = repository.manifest(&version).await?.shards.into_iter().nth(shard.into());
+        Ok(entry.map(|entry| {
+            let rows = entry.keys; // a partitioned source has no duplicates
+            self.new_part(entry, rows, String::new())
+        }))
     }
 }
 
-async fn read_part(store: &Store, id: &BuildId, shard: u16) -> Result<Option<Part>, Error> {
+impl BuildId {
+    pub(super) fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Returns the version that this build produced, or `None` if it has not finished.
+    pub async fn version(&self, repository: &Repository) -> Result<Option<VersionId>, Error> {
+        let finished: Option<Finished> = read_json(repository.store(), &layout::finished(&self.0)).await?;
+        Ok(finished.map(|finished| finished.version))
+    }
+
+    /// Removes the shards that were uploaded for this build. A failure is only logged.
+    pub async fn discard_parts(&self, repository: &Repository) {
+        clean_up(repository.store(), &layout::build(&self.0)).await;
+    }
+}
+
+pub(super) async fn read_part(store: &Store, id: &BuildId, shard: u16) -> Result<Option<Part>, Error> {
     let part: Option<Part> = read_json(store, &layout::part(&id.0, shard)).await?;
     Ok(part.filter(|part| part.entry.index == shard))
 }
 
-async fn read_json<T: DeserializeOwned>(store: &Store, key: &str) -> Result<Option<T>, Error> {
+pub(super) async fn read_json<T: DeserializeOwned>(store: &Store, key: &str) -> Result<Option<T>, Error> {
     let found = store.get_optional(key).await?;
     let parsed = found.map(|bytes| serde_json::from_slice(&bytes)).transpose();
     parsed.map_err(|source| Error::InvalidRecord { key: key.to_owned(), source })
 }
 
-fn to_json(record: &impl Serialize) -> Bytes {
+pub(super) fn to_json(record: &impl Serialize) -> Bytes {
     serde_json::to_vec(record).expect("strings and numbers always serialize").into()
 }
 

@@ -2,7 +2,7 @@
 
 use std::{fmt, io, path::PathBuf};
 
-use super::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
+use super::{ListError, MAX_KEY_BYTES, MAX_VALUE_BYTES, ParameterMismatch, listing::SHARD_COLUMN};
 use crate::repository;
 
 /// The location of a row in a source file. Rows are numbered from 1, excluding the header. In JSON Lines, a row is a
@@ -37,6 +37,22 @@ pub enum Error {
     #[error("duplicate key {} in {first}, and again in {second}; use --on-duplicate first or --on-duplicate last \
          to keep one", key.escape_ascii())]
     Duplicate { key: Vec<u8>, first: RowLocation, second: RowLocation },
+    #[error("duplicate key {} in {first}, and again in {second}; remove duplicates in the job that writes the \
+         source", key.escape_ascii())]
+    DuplicateInPartition { key: Vec<u8>, first: RowLocation, second: RowLocation },
+    #[error(
+        "--on-duplicate first and last cannot be used with --partitioned, because partitioning does not preserve \
+         the order of rows; remove duplicates in the job that writes the source"
+    )]
+    UnorderedDuplicates,
+    #[error(transparent)]
+    List(#[from] ListError),
+    #[error(
+        "the source changed during the build: {} was added, modified or removed; build again when the source is \
+         complete",
+        file.display()
+    )]
+    SourceChanged { file: PathBuf },
     #[error("the source has no rows; a version needs at least one key")]
     NoRows,
     #[error("failed to use {} for temporary files", path.display())]
@@ -61,6 +77,26 @@ pub enum Error {
          source changed; build again with a new build ID"
     )]
     SourcesDiffer { build: super::BuildId, shard: u16 },
+    #[error(
+        "the source changed during build {build}: shard {shard} was built from a different listing of files; build \
+         again with a new build ID"
+    )]
+    ListingsDiffer { build: super::BuildId, shard: u16 },
+    #[error(
+        "shard {shard} of build {build} was built with different options: {mismatch}; use the same options for all \
+         steps, or a new build ID"
+    )]
+    ParametersDiffer { build: super::BuildId, shard: u16, mismatch: ParameterMismatch },
+    #[error("shard {shard} of build {build} was built by a release without --partitioned; use a new build ID")]
+    PartNotPartitioned { build: super::BuildId, shard: u16 },
+    #[error("{file} was read for more than one shard of build {build}; build again with a new build ID")]
+    FileReadTwice { build: super::BuildId, file: String },
+    #[error("the shards of build {build} read {read} of the source's {listed} files; build again with a new build ID")]
+    FilesNotRead { build: super::BuildId, read: usize, listed: usize },
+    #[error(
+        "build {build} has already produced version {version} from a different source or options; use a new build ID"
+    )]
+    BuildIdReused { build: super::BuildId, version: crate::VersionId },
     #[error("failed to parse {key}")]
     InvalidRecord { key: String, source: serde_json::Error },
     #[error("there is no shard {shard}: the build has {total} shards, numbered from 0")]
@@ -80,6 +116,12 @@ pub enum RowError {
     EmptyKey,
     #[error("the key is null")]
     NullKey,
+    #[error(
+        "the row is in {SHARD_COLUMN}={found}, but its key \"{}\" belongs to shard {expected} of {shards} with the \
+         prefix {prefix:?}; check that --shards, --prefix and --key are those that the source was partitioned with",
+        key.escape_ascii()
+    )]
+    WrongPartition { key: Box<[u8]>, found: u16, expected: u16, shards: u16, prefix: Box<str> },
     #[error("the value is null")]
     NullValue,
     #[error("there is no column {column:?}; the row has {}", columns.join(", "))]

@@ -9,14 +9,20 @@
 
 mod distributed;
 mod error;
+mod finish;
+mod listing;
+mod parameters;
+mod part;
 mod publish;
 mod shards;
 mod sort;
 mod source;
+mod source_file;
+mod unchanged;
 
 use std::{
     collections::BTreeSet,
-    future,
+    fs, future,
     path::PathBuf,
     pin::{Pin, pin},
     sync::{
@@ -28,10 +34,15 @@ use std::{
 use tempfile::TempDir;
 use types::{Name, Timestamp};
 
-pub use distributed::{BuildId, BuildIdError, Part};
+pub use distributed::{BuildId, BuildIdError};
 pub use error::{Error, RowError, RowLocation};
+pub use listing::{ListError, Listing, RemoteObject, SourceSpec, is_tool_metadata, list_files};
+pub use parameters::ParameterMismatch;
+pub use part::Part;
 pub use publish::Built;
 pub use source::Format;
+pub use source_file::{PartitionColumn, SourceFile};
+pub use unchanged::Unchanged;
 
 use crate::{Manifest, Repository, layout, manifest::Builder};
 
@@ -49,6 +60,11 @@ pub struct Build {
     /// Source files, read in this order. The order determines which duplicate row [`OnDuplicate`] treats as the first
     /// or the last.
     pub sources: Vec<SourceFile>,
+    /// The listing that `sources` came from. It is needed to detect whether the source has changed.
+    pub listing: Option<Listing>,
+    /// Whether each source file holds only rows of its [`SourceFile::shard`]. [`Build::run_part`] then reads only the
+    /// files of its own shard.
+    pub partitioned: bool,
     pub key: String,
     pub value: Value,
     pub shards: u16,
@@ -68,57 +84,6 @@ pub struct Build {
     pub announce: bool,
     pub builder: Builder,
     pub now: Timestamp,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SourceFile {
-    pub path: PathBuf,
-    pub format: Format,
-    /// Partition columns that apply to all rows of the file.
-    pub partitions: Vec<PartitionColumn>,
-}
-
-/// A Hive-style partition column. Spark, Hive and data warehouses encode it in a directory name, such as
-/// `day=2026-12-01/`, and omit it from the files.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PartitionColumn {
-    pub name: String,
-    /// The value, or `None` for null.
-    pub value: Option<String>,
-}
-
-impl PartitionColumn {
-    /// Parses a `name=value` directory name, decoding percent escapes and Hive's null marker. Returns `None` for other
-    /// names.
-    pub fn parse(dir: &str) -> Option<Self> {
-        const NULL: &str = "__HIVE_DEFAULT_PARTITION__";
-        let (name, value) = dir.split_once('=').filter(|(name, _)| !name.is_empty())?;
-        Some(Self { name: percent_decode(name), value: (value != NULL).then(|| percent_decode(value)) })
-    }
-}
-
-fn percent_decode(text: &str) -> String {
-    let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
-    while let [first, after @ ..] = rest {
-        let escaped = after.get(..2).filter(|_| *first == b'%').and_then(|digits| hex::decode(digits).ok());
-        match escaped {
-            Some(byte) => {
-                bytes.extend(byte);
-                rest = &after[2..];
-            }
-            None => {
-                bytes.push(*first);
-                rest = after;
-            }
-        }
-    }
-    String::from_utf8(bytes).unwrap_or_else(|_| text.to_owned())
-}
-
-impl SourceFile {
-    pub fn new(path: PathBuf, format: Format) -> Self {
-        Self { path, format, partitions: Vec::new() }
-    }
 }
 
 /// The columns that form a key's value.
@@ -142,6 +107,8 @@ pub enum OnDuplicate {
 /// A progress report from a build.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BuildProgress {
+    /// Downloading the source files, in bytes.
+    Download { done: u64, total: u64 },
     /// Reading the source files, in bytes.
     Read { done: u64, total: u64 },
     /// Writing shards, in rows.
@@ -174,6 +141,7 @@ impl Build {
         on_progress: ProgressFn,
         stop: impl Future<Output = ()>,
     ) -> Result<Built, Error> {
+        self.check_options()?;
         let mut stop = pin!(stop);
         let parent = cancellable(stop.as_mut(), async { Ok(repository.announcement().await?.target()) }).await?;
         let dir = self.create_temp_dir(repository)?;
@@ -185,18 +153,50 @@ impl Build {
         built
     }
 
-    /// Reads and sorts the sources, then writes the shards to the local disk. If `only` is set, writes only that shard.
+    fn check_options(&self) -> Result<(), Error> {
+        if self.partitioned && self.on_duplicate != OnDuplicate::Error {
+            return Err(Error::UnorderedDuplicates);
+        }
+        Ok(())
+    }
+
+    /// Returns the files that are needed to build the shard `only`, or all shards, with their indexes in `sources`.
+    fn sources_for(&self, only: Option<u16>) -> impl Iterator<Item = (usize, &SourceFile)> {
+        let sources = self.sources.iter().enumerate();
+        sources.filter(move |(_, source)| source.shard.zip(only).is_none_or(|(shard, only)| shard == only))
+    }
+
+    /// Writes the shard `only`, or all shards, to the local disk. Fails if a partitioned source changed meanwhile.
     async fn prepare(
         self: &Arc<Self>,
         only: Option<u16>,
         dir: TempDir,
         on_progress: &ProgressFn,
     ) -> Result<(shards::WrittenShards, TempDir), Error> {
+        let written = self.write_shards(only, dir, on_progress).await;
+        let Some(listing) = self.listing.as_ref().filter(|_| self.partitioned) else { return written };
+        match (listing.check_unchanged().await, written) {
+            (Ok(()), written) => written,
+            // A change is also the likely cause of any error, such as a missing or truncated file.
+            (Err(error @ Error::SourceChanged { .. }), _) | (Err(error), Ok(_)) | (Err(_), Err(error)) => Err(error),
+        }
+    }
+
+    /// Downloads, reads and sorts the sources, then writes the shards.
+    async fn write_shards(
+        self: &Arc<Self>,
+        only: Option<u16>,
+        dir: TempDir,
+        on_progress: &ProgressFn,
+    ) -> Result<(shards::WrittenShards, TempDir), Error> {
+        listing::download(self, only, dir.path(), on_progress).await?;
         let stop = CancelGuard::default();
         let (build, cancelled, on_progress) = (Arc::clone(self), Arc::clone(&stop.0), Arc::clone(on_progress));
         // The thread owns the directory, so it is removed if the thread exits early.
         let prepared = tokio::task::spawn_blocking(move || {
             let sorted = sort::sort(&build, only, dir.path(), &on_progress, &cancelled)?;
+            let downloads = listing::download_dir(dir.path());
+            fs::remove_dir_all(&downloads).map_err(|source| Error::Temp { path: downloads, source })?;
             let written = shards::write(&build, only, sorted, dir.path(), &on_progress, &cancelled)?;
             Ok::<_, Error>((written, dir))
         });
@@ -236,21 +236,5 @@ impl Drop for CancelGuard {
 impl Built {
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parses_partition_directory_names() {
-        let column = |name: &str, value: Option<&str>| {
-            Some(PartitionColumn { name: name.to_owned(), value: value.map(str::to_owned) })
-        };
-        assert_eq!(PartitionColumn::parse("day=2026-12-01"), column("day", Some("2026-12-01")));
-        assert_eq!(PartitionColumn::parse("at=08%3A30=%C3%A9 100%"), column("at", Some("08:30=é 100%")));
-        assert_eq!(PartitionColumn::parse("day=__HIVE_DEFAULT_PARTITION__"), column("day", None));
-        assert_eq!((PartitionColumn::parse("older"), PartitionColumn::parse("=x")), (None, None));
     }
 }

@@ -24,6 +24,8 @@ pub struct Built {
     pub manifest: Manifest,
     /// The outcome of the announcement, or `None` if none was requested.
     pub announced: Option<AnnounceOutcome>,
+    /// Total size of the source files that this call read. It is 0 for [`Build::finish`].
+    pub source_bytes_read: u64,
 }
 
 /// Uploads and publishes a version. `stop` is ignored once the upload is complete.
@@ -36,10 +38,16 @@ pub(super) async fn publish(
     on_progress: &ProgressFn,
     stop: impl Future<Output = ()>,
 ) -> Result<Built, Error> {
-    let content_digest: ContentDigest = written.shards.iter().map(|shard| shard.content_digest).sum();
-    let record = json!({ "builder": build.builder, "at_ms": build.now, "content_digest": content_digest });
+    let WrittenShards { shards, rows, source_bytes_read, .. } = written;
+    let content_digest: ContentDigest = shards.iter().map(|shard| shard.content_digest).sum();
+    let record = json!({
+        "builder": build.builder,
+        "at_ms": build.now,
+        "content_digest": content_digest,
+        "input": build.input_digest(),
+    });
     let sequence = repository.reserve_sequence(&record.to_string()).await?;
-    let manifest = new_manifest(build, written, parent, VersionId::new(sequence, &content_digest), content_digest);
+    let manifest = new_manifest(build, shards, rows, parent, VersionId::new(sequence, &content_digest), content_digest);
     let (store, version) = (repository.store(), manifest.version);
     let key = |shard, name: &str| layout::file(version, shard, name);
     let mut published = upload(store, &manifest.shards, dir, key, on_progress, stop).await;
@@ -54,7 +62,7 @@ pub(super) async fn publish(
         true => Some(announce(repository, version).await?),
         false => None,
     };
-    Ok(Built { manifest, announced })
+    Ok(Built { manifest, announced, source_bytes_read })
 }
 
 /// Removes files that belong to no version. A failure only wastes space, so it is logged and does not fail the build.
@@ -70,12 +78,13 @@ pub(super) async fn clean_up(store: &Store, dir: &str) {
 
 pub(super) fn new_manifest(
     build: &Build,
-    written: WrittenShards,
+    shards: Vec<ShardEntry>,
+    rows: u64,
     parent: Option<VersionId>,
     version: VersionId,
     content_digest: ContentDigest,
 ) -> Manifest {
-    let keys = written.shards.iter().map(|shard| shard.keys).sum();
+    let keys = shards.iter().map(|shard| shard.keys).sum();
     Manifest {
         format: FORMAT,
         dataset: build.name.clone(),
@@ -90,14 +99,14 @@ pub(super) fn new_manifest(
                 Value::Column(column) => Some(column.clone()),
                 Value::Json | Value::Columns(_) => None,
             },
-            rows: written.rows,
-            duplicate_rows: written.rows - keys,
+            rows,
+            duplicate_rows: rows - keys,
         },
         key_prefix: build.key_prefix.clone(),
         keys,
-        bytes: written.shards.iter().map(|shard| shard.bytes).sum(),
+        bytes: shards.iter().map(|shard| shard.bytes).sum(),
         content_digest,
-        shards: written.shards,
+        shards,
     }
 }
 

@@ -38,7 +38,8 @@ pub(super) struct WrittenShards {
     pub(super) shards: Vec<ShardEntry>,
     pub(super) rows: u64,
     /// See [`Sorted::source`].
-    pub(super) source: ContentDigest,
+    pub(super) source: Option<ContentDigest>,
+    pub(super) source_bytes_read: u64,
 }
 
 /// Writes the shards under `dir`, using up to one thread per core. If `only` is set, writes only that shard.
@@ -75,13 +76,13 @@ pub(super) fn write(
             scope.spawn(work);
         }
     });
-    let (rows, source) = (sorted.rows, sorted.source);
+    let Sorted { rows, source, source_bytes_read, .. } = sorted;
     drop(sorted); // frees the runs' disk space
     let results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
     let mut shards = results.into_iter().collect::<Result<Vec<_>, _>>()?;
     shards.sort_unstable_by_key(|shard| shard.index);
     hash_files(&mut shards, dir, threads, on_progress)?;
-    Ok(WrittenShards { shards, rows, source })
+    Ok(WrittenShards { shards, rows, source, source_bytes_read })
 }
 
 /// The number of concurrent shard writers and the build's total memory budget.
@@ -153,7 +154,10 @@ fn write_shard(
         match (is_same, build.on_duplicate) {
             (true, OnDuplicate::Error) => {
                 let (first, second) = (sorted.locate(build, pending.row), sorted.locate(build, row));
-                return Err(Error::Duplicate { key: key.to_vec(), first, second });
+                return Err(match build.partitioned {
+                    true => Error::DuplicateInPartition { key: key.to_vec(), first, second },
+                    false => Error::Duplicate { key: key.to_vec(), first, second },
+                });
             }
             (true, OnDuplicate::First) => {}
             (true, OnDuplicate::Last) => replace(&mut pending.value, value),

@@ -1,6 +1,6 @@
 //! Tests for distributed builds.
 
-use std::{future::pending, pin::pin};
+use std::{future::pending, path::Path, pin::pin};
 
 use dataset::{
     build::{Build, BuildId, Error},
@@ -213,4 +213,19 @@ async fn detects_duplicate_keys_within_their_shard() {
         "{}",
         errors[0]
     );
+}
+
+/// The fixture has shard 0 of 2 and a reserved sequence number, in the format of releases 67ba489 and 61ba717.
+#[tokio::test]
+async fn finishes_a_build_that_an_earlier_release_started() {
+    let fixture = Fixture::new();
+    copy(&Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/format-61ba717"), &fixture.dir.path().join("facts"));
+    let build = Build { shards: 2, ..build_config(&fixture.write("rows.csv", "key,value\na,1\nb,2\nc,3\n")) };
+    let id: BuildId = "second".parse().unwrap();
+    build_parts(&fixture, &build, &id, 1..2).await;
+    let error = Build { partitioned: true, ..build.clone() }.finish(&id, &fixture.repository).await.unwrap_err();
+    assert!(matches!(error, Error::PartNotPartitioned { shard: 0, .. }), "{error}");
+    let manifest = build.finish(&id, &fixture.repository).await.unwrap().manifest;
+    assert_eq!(manifest.version.to_string(), "000002-0266712e");
+    verify(&fixture.repository, &manifest).unwrap();
 }

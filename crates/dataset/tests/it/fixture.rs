@@ -80,6 +80,8 @@ pub(crate) fn build_config(source: &Path) -> Build {
     Build {
         name: Name::new("facts").unwrap(),
         sources: vec![SourceFile::new(source.to_owned(), Format::from_path(source).unwrap())],
+        listing: None,
+        partitioned: false,
         key: "key".to_owned(),
         value: Value::Column("value".to_owned()),
         shards: 1,

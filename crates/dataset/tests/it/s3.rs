@@ -2,6 +2,7 @@
 
 use std::{
     env, fs,
+    future::pending,
     net::{Ipv4Addr, TcpListener, TcpStream},
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
@@ -20,6 +21,7 @@ use tokio::{task::JoinSet, time::Instant};
 use crate::{
     fixture::{Fixture, at_upload, build_config, no_progress, run},
     lifecycle,
+    partitioned::{listed, partition},
 };
 
 const INNER: &str = "DRAGNET_TEST_S3";
@@ -185,4 +187,41 @@ async fn missing_bucket_is_an_error() {
     let repository = Repository::open(&url.replace("bucket", "no-such-bucket")).unwrap();
     let error = repository.versions().await.unwrap_err();
     assert!(error.to_string().contains("failed to list"), "{error}");
+}
+
+#[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
+async fn source_on_s3_is_read_once_and_watched_for_changes() {
+    let Some(url) = on_s3("s3::source_on_s3_is_read_once_and_watched_for_changes").await else { return };
+    let (repository, id) = (Repository::open(&url).unwrap(), "a".parse().unwrap());
+    let (from, files) = (Path::new("s3://bucket/rows"), partition(100, 3, ""));
+    let store = Store::open("s3://bucket/rows").unwrap();
+    for (name, content) in &files {
+        store.put(name, content.clone().into()).await.unwrap();
+    }
+    let build = listed(from, 3, true).await;
+    let mut bytes_read = 0;
+    for shard in 0..3 {
+        let part = build.clone().run_part(shard, &id, &repository, no_progress(), pending()).await.unwrap();
+        bytes_read += part.source_bytes_read;
+    }
+    assert_eq!(bytes_read, files.iter().map(|(_, content)| content.len() as u64).sum::<u64>());
+    let manifest = build.clone().finish(&id, &repository).await.unwrap().manifest;
+    assert!(listed(from, 3, true).await.find_unchanged(&repository).await.unwrap().is_some());
+    let unpartitioned = run(listed(from, 1, false).await, &repository).await.unwrap().manifest;
+    assert_eq!((manifest.keys, manifest.content_digest), (100, unpartitioned.content_digest));
+
+    // The replacement has the same size, so only its ETag differs.
+    let (name, content) = &files[0];
+    let one_file = listed(&from.join(name), 1, false).await;
+    assert_eq!(run(one_file.clone(), &repository).await.unwrap().source_bytes_read, content.len() as u64);
+    store.put(name, content.replace("key-", "KEY-").into()).await.unwrap();
+    let other_id = "b".parse().unwrap();
+    let errors = [
+        run(one_file, &repository).await.unwrap_err(),
+        build.run_part(2, &other_id, &repository, no_progress(), pending()).await.unwrap_err(),
+    ];
+    for error in errors {
+        assert!(matches!(&error, Error::SourceChanged { file } if *file == from.join(name)), "{error}");
+    }
 }

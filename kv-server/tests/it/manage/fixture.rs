@@ -91,6 +91,8 @@ impl Fixture {
         let build = Build {
             name: Name::new("facts").unwrap(),
             sources: vec![SourceFile::new(source, Format::Csv)],
+            listing: None,
+            partitioned: false,
             key: "key".to_owned(),
             value: Value::Column("value".to_owned()),
             shards,

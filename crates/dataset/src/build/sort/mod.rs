@@ -20,7 +20,7 @@ use std::{
     thread,
 };
 
-use super::{Build, Error, MIN_MEMORY, ProgressFn, RowLocation, source};
+use super::{Build, Error, MIN_MEMORY, ProgressFn, RowError, RowLocation, source};
 use crate::{ContentDigest, MAX_SHARDS, SlotHasher, SlotRange};
 use arena::Arena;
 pub(super) use merge::Row;
@@ -37,8 +37,10 @@ pub(super) struct Sorted {
     memory: usize,
     /// Number of rows in the runs.
     pub(super) rows: u64,
-    /// Digest of all source rows. Computed only when a single shard is built.
-    pub(super) source: ContentDigest,
+    /// Digest of all source rows. Computed only when a single shard is built from an unpartitioned source.
+    pub(super) source: Option<ContentDigest>,
+    /// Total size of the source files that were read.
+    pub(super) source_bytes_read: u64,
     /// For each source file, the number of rows in all earlier source files.
     first_rows: Vec<u64>,
 }
@@ -61,14 +63,14 @@ pub(super) fn sort(
             empty.send(Arena::new(arena_bytes)).expect("the receiver is still in scope");
         }
         let sorter = scope.spawn(move || sort_runs(&to_sort, &empty, dir));
-        let read = fill(build, only, on_progress, stop, &full, &to_fill);
+        let read = fill(build, only, dir, on_progress, stop, &full, &to_fill);
         drop(full); // tells the sorter to exit
         let sorted = sorter.join().map_err(|_| Error::Panicked)?;
         // A failed sorter closes its channels, which stops the reader, so report its error first.
         let mut runs = sorted?;
-        let Filled { rest, rows, read, source, first_rows } = read?.ok_or(Error::Panicked)?;
-        // Check the rows read, not the rows kept: a single shard may be empty.
-        if read == 0 {
+        let Filled { rest, rows, read, source, source_bytes_read, first_rows } = read?.ok_or(Error::Panicked)?;
+        // Check the rows read, not the rows kept: a single shard may be empty, and so may its partition.
+        if read == 0 && !(build.partitioned && only.is_some()) {
             return Err(Error::NoRows);
         }
         if !rest.is_empty() {
@@ -76,7 +78,7 @@ pub(super) fn sort(
             rest.sort();
             runs.push(Run::in_memory(rest));
         }
-        let mut sorted = Sorted { runs, memory, rows, source, first_rows };
+        let mut sorted = Sorted { runs, memory, rows, source, source_bytes_read, first_rows };
         sorted.reduce(dir)?;
         Ok(sorted)
     })
@@ -87,7 +89,8 @@ struct Filled {
     /// Number of rows that were kept. The field `read` also counts the rows that were discarded.
     rows: u64,
     read: u64,
-    source: ContentDigest,
+    source: Option<ContentDigest>,
+    source_bytes_read: u64,
     first_rows: Vec<u64>,
 }
 
@@ -95,6 +98,7 @@ struct Filled {
 fn fill(
     build: &Build,
     only: Option<u16>,
+    dir: &Path,
     on_progress: &ProgressFn,
     stop: &AtomicBool,
     full: &SyncSender<Arena>,
@@ -106,9 +110,9 @@ fn fill(
     // Blank lines leave gaps in the row numbers, so rows are counted separately.
     let (mut rows, mut all_rows, mut number) = (0, 0, 0);
     let mut first_rows = Vec::with_capacity(build.sources.len());
-    let mut digest = ContentDigest::default();
+    let mut digest = (only.is_some() && !build.partitioned).then(ContentDigest::default);
     let mut sorter_exited = false;
-    let read = source::read(build, &**on_progress, |source, row, key, value| {
+    let read = source::read(build, only, dir, &**on_progress, |source, row, key, value| {
         while first_rows.len() <= source {
             first_rows.push(number);
         }
@@ -116,11 +120,17 @@ fn fill(
             return Err(Error::Cancelled);
         }
         all_rows += 1;
-        if only.is_some() {
+        if let Some(digest) = &mut digest {
             digest.add(key, value); // to check that all machines read the same source
         }
         number = first_rows[source] + row;
         let shard = shard_of_slot[usize::from(slots.slot(key))];
+        let file = &build.sources[source];
+        if let Some(found) = file.shard.filter(|found| *found != shard) {
+            let (shards, prefix) = (build.shards, build.key_prefix.as_str().into());
+            let error = RowError::WrongPartition { key: key.into(), found, expected: shard, shards, prefix };
+            return Err(Error::Row { location: RowLocation { file: file.path.clone(), row }, error });
+        }
         if only.is_some_and(|only| only != shard) {
             return Ok(());
         }
@@ -138,8 +148,8 @@ fn fill(
     if sorter_exited {
         return Ok(None);
     }
-    read?;
-    Ok(Some(Filled { rest: arena, rows, read: all_rows, source: digest, first_rows }))
+    let source_bytes_read = read?;
+    Ok(Some(Filled { rest: arena, rows, read: all_rows, source: digest, source_bytes_read, first_rows }))
 }
 
 fn swap(arena: &mut Arena, full: &SyncSender<Arena>, to_fill: &Receiver<Arena>) -> Result<Arena, ()> {

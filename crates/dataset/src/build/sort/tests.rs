@@ -23,7 +23,14 @@ fn sort_externally(rows: &[Owned], limit: usize, dir: &Path) -> Sorted {
     }
     arena.sort();
     runs.push(Run::in_memory(arena));
-    Sorted { runs, memory: MIN_MEMORY, rows: rows.len() as u64, source: ContentDigest::default(), first_rows: vec![0] }
+    Sorted {
+        runs,
+        memory: MIN_MEMORY,
+        rows: rows.len() as u64,
+        source: None,
+        source_bytes_read: 0,
+        first_rows: vec![0],
+    }
 }
 
 fn collect(sorted: &Sorted, shards: u16) -> Vec<Owned> {
@@ -68,8 +75,7 @@ proptest! {
         let dir = TempDir::new().unwrap();
         let sorted = sort_externally(&rows, limit, dir.path());
         let merged = Run::write_merged(&sorted.runs, MIN_MEMORY, dir.path()).unwrap();
-        let (source, first_rows) = (ContentDigest::default(), vec![0]);
-        let merged = Sorted { runs: vec![merged], memory: MIN_MEMORY, rows: sorted.rows, source, first_rows };
+        let merged = Sorted { runs: vec![merged], first_rows: vec![0], ..sorted };
         prop_assert_eq!(collect(&merged, 3), collect(&sorted, 3));
     }
 }
@@ -105,6 +111,8 @@ fn locates_a_row_in_its_source_file() {
         sources: ["a.csv", "b.csv", "c.csv"]
             .map(|path| super::super::SourceFile::new(path.into(), source::Format::Csv))
             .into(),
+        listing: None,
+        partitioned: false,
         key: "k".to_owned(),
         value: super::super::Value::Json,
         shards: 1,
@@ -122,7 +130,8 @@ fn locates_a_row_in_its_source_file() {
         runs: Vec::new(),
         memory: MIN_MEMORY,
         rows: 15,
-        source: ContentDigest::default(),
+        source: None,
+        source_bytes_read: 0,
         first_rows: vec![0, 10, 10],
     };
     for (row, file, expected) in [(1, "a.csv", 1), (10, "a.csv", 10), (11, "c.csv", 1), (15, "c.csv", 5)] {

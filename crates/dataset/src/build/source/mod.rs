@@ -21,7 +21,8 @@ use tracing::warn;
 
 use super::{
     Build, BuildProgress, Error, MAX_KEY_BYTES, MAX_VALUE_BYTES, MIN_MEMORY, PartitionColumn, RowError, RowLocation,
-    SourceFile, Value,
+    Value,
+    listing::{SHARD_COLUMN, download_dir},
 };
 
 /// Divisor of [`Build::memory`] that gives the budget for decoded rows (5%). That is half of the memory that the sort
@@ -64,7 +65,11 @@ pub(super) type Sink<'a> = &'a mut dyn FnMut(u64, &[u8], &[u8]) -> Result<(), Er
 
 /// The parameters for reading one source file.
 pub(super) struct ReadContext<'a> {
+    /// The path or URL to use in messages.
     pub(super) file: &'a Path,
+    /// The path to open, which differs from `file` for a download.
+    local_path: &'a Path,
+    is_partitioned: bool,
     pub(super) key: &'a str,
     pub(super) value: &'a Value,
     /// Partition columns. A column of the same name in the file takes precedence.
@@ -86,7 +91,7 @@ impl<'a> ReadContext<'a> {
     }
 
     fn open(&self) -> Result<File, Error> {
-        File::open(self.file).map_err(|source| Error::Read { file: self.file.to_owned(), source })
+        File::open(self.local_path).map_err(|source| Error::Read { file: self.file.to_owned(), source })
     }
 
     /// Opens the file as text. `format` is used in errors.
@@ -117,7 +122,8 @@ impl<'a> ReadContext<'a> {
     fn is_in_json(&self, column: &str) -> bool {
         match self.value {
             Value::Column(_) => false,
-            Value::Json => column != self.key,
+            // Some writers store the partition column in the files too.
+            Value::Json => column != self.key && !(self.is_partitioned && column == SHARD_COLUMN),
             Value::Columns(selected) => selected.contains(column),
         }
     }
@@ -149,23 +155,35 @@ impl<'a> ReadContext<'a> {
     }
 }
 
-/// Reads all sources of a build in order. `sink` also receives the index of the source.
+/// Reads the sources that are needed to build the shard `only`, or all shards, in order. `sink` also receives the index
+/// of the source. Remote files must have been downloaded to `temp_dir`.
+///
+/// Returns the total size of the files.
 pub(super) fn read(
     build: &Build,
+    only: Option<u16>,
+    temp_dir: &Path,
     on_progress: &dyn Fn(BuildProgress),
     mut sink: impl FnMut(usize, u64, &[u8], &[u8]) -> Result<(), Error>,
-) -> Result<(), Error> {
-    let size = |source: &SourceFile| {
-        let metadata = source.path.metadata();
-        metadata.map_err(|error| Error::Read { file: source.path.clone(), source: error }).map(|found| found.len())
-    };
-    let sizes = build.sources.iter().map(size).collect::<Result<Vec<_>, _>>()?;
-    let total = sizes.iter().sum();
+) -> Result<u64, Error> {
+    let mut files = Vec::new();
+    for (index, source) in build.sources_for(only) {
+        let local_path = match source.object {
+            Some(_) => download_dir(temp_dir).join(index.to_string()),
+            None => source.path.clone(),
+        };
+        let metadata =
+            local_path.metadata().map_err(|error| Error::Read { file: source.path.clone(), source: error })?;
+        files.push((index, source, local_path, metadata.len()));
+    }
+    let total = files.iter().map(|(.., size)| size).sum();
     let (mut before, mut skipped_columns, mut has_warned) = (0, BTreeSet::new(), false);
-    for (index, source) in build.sources.iter().enumerate() {
+    for (index, source, local_path, size) in files {
         let mut progress = |done| on_progress(BuildProgress::Read { done: before + done, total });
         let mut context = ReadContext {
             file: &source.path,
+            local_path: &local_path,
+            is_partitioned: build.partitioned,
             key: &build.key,
             value: &build.value,
             partitions: &source.partitions,
@@ -186,10 +204,10 @@ pub(super) fn read(
             Format::Csv => csv::read(&mut context, &mut emit_row),
             Format::Jsonl => jsonl::read(&mut context, &mut emit_row),
         }?;
-        before += sizes[index];
+        before += size;
         on_progress(BuildProgress::Read { done: before, total });
     }
-    Ok(())
+    Ok(total)
 }
 
 /// Returns whether a key is text with leading or trailing white space.

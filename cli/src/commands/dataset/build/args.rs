@@ -1,0 +1,207 @@
+//! The arguments of `dragnet dataset build`, and their translation to the library's configuration.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, Result};
+use clap::{ArgGroup, ValueEnum};
+use dataset::{
+    MAX_SHARDS, Repository, VersionId,
+    build::{Build, BuildId, Error, Format, MIN_MEMORY, OnDuplicate, SourceSpec, Value},
+    manifest::Builder,
+};
+use types::Name;
+
+use crate::{commands::dataset::now, parse, render::bytes, report::UsageError};
+
+#[derive(Debug, clap::Args)]
+#[command(group = ArgGroup::new("values").args(["value", "value_json", "columns"]).required(true).multiple(true))]
+#[command(after_help = "\
+Creates a new, immutable version and keeps the earlier ones. The same rows give the same content digest in any order \
+and with any number of shards. Keys are assigned to shards as in Redis Cluster. Memory is limited by --memory, and \
+the temporary directory needs about twice the size of the keys and values. An incomplete version is never visible.
+
+Examples:
+  dragnet dataset build --from packages.parquet --key sha256 --value package --to file:///srv/datasets/packages
+  dragnet dataset build --from senders.csv --key address --value-json --shards 4 --to s3://bucket/senders
+  dragnet dataset build --from files.parquet --key sha256 --columns known_good,package --to file:///srv/datasets/known
+  dragnet dataset build --from a.jsonl --from b.jsonl --key id --value-json --on-duplicate last \\
+      --to file:///srv/datasets/users --no-announce
+
+Several machines can build one version: each builds a shard with --part, and one assembles them with --finish. All \
+steps must use the same --build-id and options. Each step is safe to repeat.
+  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 0
+  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --part 1
+  dragnet dataset build --from rows/ --key id --value-json --shards 2 --to URL --build-id nightly-7 --finish
+
+Each --part reads the whole source, unless a job such as Spark has partitioned it by shard:
+  dragnet dataset build --partitioned --from s3://bucket/rows --key id --value-json --shards 2 --to URL \\
+      --build-id nightly-8 --part 0
+
+s3:// reads AWS_ENDPOINT, AWS_REGION, AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and related variables from the \
+environment. If the source needs other settings than the dataset, give them the prefix DRAGNET_SOURCE_, as in \
+DRAGNET_SOURCE_AWS_ENDPOINT.")]
+pub struct Args {
+    /// Input file (.parquet, .csv with a header, or .jsonl), or a directory to read recursively, as a path or an object
+    /// storage URL. CSV and JSON Lines files may be compressed (.gz or .zst). May be repeated; inputs are read in order
+    #[arg(long, value_name = "FILE", required_unless_present = "finish")]
+    from: Vec<PathBuf>,
+    /// The input is a directory with a _SUCCESS marker and the rows of shard I in dragnet_shard=I/. Each --part reads
+    /// only its own rows
+    #[arg(long)]
+    partitioned: bool,
+    /// Do nothing if the options and the input's file names, sizes and ETags or modification times are those of the
+    /// newest good version, or of a newer one that was rolled back
+    #[arg(long, requires = "from")]
+    pub(super) if_changed: bool,
+    /// Input format [default: detected from the file extension]
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<FormatArg>,
+    /// Key column, which must hold text or integers; at most 64 KiB per key
+    #[arg(long, value_name = "COLUMN")]
+    key: String,
+    /// Value column, at most 512 MiB per value
+    #[arg(long, value_name = "COLUMN", conflicts_with_all = ["value_json", "columns"])]
+    value: Option<String>,
+    /// Store all other columns as the value, in one JSON object
+    #[arg(long)]
+    value_json: bool,
+    /// Store only these columns as the value, in one JSON object. May be repeated
+    #[arg(long, value_name = "COLUMN,...", value_delimiter = ',')]
+    columns: Vec<String>,
+    /// Number of shards, which can be distributed across servers
+    #[arg(long, value_name = "N", default_value = "1")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(MAX_SHARDS)))]
+    shards: u16,
+    /// Dataset URL: file:///absolute/path or s3://bucket/path
+    #[arg(long, value_name = "URL")]
+    pub(super) to: String,
+    /// Dataset name [default: the last component of the URL]
+    #[arg(long)]
+    name: Option<Name>,
+    /// Prefix that clients prepend to keys; it is not stored with each key
+    #[arg(long, default_value = "")]
+    prefix: String,
+    /// Action when two rows have the same key
+    #[arg(long, value_name = "CHOICE", default_value = "error")]
+    on_duplicate: OnDuplicateArg,
+    /// Approximate memory limit for buffered rows, at least 16MiB
+    #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse_memory)]
+    memory: u64,
+    /// Directory for downloads and sort files [default: next to a local dataset, otherwise the system's temporary
+    /// directory]
+    #[arg(long, value_name = "DIR")]
+    temp_dir: Option<PathBuf>,
+    /// Do not announce the new version; servers keep serving the current one
+    #[arg(long)]
+    no_announce: bool,
+    /// ID shared by all steps of a distributed build
+    #[arg(long, value_name = "ID")]
+    pub(super) build_id: Option<BuildId>,
+    /// Build only this shard of a distributed build, counting from 0
+    #[arg(long, value_name = "SHARD", requires = "build_id", conflicts_with = "finish")]
+    pub(super) part: Option<u16>,
+    /// Assemble the built shards into a version, without reading the input again
+    #[arg(long, requires = "build_id")]
+    pub(super) finish: bool,
+    /// After the build, keep this many of the newest versions and prune the others, like `dataset prune --keep`. A
+    /// failure to prune is only a warning
+    #[arg(long, value_name = "N", env = "DRAGNET_BUILD_KEEP", conflicts_with = "part")]
+    pub(super) keep: Option<usize>,
+    /// Version to keep regardless of --keep. May be repeated
+    #[arg(
+        long = "keep-version",
+        alias = "spare",
+        value_name = "VERSION",
+        env = "DRAGNET_BUILD_SPARE",
+        value_delimiter = ',',
+        requires = "keep"
+    )]
+    pub(super) keep_versions: Vec<VersionId>,
+    /// Also write the result to this file as JSON
+    #[arg(long, value_name = "FILE")]
+    pub(super) report: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum FormatArg {
+    Parquet,
+    Csv,
+    Jsonl,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum OnDuplicateArg {
+    /// Fail and report both rows
+    Error,
+    /// Keep the first row
+    First,
+    /// Keep the last row
+    Last,
+}
+
+impl Args {
+    /// Rejects the combinations of arguments that clap cannot.
+    pub(super) fn check(&self) -> Result<(), UsageError> {
+        let problem = if self.build_id.is_some() && self.part.is_none() && !self.finish {
+            "--build-id requires --part or --finish".to_owned()
+        } else if self.partitioned && self.from.len() > 1 {
+            "--partitioned reads one directory; pass --from only once".to_owned()
+        } else if self.partitioned && !matches!(self.on_duplicate, OnDuplicateArg::Error) {
+            Error::UnorderedDuplicates.to_string()
+        } else {
+            return Ok(());
+        };
+        Err(UsageError(problem))
+    }
+
+    /// Returns the source to list, or `None` if this step does not need it.
+    pub(super) fn source(&self) -> Option<SourceSpec> {
+        let format = self.format.map(|format| match format {
+            FormatArg::Parquet => Format::Parquet,
+            FormatArg::Csv => Format::Csv,
+            FormatArg::Jsonl => Format::Jsonl,
+        });
+        let is_needed = !self.from.is_empty() && (!self.finish || self.partitioned || self.if_changed);
+        let partitions = self.partitioned.then_some(self.shards);
+        is_needed.then(|| SourceSpec { from: self.from.clone(), format, partitions })
+    }
+
+    /// Returns the configuration of the build, without its source files.
+    pub(super) fn to_build(&self, repository: &Repository) -> Result<Build> {
+        let no_name = || UsageError(format!("cannot derive a dataset name from {}; set one with --name", self.to));
+        Ok(Build {
+            name: self.name.clone().or_else(|| repository.name().cloned()).ok_or_else(no_name)?,
+            sources: Vec::new(),
+            listing: None,
+            partitioned: self.partitioned,
+            key: self.key.clone(),
+            value: match &self.value {
+                Some(column) => Value::Column(column.clone()),
+                None if self.columns.is_empty() => Value::Json,
+                None => Value::Columns(self.columns.iter().cloned().collect()),
+            },
+            shards: self.shards,
+            key_prefix: self.prefix.clone(),
+            on_duplicate: match self.on_duplicate {
+                OnDuplicateArg::Error => OnDuplicate::Error,
+                OnDuplicateArg::First => OnDuplicate::First,
+                OnDuplicateArg::Last => OnDuplicate::Last,
+            },
+            memory: usize::try_from(self.memory).context("--memory is more than this machine can address")?,
+            temp_dir: self.temp_dir.clone(),
+            announce: !self.no_announce,
+            builder: Builder {
+                program: format!("dragnet {}", telemetry::build_info()),
+                host: service::process::hostname().unwrap_or_default(),
+            },
+            now: now(),
+        })
+    }
+}
+
+fn parse_memory(text: &str) -> Result<u64, String> {
+    match parse::positive_size(text).map_err(|error| error.to_string())? {
+        size if size < MIN_MEMORY as u64 => Err(format!("must be at least {}", bytes(MIN_MEMORY as u64))),
+        size => Ok(size),
+    }
+}

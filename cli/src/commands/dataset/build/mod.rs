@@ -1,0 +1,148 @@
+//! `dragnet dataset build`: builds a dataset version from Parquet, CSV or JSON Lines files.
+
+mod args;
+mod output;
+
+use std::{fs, pin::pin, sync::Arc, time::Duration};
+
+use anyhow::{Context as _, Result, bail};
+use client::storage::missing_dir;
+use dataset::{
+    Repository, RetentionPolicy,
+    build::{Build, Error, ListError, ProgressFn, Unchanged},
+};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
+
+pub(super) use args::Args;
+use output::BuildOutput;
+
+use super::{NewDirsGuard, now, open_or_create, progress::Bar};
+use crate::{
+    commands::Context,
+    report::{UsageError, notify},
+    signals::StopSignals,
+};
+
+/// Age at which the files of an unfinished build are pruned. It is longer than any build takes, and an unfinished build
+/// can be resumed until its files reach this age.
+const UNFINISHED_BUILD_MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
+
+/// Time allowed for cleanup after a termination signal. Kubernetes sends SIGKILL after 30 s.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(25);
+
+pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
+    args.check()?;
+    // The library logs a warning for anything that it cannot clean up.
+    let log = telemetry::Args { log: "dataset=warn".parse()?, log_format: Some(telemetry::Format::Text) };
+    let _logging = telemetry::init(&log);
+    let _dir_guard = missing_dir(&args.to).map(|dir| NewDirsGuard::new(&dir));
+    let repository = open_or_create(&args.to)?;
+    let bar = Bar::new(ctx.out.is_json());
+    let (started, on_step) = (Instant::now(), bar.clone());
+    let mut stop = StopSignals::listen()?;
+    let (cancel, cancelled) = oneshot::channel::<()>();
+    let cleanup_timeout = async {
+        stop.recv().await;
+        drop(cancel);
+        sleep(CLEANUP_TIMEOUT).await;
+    };
+    // On Ctrl-C, SIGHUP or SIGTERM, let the build remove its partial objects and temporary files before exiting.
+    let output = tokio::select! {
+        output = Box::pin(run_step(&args, &repository, on_step, async { _ = cancelled.await })) => output?,
+        () = cleanup_timeout => bail!(
+            "interrupted while object storage was slow; `dragnet dataset list {}` shows whether the version exists",
+            args.to
+        ),
+    };
+    drop(bar);
+    let duration = started.elapsed();
+    if let (Some(newest), BuildOutput::Version(_)) = (args.keep, &output) {
+        let keep = RetentionPolicy {
+            newest,
+            protected: args.keep_versions.into_iter().collect(),
+            build_grace_period: UNFINISHED_BUILD_MAX_AGE,
+        };
+        if let Err(error) = prune(&repository, &keep).await {
+            notify(format!("warning: failed to prune old versions: {error:#}"));
+        }
+    }
+    let result = output.to_json(duration);
+    if let Some(path) = &args.report {
+        fs::write(path, result.to_string()).with_context(|| format!("failed to write {}", path.display()))?;
+    }
+    if ctx.out.is_json() { ctx.out.object(&result) } else { output.print(duration, ctx) }
+}
+
+async fn prune(repository: &Repository, keep: &RetentionPolicy) -> Result<()> {
+    for removal in repository.prunable(keep, now()).await? {
+        repository.remove(&removal).await.with_context(|| format!("failed to remove version {}", removal.version))?;
+    }
+    Ok(())
+}
+
+/// Runs the whole build, or the step that `--part` or `--finish` selects. The build is cancelled when the future `stop`
+/// completes, unless it is too late to cancel.
+async fn run_step(
+    args: &Args,
+    repository: &Repository,
+    bar: Bar,
+    stop: impl Future<Output = ()>,
+) -> Result<BuildOutput> {
+    let (mut build, mut stop) = (args.to_build(repository)?, pin!(stop));
+    let unchanged = tokio::select! {
+        unchanged = inspect_source(args, &mut build, repository) => unchanged?,
+        () = &mut stop => return Err(Error::Cancelled.into()),
+    };
+    if let Some(unchanged) = unchanged {
+        return Ok(BuildOutput::Unchanged(Box::new(unchanged)));
+    }
+    let on_step: ProgressFn = Arc::new(move |step| bar.step(step));
+    let built = match (&args.build_id, args.part) {
+        (None, _) => build.run_until(repository, on_step, stop).await?,
+        (Some(id), Some(shard)) => {
+            return Ok(BuildOutput::Part(Box::new(build.run_part(shard, id, repository, on_step, stop).await?)));
+        }
+        (Some(id), None) => tokio::select! {
+            built = build.finish(id, repository) => match built {
+                Err(error @ Error::PartMissing { .. }) if args.if_changed => bail!(
+                    "{error}; if its step was skipped as unchanged, the source has changed since, so build again"
+                ),
+                built => built?,
+            },
+            () = stop => bail!("interrupted; run the same command again to finish the build or show its result"),
+        },
+    };
+    Ok(BuildOutput::Version(Box::new(built)))
+}
+
+/// Lists the source into `build`. Returns the existing version if `--if-changed` skips this step.
+async fn inspect_source(args: &Args, build: &mut Build, repository: &Repository) -> Result<Option<Unchanged>> {
+    let Some(source) = args.source() else { return Ok(None) };
+    let finishing = args.build_id.as_ref().filter(|_| args.finish);
+    // A repeated --finish returns its version, even if the source has been replaced since.
+    if let Some(id) = finishing
+        && id.version(repository).await?.is_some()
+    {
+        return Ok(None);
+    }
+    let (files, listing) = match source.list().await {
+        Err(error @ ListError::UnknownFormat { .. }) => return Err(UsageError(error.to_string()).into()),
+        listed => listed?,
+    };
+    for dir in &listing.tables_with_logs {
+        notify(format!(
+            "warning: {} is a Delta or Hudi table; its log is ignored, so outdated and deleted rows are read too",
+            dir.display()
+        ));
+    }
+    (build.sources, build.listing) = (files, Some(listing));
+    let unchanged = if args.if_changed { build.find_unchanged(repository).await? } else { None };
+    if let (Some(id), Some(_)) = (finishing, &unchanged) {
+        // Some parts may have run before another build published the same input.
+        id.discard_parts(repository).await;
+    }
+    Ok(unchanged)
+}

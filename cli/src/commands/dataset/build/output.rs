@@ -1,0 +1,105 @@
+//! The result of `dragnet dataset build`, as text and as JSON.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use dataset::{
+    AnnounceOutcome, Manifest,
+    build::{Built, Part, Unchanged},
+};
+use serde_json::json;
+
+use crate::{
+    commands::Context,
+    render::{bytes, count, elapsed, plural, rate},
+};
+
+pub(super) enum BuildOutput {
+    Version(Box<Built>),
+    Part(Box<Part>),
+    Unchanged(Box<Unchanged>),
+}
+
+impl BuildOutput {
+    pub(super) fn to_json(&self, duration: Duration) -> serde_json::Value {
+        let (mut result, source_bytes_read) = match self {
+            Self::Version(built) => {
+                let announced = matches!(built.announced, Some(AnnounceOutcome::Current | AnnounceOutcome::Unchanged));
+                (version_json(&built.manifest, announced), built.source_bytes_read)
+            }
+            Self::Part(part) => (part_json(part), part.source_bytes_read),
+            Self::Unchanged(unchanged) => {
+                let mut result = version_json(&unchanged.manifest, unchanged.is_announced);
+                result["rolled_back"] = json!(unchanged.rolled_back);
+                (result, 0)
+            }
+        };
+        result["source_bytes_read"] = source_bytes_read.into();
+        result["unchanged"] = matches!(self, Self::Unchanged(_)).into();
+        result["took_ms"] = u64::try_from(duration.as_millis()).unwrap_or(u64::MAX).into();
+        result
+    }
+
+    pub(super) fn print(&self, duration: Duration, ctx: &mut Context) -> Result<()> {
+        match self {
+            Self::Version(built) => print_summary(built, duration, ctx),
+            Self::Part(part) => {
+                let (keys, size) = (plural(part.entry.keys, "key"), bytes(part.entry.bytes));
+                ctx.out.line(format!("built shard {}: {keys}, {size}, in {}", part.entry.index, elapsed(duration)))
+            }
+            Self::Unchanged(unchanged) => {
+                let version = match unchanged.rolled_back {
+                    Some(bad) => format!("{bad}, which was rolled back"),
+                    None => unchanged.manifest.version.to_string(),
+                };
+                ctx.out.line(format!("nothing to build: the source and options are unchanged since version {version}"))
+            }
+        }
+    }
+}
+
+fn version_json(manifest: &Manifest, announced: bool) -> serde_json::Value {
+    json!({
+        "dataset": manifest.dataset,
+        "version": manifest.version,
+        "content_digest": manifest.content_digest,
+        "keys": manifest.keys,
+        "bytes": manifest.bytes,
+        "file_bytes": manifest.file_bytes(),
+        "shards": manifest.shards.len(),
+        "rows": manifest.source.rows,
+        "duplicate_rows": manifest.source.duplicate_rows,
+        "announced": announced,
+    })
+}
+
+fn part_json(Part { entry, rows, .. }: &Part) -> serde_json::Value {
+    json!({
+        "shard": entry.index,
+        "keys": entry.keys,
+        "bytes": entry.bytes,
+        "file_bytes": entry.file_bytes(),
+        "rows": rows,
+    })
+}
+
+fn print_summary(built: &Built, duration: Duration, ctx: &mut Context) -> Result<()> {
+    let manifest = &built.manifest;
+    let shards = plural(manifest.shards.len() as u64, "shard");
+    let speed = rate(manifest.bytes, duration);
+    let (keys, size) = (plural(manifest.keys, "key"), bytes(manifest.bytes));
+    ctx.out.line(format!("built dataset {}, version {}", manifest.dataset, manifest.version))?;
+    ctx.out.line(format!("{keys}, {size} in {shards}, in {} ({speed})", elapsed(duration)))?;
+    if manifest.source.duplicate_rows > 0 {
+        ctx.out.line(format!("dropped {} rows with duplicate keys", count(manifest.source.duplicate_rows)))?;
+    }
+    ctx.out.line(match built.announced {
+        Some(AnnounceOutcome::Current | AnnounceOutcome::Unchanged) => {
+            "the version is announced; servers will switch to it".to_owned()
+        }
+        Some(AnnounceOutcome::Superseded { by }) => {
+            format!("the version is not announced, because the newer version {by} already is")
+        }
+        None => format!("the version is not announced yet; run: dragnet dataset announce URL {}", manifest.version),
+    })
+}

@@ -1,0 +1,140 @@
+//! The final step of a distributed build, which assembles the uploaded shards into a version.
+
+use std::{
+    future::ready,
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use store::Store;
+use types::{Digest, Timestamp};
+
+use super::{
+    Build, BuildId, Built, Error, Part,
+    distributed::{Finished, read_json, read_part, to_json},
+    part::common_input,
+    publish::{announce, new_manifest, put_manifest},
+};
+use crate::{ContentDigest, Manifest, Repository, VersionId, layout, manifest::Builder};
+
+/// Maximum number of concurrent requests. A copy needs no memory except on Azure, where 8 need about 320 MiB.
+const MAX_REQUESTS: usize = 8;
+
+/// The manifest values, such as the sequence number, that the first call of [`Build::finish`] chose for a build. The
+/// rest of the manifest is deterministic.
+#[derive(Debug, Serialize, Deserialize)]
+struct FinishPlan {
+    sequence: u32,
+    parent: Option<VersionId>,
+    now: Timestamp,
+    builder: Builder,
+}
+
+impl Build {
+    /// Assembles the uploaded shards into a version. Repeated calls return the same version.
+    ///
+    /// Returns [`Error::PartMissing`] if a shard has not been built, and another error if the shards differ in their
+    /// parameters or source. If a partitioned build has a [`Build::listing`], the shards must also match that.
+    pub async fn finish(self, id: &BuildId, repository: &Repository) -> Result<Built, Error> {
+        self.check_options()?;
+        let should_announce = self.announce;
+        let manifest = match id.version(repository).await? {
+            Some(version) => repository.manifest(&version).await?,
+            None => match self.assemble(id, repository).await {
+                Ok(manifest) => {
+                    let record = to_json(&Finished { version: manifest.version });
+                    repository.store().put(&layout::finished(id.as_str()), record).await?;
+                    manifest
+                }
+                // Another machine may have finished meanwhile and removed the parts.
+                Err(error) => match id.version(repository).await {
+                    Ok(Some(version)) => repository.manifest(&version).await?,
+                    _ => return Err(error),
+                },
+            },
+        };
+        let announced = if should_announce { Some(announce(repository, manifest.version).await?) } else { None };
+        id.discard_parts(repository).await;
+        Ok(Built { manifest, announced, source_bytes_read: 0 })
+    }
+
+    async fn assemble(self, id: &BuildId, repository: &Repository) -> Result<Manifest, Error> {
+        let store = repository.store();
+        let parts = self.read_parts(store, id).await?;
+        self.check_parts(id, &parts)?;
+        let content_digest: ContentDigest = parts.iter().map(|part| part.entry.content_digest).sum();
+        let FinishPlan { sequence, parent, now, builder } =
+            self.plan_finish(id, content_digest, common_input(&parts), repository).await?;
+        let version = VersionId::new(sequence, &content_digest);
+        copy_files(store, id, &parts, version).await?;
+        let rows = parts.iter().map(|part| part.rows).sum();
+        let (shards, partitions): (_, Vec<_>) = parts.into_iter().map(|part| (part.entry, part.partition)).unzip();
+        let mut manifest = new_manifest(&Self { now, builder, ..self }, shards, rows, parent, version, content_digest);
+        // Every attempt must write the same manifest, whether or not it listed the source.
+        manifest.source.files = partitions.into_iter().flatten().flat_map(|partition| partition.files).collect();
+        put_manifest(repository, &manifest).await?;
+        Ok(manifest)
+    }
+
+    /// Reads the record of each shard, and checks it against this step's parameters.
+    async fn read_parts(&self, store: &Store, id: &BuildId) -> Result<Vec<Part>, Error> {
+        let read = |shard| async move {
+            let missing = || Error::PartMissing { build: id.clone(), shard, total: self.shards };
+            let part = read_part(store, id, shard).await?.ok_or_else(missing)?;
+            self.check_part(id, &part).map(|()| part)
+        };
+        stream::iter(0..self.shards).map(read).buffered(MAX_REQUESTS).try_collect().await
+    }
+
+    /// Allocates a sequence number, or reuses the one from an earlier attempt.
+    async fn plan_finish(
+        &self,
+        id: &BuildId,
+        digest: ContentDigest,
+        input: Option<Digest>,
+        repository: &Repository,
+    ) -> Result<FinishPlan, Error> {
+        let (store, key) = (repository.store(), layout::finish_plan(id.as_str()));
+        loop {
+            if let Some(plan) = read_json(store, &key).await? {
+                return Ok(plan);
+            }
+            let parent = repository.announcement().await?.target();
+            let record = json!({
+                "builder": self.builder,
+                "at_ms": self.now,
+                "content_digest": digest,
+                "input": input,
+                "build": id.as_str(),
+            });
+            let sequence = repository.reserve_sequence(&record.to_string()).await?;
+            let plan = FinishPlan { sequence, parent, now: self.now, builder: self.builder.clone() };
+            if store.put_new(&key, to_json(&plan)).await? {
+                return Ok(plan);
+            }
+        }
+    }
+}
+
+/// Copies the files of the parts into a version. After an error, it starts no more copies and waits for those in
+/// flight.
+async fn copy_files(store: &Store, id: &BuildId, parts: &[Part], version: VersionId) -> Result<(), Error> {
+    let mut keys = Vec::new();
+    for Part { entry, attempt, .. } in parts {
+        for file in &entry.files {
+            let from = layout::part_file(id.as_str(), entry.index, attempt, &file.name);
+            keys.push((from, layout::file(version, entry.index, &file.name)));
+        }
+    }
+    let has_failed = &AtomicBool::new(false);
+    let copy = |(from, to): (String, String)| async move {
+        if has_failed.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        store.copy(&from, &to).await.inspect_err(|_| has_failed.store(true, Ordering::Relaxed))
+    };
+    let results = stream::iter(keys).map(copy).buffer_unordered(MAX_REQUESTS);
+    Ok(results.fold(Ok(()), |first, result| ready(first.and(result))).await?)
+}

@@ -1,0 +1,60 @@
+//! Errors from listing a source.
+
+use std::{io, path::PathBuf};
+
+use super::{SHARD_COLUMN, SUCCESS_MARKER};
+
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum ListError {
+    #[error("failed to read {}", path.display())]
+    Io { path: PathBuf, source: io::Error },
+    #[error("failed to list {url}")]
+    Store { url: String, source: store::Error },
+    #[error("no files found at {url}")]
+    NotFound { url: String },
+    #[error("{url} is not a local path; write file:///absolute/path, with '?' as %3F and '#' as %23")]
+    FileUrl { url: String },
+    #[error("{} is a symbolic link to one of its parent directories", dir.display())]
+    LinkCycle { dir: PathBuf },
+    #[error("{} does not end in .parquet, .csv or .jsonl; pass --format", file.display())]
+    UnknownFormat { file: PathBuf },
+    #[error("{} is a file; a partitioned source is a directory of {SHARD_COLUMN}=I directories", file.display())]
+    NotADirectory { file: PathBuf },
+    #[error(
+        "{} has no {SUCCESS_MARKER} marker, so the job that writes it has failed or is still running; build after \
+         the job has succeeded",
+        dir.display()
+    )]
+    NoSuccessMarker { dir: PathBuf },
+    #[error(
+        "{} is not in a top-level {SHARD_COLUMN}=I directory, where I is a shard number; remove the file, or \
+         partition the source by {SHARD_COLUMN} first",
+        file.display()
+    )]
+    StrayFile { file: PathBuf },
+    #[error(
+        "{} is in the directory of shard {shard}, but the build has {shards} shards, numbered from 0; set --shards \
+         to the number that the source was partitioned for",
+        file.display()
+    )]
+    ShardOutOfRange { file: PathBuf, shard: u32, shards: u16 },
+}
+
+impl ListError {
+    /// Returns the file that changed, given that an earlier listing of the same source succeeded. Returns `None` if
+    /// the error does not indicate a change.
+    pub(super) fn changed_file(&self) -> Option<PathBuf> {
+        match self {
+            Self::Io { path, source } => (source.kind() == io::ErrorKind::NotFound).then(|| path.clone()),
+            Self::Store { .. } | Self::FileUrl { .. } => None,
+            Self::NotFound { url } => Some(url.into()),
+            Self::NoSuccessMarker { dir } => Some(dir.join(SUCCESS_MARKER)),
+            Self::LinkCycle { dir: file }
+            | Self::UnknownFormat { file }
+            | Self::NotADirectory { file }
+            | Self::StrayFile { file }
+            | Self::ShardOutOfRange { file, .. } => Some(file.clone()),
+        }
+    }
+}

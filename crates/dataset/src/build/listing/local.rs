@@ -1,0 +1,92 @@
+//! Lists a source in the local file system.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, Metadata},
+    io,
+    os::unix::fs::MetadataExt as _,
+    path::{Path, PathBuf},
+};
+
+use super::{Found, FoundFile, ListError, SUCCESS_MARKER, is_table_log, is_tool_metadata};
+
+pub(super) fn find(root: &Path) -> Result<Found, ListError> {
+    let metadata = root.metadata().map_err(unreadable(root))?;
+    // An anonymous pipe has no canonical path.
+    let local_root = fs::canonicalize(root).ok();
+    if !metadata.is_dir() {
+        let name = root.file_name().unwrap_or_default().into();
+        let file = FoundFile { path: root.to_owned(), name, revision: revision(&metadata), object: None };
+        return Ok(Found { files: vec![file], local_root, ..Found::default() });
+    }
+    let has_success_marker = root.join(SUCCESS_MARKER).is_file();
+    let Walk { files: paths, tables_with_logs, .. } = Walk::run(root)?;
+    let mut files = Vec::new();
+    for path in paths {
+        let metadata = path.metadata().map_err(unreadable(&path))?;
+        // An empty file has no rows, in any format.
+        if metadata.len() > 0 {
+            let name = path.strip_prefix(root).unwrap_or(&path).to_owned();
+            files.push(FoundFile { path, name, revision: revision(&metadata), object: None });
+        }
+    }
+    Ok(Found { files, local_root, is_dir: true, has_success_marker, tables_with_logs })
+}
+
+/// Returns all files below `dir` except tool metadata, sorted by path.
+pub fn list_files(dir: &Path) -> Result<Vec<PathBuf>, ListError> {
+    Ok(Walk::run(dir)?.files)
+}
+
+/// Returns the size and modification time of a regular file. The inode number is left out, because some network file
+/// systems report a different one on each machine.
+fn revision(metadata: &Metadata) -> Option<String> {
+    metadata.is_file().then(|| format!("{} {}.{:09}", metadata.len(), metadata.mtime(), metadata.mtime_nsec()))
+}
+
+/// A recursive directory traversal that follows symbolic links.
+#[derive(Default)]
+struct Walk {
+    /// The canonical paths of the directories being visited, to detect link cycles.
+    ancestors: Vec<PathBuf>,
+    files: Vec<PathBuf>,
+    tables_with_logs: BTreeSet<PathBuf>,
+}
+
+impl Walk {
+    fn run(root: &Path) -> Result<Self, ListError> {
+        let mut walk = Self::default();
+        walk.visit(root)?;
+        walk.files.sort_unstable();
+        Ok(walk)
+    }
+
+    fn visit(&mut self, dir: &Path) -> Result<(), ListError> {
+        let canonical = fs::canonicalize(dir).map_err(unreadable(dir))?;
+        if self.ancestors.contains(&canonical) {
+            return Err(ListError::LinkCycle { dir: dir.to_owned() });
+        }
+        self.ancestors.push(canonical);
+        for entry in fs::read_dir(dir).map_err(unreadable(dir))? {
+            let entry = entry.map_err(unreadable(dir))?;
+            let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
+            if is_table_log(&name) {
+                self.tables_with_logs.insert(dir.to_owned());
+            }
+            if is_tool_metadata(&name) {
+                continue;
+            }
+            if path.is_dir() {
+                self.visit(&path)?;
+            } else if path.is_file() {
+                self.files.push(path);
+            }
+        }
+        self.ancestors.pop();
+        Ok(())
+    }
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> ListError {
+    move |source| ListError::Io { path: path.to_owned(), source }
+}

@@ -1,0 +1,156 @@
+//! Expands the paths and URLs of a source into files, and fingerprints the result.
+//!
+//! Spark, Hive and data warehouses write a table as many files, with partition directories such as `day=2026-12-01/`
+//! and with marker and metadata files next to the data. Listing reads no file contents.
+
+mod error;
+mod local;
+mod partitioned;
+mod remote;
+
+use std::{
+    collections::BTreeSet,
+    ffi::OsStr,
+    path::{Path, PathBuf},
+};
+
+use types::Digest;
+use url::Url;
+
+pub use error::ListError;
+pub use local::list_files;
+pub(super) use partitioned::SHARD_COLUMN;
+pub use remote::RemoteObject;
+pub(super) use remote::{download, download_dir};
+
+use super::{Error, Format, PartitionColumn, SourceFile};
+
+/// The marker that Spark and Hadoop write after all data files.
+const SUCCESS_MARKER: &str = "_SUCCESS";
+
+/// The locations of a source and the way to interpret them.
+#[derive(Clone, Debug)]
+pub struct SourceSpec {
+    /// Local paths or URLs of files and directories, in reading order.
+    pub from: Vec<PathBuf>,
+    /// The format of all files, or `None` to detect it from each file's extension.
+    pub format: Option<Format>,
+    /// The number of shards, if the source is partitioned by shard.
+    pub partitions: Option<u16>,
+}
+
+/// The state of a source at the time it was listed.
+#[derive(Clone, Debug)]
+pub struct Listing {
+    spec: SourceSpec,
+    /// `None` if the source includes a pipe or device, whose metadata does not identify its content.
+    fingerprint: Option<Digest>,
+    /// The path and revision of each file, to name the file that changed.
+    revisions: BTreeSet<(PathBuf, String)>,
+    /// Directories of Delta or Hudi tables, whose transaction logs are ignored.
+    pub tables_with_logs: BTreeSet<PathBuf>,
+}
+
+/// The contents of one location.
+#[derive(Debug, Default)]
+struct Found {
+    /// The non-empty data files, sorted by name.
+    files: Vec<FoundFile>,
+    /// The canonical path of a local location. Modification times identify a file only together with its path.
+    local_root: Option<PathBuf>,
+    is_dir: bool,
+    has_success_marker: bool,
+    tables_with_logs: BTreeSet<PathBuf>,
+}
+
+#[derive(Debug)]
+struct FoundFile {
+    /// The local path or URL.
+    path: PathBuf,
+    /// The path below the location, or the file name if the location is the file itself.
+    name: PathBuf,
+    /// The size and the ETag or modification time, or `None` for a pipe or device.
+    revision: Option<String>,
+    object: Option<RemoteObject>,
+}
+
+impl SourceSpec {
+    /// Lists the source. Returns its files in the order of the locations, and sorted by name within a directory.
+    pub async fn list(&self) -> Result<(Vec<SourceFile>, Listing), ListError> {
+        let (mut files, mut revisions, mut tables_with_logs) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
+        let (mut fields, mut has_pipe) = (Vec::new(), false);
+        for location in &self.from {
+            let found = find(location).await?;
+            if self.partitions.is_some() {
+                partitioned::check_complete(location, &found)?;
+            }
+            fields.extend(found.local_root.map(|root| root.into_os_string().into_encoded_bytes()));
+            tables_with_logs.extend(found.tables_with_logs);
+            for found in found.files {
+                let file = self.source_file(&found)?;
+                has_pipe |= found.revision.is_none();
+                let revision = found.revision.unwrap_or_default();
+                fields.push(found.name.into_os_string().into_encoded_bytes());
+                fields.push(format!("{} {revision}", file.format).into_bytes());
+                revisions.insert((found.path, revision));
+                files.push(file);
+            }
+        }
+        let fingerprint = (!has_pipe).then(|| Digest::of(&fields.join(&0)));
+        Ok((files, Listing { spec: self.clone(), fingerprint, revisions, tables_with_logs }))
+    }
+
+    fn source_file(&self, found: &FoundFile) -> Result<SourceFile, ListError> {
+        let shard = self.partitions.map(|shards| partitioned::shard_of(found, shards)).transpose()?;
+        let format = self.format.or_else(|| Format::from_path(&found.path));
+        let format = format.ok_or_else(|| ListError::UnknownFormat { file: found.path.clone() })?;
+        // The shard's directory is not a column.
+        let dirs = found.name.parent().into_iter().flat_map(Path::iter).skip(usize::from(shard.is_some()));
+        let partitions = dirs.filter_map(OsStr::to_str).filter_map(PartitionColumn::parse).collect();
+        Ok(SourceFile { path: found.path.clone(), format, partitions, shard, object: found.object.clone() })
+    }
+}
+
+impl Listing {
+    /// Returns the digest of the files' names, formats, sizes, and ETags or modification times.
+    pub(super) fn fingerprint(&self) -> Option<Digest> {
+        self.fingerprint
+    }
+
+    /// Lists the source again, and returns [`Error::SourceChanged`] if it differs.
+    pub(super) async fn check_unchanged(&self) -> Result<(), Error> {
+        let file = match self.spec.list().await {
+            Ok((_, now)) => self.revisions.symmetric_difference(&now.revisions).next().map(|(file, _)| file.clone()),
+            Err(error) => Some(error.changed_file().ok_or(error)?),
+        };
+        file.map_or(Ok(()), |file| Err(Error::SourceChanged { file }))
+    }
+}
+
+async fn find(location: &Path) -> Result<Found, ListError> {
+    let url = location.to_str().filter(|text| text.contains("://") || text.starts_with("file:/"));
+    let path = match url.and_then(|text| Some((text, Url::parse(text).ok()?))) {
+        None => location.to_owned(),
+        Some((text, url)) if url.scheme() != "file" => return remote::find(text).await,
+        Some((text, url)) => {
+            let path = url.to_file_path().ok().filter(|_| url.query().is_none() && url.fragment().is_none());
+            path.ok_or_else(|| ListError::FileUrl { url: text.to_owned() })?
+        }
+    };
+    let found = tokio::task::spawn_blocking(move || local::find(&path)).await;
+    found.map_err(|error| ListError::Io { path: location.to_owned(), source: error.into() })?
+}
+
+/// Returns whether a name is tool metadata, such as `_SUCCESS`, `_temporary/` or `.part-0.csv.crc`. Partition
+/// directories such as `_day=1/` are not tool metadata.
+pub fn is_tool_metadata(name: &str) -> bool {
+    name.starts_with('.') || (name.starts_with('_') && !name.contains('='))
+}
+
+/// Returns whether a directory name is that of a Delta or Hudi transaction log.
+fn is_table_log(name: &str) -> bool {
+    matches!(name, "_delta_log" | ".hoodie")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,132 @@
+//! Lists a source in object storage, and downloads the files that a build reads.
+
+use std::{
+    fs::{self, File},
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use store::{Entry, Read, Store};
+
+use super::{Found, FoundFile, ListError, SUCCESS_MARKER, is_table_log, is_tool_metadata};
+use crate::build::{Build, BuildProgress, Error, ProgressFn, source_file::percent_decode};
+
+/// Prefix of the environment variables that apply only to the source, such as `DRAGNET_SOURCE_AWS_ENDPOINT`.
+const ENV_PREFIX: &str = "DRAGNET_SOURCE_";
+/// Maximum number of concurrent downloads. Each buffers about [`WRITE_BYTES`].
+const MAX_DOWNLOADS: usize = 4;
+/// Number of bytes to collect before writing them to disk.
+const WRITE_BYTES: usize = 1 << 20;
+
+/// A source file in object storage, with the ETag that it had when it was listed.
+#[derive(Clone, Debug)]
+pub struct RemoteObject {
+    store: Store,
+    entry: Entry,
+}
+
+pub(super) async fn find(url: &str) -> Result<Found, ListError> {
+    let url = url.trim_end_matches('/');
+    if let Some(object) = find_object(url).await {
+        return Ok(Found { files: vec![object.into_file(url.into())], ..Found::default() });
+    }
+    let failed = |source| ListError::Store { url: url.to_owned(), source };
+    let store = Store::open_with_env_prefix(url, ENV_PREFIX).map_err(failed)?;
+    let entries: Vec<Entry> = store.entries().try_collect().await.map_err(failed)?;
+    if entries.is_empty() {
+        return Err(ListError::NotFound { url: url.to_owned() });
+    }
+    let mut found = Found { is_dir: true, ..Found::default() };
+    for entry in entries {
+        found.has_success_marker |= entry.key == SUCCESS_MARKER;
+        if entry.key.split('/').any(is_table_log) {
+            found.tables_with_logs.insert(url.into());
+        }
+        // Empty objects include the placeholders of directories.
+        if entry.bytes > 0 && !entry.key.split('/').any(is_tool_metadata) {
+            let path = format!("{url}/{}", entry.key).into();
+            found.files.push(RemoteObject { store: store.clone(), entry }.into_file(path));
+        }
+    }
+    found.files.sort_unstable_by(|left, right| left.name.cmp(&right.name));
+    Ok(found)
+}
+
+/// Returns the object at `url`, or `None` if `url` may be a directory.
+///
+/// Errors are ignored, because credentials for a directory may not allow this request. The listing that follows
+/// reports any problem with the storage.
+async fn find_object(url: &str) -> Option<RemoteObject> {
+    let (parent, name) = url.rsplit_once('/').filter(|(parent, _)| parent.contains("://"))?;
+    let (store, key) = (Store::open_with_env_prefix(parent, ENV_PREFIX).ok()?, percent_decode(name));
+    let etag = store.etag(&key).await.ok()??;
+    // Storage with real directories reports them as empty objects.
+    let bytes = store.size(&key).await.ok()?.filter(|bytes| *bytes > 0)?;
+    Some(RemoteObject { store, entry: Entry { key, bytes, etag } })
+}
+
+/// Returns the directory for downloads within a build's temporary directory. A file is named after its index in
+/// [`Build::sources`].
+pub(crate) fn download_dir(temp_dir: &Path) -> PathBuf {
+    temp_dir.join("source")
+}
+
+/// Downloads the remote files that are needed to build the shard `only`, or all shards.
+pub(crate) async fn download(
+    build: &Build,
+    only: Option<u16>,
+    temp_dir: &Path,
+    on_progress: &ProgressFn,
+) -> Result<(), Error> {
+    let dir = download_dir(temp_dir);
+    fs::create_dir(&dir).map_err(|source| Error::Temp { path: dir.clone(), source })?;
+    let mut objects = Vec::new();
+    for (index, source) in build.sources_for(only) {
+        objects.extend(source.object.clone().map(|object| (object, source.path.clone(), dir.join(index.to_string()))));
+    }
+    let (done, total) = (AtomicU64::new(0), objects.iter().map(|(object, ..)| object.entry.bytes).sum());
+    let progress = &|bytes| {
+        on_progress(BuildProgress::Download { done: done.fetch_add(bytes, Ordering::Relaxed) + bytes, total });
+    };
+    let downloads = objects.into_iter().map(|(object, url, target)| object.download(url, target, progress));
+    stream::iter(downloads.collect::<Vec<_>>()).buffer_unordered(MAX_DOWNLOADS).try_collect().await
+}
+
+impl RemoteObject {
+    fn into_file(self, path: PathBuf) -> FoundFile {
+        let Entry { key, bytes, etag } = &self.entry;
+        FoundFile { path, name: key.into(), revision: Some(format!("{bytes} {etag}")), object: Some(self) }
+    }
+
+    /// Copies the object to `target`. Returns [`Error::SourceChanged`] if its ETag is no longer the listed one.
+    async fn download(self, url: PathBuf, target: PathBuf, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Error> {
+        let failed = |error| match error {
+            store::Error::NotFound { .. } => Error::SourceChanged { file: url.clone() },
+            error => Error::Read { file: url.clone(), source: io::Error::other(error) },
+        };
+        let mut chunks = match self.store.read_if_unchanged(&self.entry).await.map_err(failed)? {
+            Read::Content(chunks) => chunks,
+            Read::Gone => return Err(Error::SourceChanged { file: url }),
+            Read::Unreadable(reason) => return Err(Error::Read { file: url, source: io::Error::other(reason) }),
+        };
+        let unwritable = |source| Error::Temp { path: target.clone(), source };
+        let mut file = File::create(&target).map_err(unwritable)?;
+        loop {
+            let mut buffer = Vec::new();
+            while buffer.len() < WRITE_BYTES
+                && let Some(chunk) = chunks.try_next().await.map_err(failed)?
+            {
+                buffer.extend_from_slice(&chunk);
+            }
+            let bytes = buffer.len();
+            let written = tokio::task::spawn_blocking(move || file.write_all(&buffer).map(|()| file)).await;
+            file = written.map_err(|_| Error::Panicked)?.map_err(unwritable)?;
+            progress(bytes as u64);
+            if bytes < WRITE_BYTES {
+                return Ok(());
+            }
+        }
+    }
+}

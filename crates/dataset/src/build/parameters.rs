@@ -1,0 +1,84 @@
+//! The options that determine a version's content, in a form that is stored and compared.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use types::Digest;
+
+use super::{Build, Listing, OnDuplicate, Value};
+
+/// The options that determine how keys are divided among shards. A version whose shards disagree on them is corrupt.
+const LAYOUT_OPTIONS: [&str; 3] = ["partitioned", "shards", "prefix"];
+
+/// The value of each option by its name on the command line. Absent options are null.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Parameters(BTreeMap<String, serde_json::Value>);
+
+/// An option that differs between two steps of a build.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("--{option} was {earlier}, but is now {current}")]
+pub struct ParameterMismatch {
+    option: String,
+    earlier: String,
+    current: String,
+}
+
+impl Build {
+    pub(super) fn parameters(&self) -> Parameters {
+        let (value, columns) = match &self.value {
+            Value::Column(column) => (Some(column), None),
+            Value::Json => (None, None),
+            Value::Columns(columns) => (None, Some(columns)),
+        };
+        let on_duplicate = match self.on_duplicate {
+            OnDuplicate::Error => "error",
+            OnDuplicate::First => "first",
+            OnDuplicate::Last => "last",
+        };
+        let options = [
+            ("partitioned", json!(self.partitioned)),
+            ("shards", json!(self.shards)),
+            ("prefix", json!(self.key_prefix)),
+            ("key", json!(self.key)),
+            ("value", json!(value)),
+            ("columns", json!(columns)),
+            ("on-duplicate", json!(on_duplicate)),
+        ];
+        Parameters(options.into_iter().map(|(name, value)| (name.to_owned(), value)).collect())
+    }
+
+    pub(super) fn fingerprint(&self) -> Option<Digest> {
+        self.listing.as_ref().and_then(Listing::fingerprint)
+    }
+
+    /// Returns the digest of the parameters and the source's listing, or `None` if the source has no fingerprint.
+    pub(super) fn input_digest(&self) -> Option<Digest> {
+        Some(self.parameters().input_digest(self.fingerprint()?))
+    }
+
+    /// Compares this step's parameters with those of an earlier step.
+    ///
+    /// An unpartitioned build compares only [`LAYOUT_OPTIONS`], because it also compares the rows themselves.
+    pub(super) fn check_parameters(&self, earlier: &Parameters) -> Result<(), ParameterMismatch> {
+        let describe = |value: &serde_json::Value| match value {
+            serde_json::Value::Null | serde_json::Value::Bool(false) => "not set".to_owned(),
+            serde_json::Value::Bool(true) => "set".to_owned(),
+            value => value.to_string(),
+        };
+        for (option, current) in self.parameters().0 {
+            let earlier = earlier.0.get(&option).unwrap_or(&serde_json::Value::Null);
+            if *earlier != current && (self.partitioned || LAYOUT_OPTIONS.contains(&option.as_str())) {
+                return Err(ParameterMismatch { option, earlier: describe(earlier), current: describe(&current) });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Parameters {
+    /// Returns a digest that is equal for builds with these parameters and the same listing fingerprint.
+    pub(super) fn input_digest(&self, fingerprint: Digest) -> Digest {
+        Digest::of(json!([self, fingerprint]).to_string().as_bytes())
+    }
+}

@@ -1,0 +1,107 @@
+//! The record of one shard of a distributed build, and the checks that the records form one version.
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use types::Digest;
+
+use super::{Build, BuildId, Error, parameters::Parameters};
+use crate::{ContentDigest, manifest::ShardEntry};
+
+/// A completed shard of a distributed build. Parts written by older releases lack the optional fields.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Part {
+    pub entry: ShardEntry,
+    /// Number of source rows in this shard, including dropped duplicates.
+    pub rows: u64,
+    /// Total size of the source files that this call read. It is 0 if the shard already existed.
+    #[serde(skip)]
+    pub source_bytes_read: u64,
+    /// Digest of all rows of an unpartitioned source, as this machine read them.
+    pub(super) source: Option<ContentDigest>,
+    /// The attempt that wrote the files. Two attempts at the same shard do not produce identical bytes.
+    pub(super) attempt: String,
+    pub(super) parameters: Option<Parameters>,
+    /// The fingerprint of the listing of the whole source.
+    pub(super) fingerprint: Option<Digest>,
+    pub(super) partition: Option<Partition>,
+}
+
+/// The share of a partitioned source that one part read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Partition {
+    pub(super) files: Vec<String>,
+    /// Number of files in the whole source.
+    pub(super) listed_files: usize,
+}
+
+impl Build {
+    /// Returns the record of a shard that this build wrote.
+    pub(super) fn new_part(&self, entry: ShardEntry, rows: u64, attempt: String) -> Part {
+        let files = self.sources_for(Some(entry.index)).map(|(_, source)| source.path.display().to_string());
+        let partition =
+            self.partitioned.then(|| Partition { files: files.collect(), listed_files: self.sources.len() });
+        let (parameters, fingerprint) = (Some(self.parameters()), self.fingerprint());
+        Part { entry, rows, source_bytes_read: 0, source: None, attempt, parameters, fingerprint, partition }
+    }
+
+    /// Checks that a stored part has the parameters of this step, and for a partitioned source also its listing.
+    pub(super) fn check_part(&self, id: &BuildId, part: &Part) -> Result<(), Error> {
+        let (build, shard) = (id.clone(), part.entry.index);
+        match &part.parameters {
+            Some(parameters) => {
+                if let Err(mismatch) = self.check_parameters(parameters) {
+                    return Err(Error::ParametersDiffer { build, shard, mismatch });
+                }
+            }
+            None if self.partitioned => return Err(Error::PartNotPartitioned { build, shard }),
+            None => {}
+        }
+        if self.partitioned && self.listing.is_some() && part.fingerprint != self.fingerprint() {
+            return Err(Error::ListingsDiffer { build, shard });
+        }
+        Ok(())
+    }
+
+    /// Checks that the parts together hold each row of one source exactly once.
+    pub(super) fn check_parts(&self, id: &BuildId, parts: &[Part]) -> Result<(), Error> {
+        let first_digest = parts.iter().find_map(|part| part.source);
+        for part in parts {
+            let shard = part.entry.index;
+            if part.source.is_some() && part.source != first_digest {
+                return Err(Error::SourcesDiffer { build: id.clone(), shard });
+            }
+            if self.partitioned && part.fingerprint != parts[0].fingerprint {
+                return Err(Error::ListingsDiffer { build: id.clone(), shard });
+            }
+        }
+        if self.partitioned {
+            check_files_read_once(id, parts)?;
+        }
+        if parts.iter().all(|part| part.rows == 0) {
+            return Err(Error::NoRows);
+        }
+        Ok(())
+    }
+}
+
+fn check_files_read_once(id: &BuildId, parts: &[Part]) -> Result<(), Error> {
+    let (mut read, mut listed) = (BTreeSet::new(), 0);
+    for partition in parts.iter().filter_map(|part| part.partition.as_ref()) {
+        listed = listed.max(partition.listed_files);
+        if let Some(file) = partition.files.iter().find(|file| !read.insert(*file)) {
+            return Err(Error::FileReadTwice { build: id.clone(), file: file.clone() });
+        }
+    }
+    if read.len() != listed {
+        return Err(Error::FilesNotRead { build: id.clone(), read: read.len(), listed });
+    }
+    Ok(())
+}
+
+/// Returns the input digest of the parts, or `None` unless all have the same one.
+pub(super) fn common_input(parts: &[Part]) -> Option<Digest> {
+    let mut inputs = parts.iter().map(|part| Some(part.parameters.as_ref()?.input_digest(part.fingerprint?)));
+    let first = inputs.next()?;
+    inputs.all(|input| input == first).then_some(first)?
+}

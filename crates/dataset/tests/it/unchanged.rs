@@ -1,0 +1,90 @@
+//! Tests for recognizing a build that would repeat an earlier one.
+
+use std::{future::pending, time::Duration};
+
+use dataset::{
+    RetentionPolicy, VersionId,
+    build::{Build, Value},
+};
+use types::{Name, Timestamp};
+
+use crate::{
+    fixture::{Fixture, no_progress, run},
+    partitioned::listed,
+};
+
+async fn source(fixture: &Fixture, name: &str, value: &str) -> Build {
+    listed(&fixture.write(name, format!("key,value\na,{value}\n")), 1, false).await
+}
+
+async fn version(fixture: &Fixture, build: &Build) -> VersionId {
+    run(build.clone(), &fixture.repository).await.unwrap().manifest.version
+}
+
+/// Returns the existing version and the rolled-back one, if the build would be skipped.
+async fn skipped(fixture: &Fixture, build: &Build) -> Option<(VersionId, Option<VersionId>)> {
+    let unchanged = build.find_unchanged(&fixture.repository).await.unwrap();
+    unchanged.map(|unchanged| (unchanged.manifest.version, unchanged.rolled_back))
+}
+
+#[tokio::test]
+async fn only_the_input_of_the_newest_version_is_skipped() {
+    let fixture = Fixture::new();
+    let build = source(&fixture, "rows.csv", "1").await;
+    assert_eq!(skipped(&fixture, &build).await, None);
+    let first = version(&fixture, &build).await;
+    assert_eq!(skipped(&fixture, &Build { memory: 1 << 30, ..build.clone() }).await, Some((first, None)));
+    let modified = source(&fixture, "rows.csv", "22").await;
+    for changed in [
+        Build { shards: 2, ..build.clone() },
+        Build { value: Value::Json, ..build.clone() },
+        Build { name: Name::new("other").unwrap(), ..build.clone() },
+        Build { listing: None, ..build.clone() },
+        modified.clone(),
+    ] {
+        assert_eq!(skipped(&fixture, &changed).await, None, "{changed:?}");
+    }
+    version(&fixture, &modified).await;
+    assert_eq!(skipped(&fixture, &build).await, None);
+}
+
+#[tokio::test]
+async fn distributed_build_records_its_input() {
+    let fixture = Fixture::new();
+    let (build, id) = (source(&fixture, "rows.csv", "1").await, "a".parse().unwrap());
+    build.clone().run_part(0, &id, &fixture.repository, no_progress(), pending()).await.unwrap();
+    let built = Build { listing: None, ..build.clone() }.finish(&id, &fixture.repository).await.unwrap();
+    assert_eq!(skipped(&fixture, &build).await, Some((built.manifest.version, None)));
+}
+
+#[tokio::test]
+async fn rolled_back_input_is_skipped_even_after_pruning() {
+    let fixture = Fixture::new();
+    let (old, new) = (source(&fixture, "old.csv", "1").await, source(&fixture, "new.csv", "2").await);
+    let (good, bad) = (version(&fixture, &old).await, version(&fixture, &new).await);
+    fixture.repository.rollback("wrong", Timestamp(1)).await.unwrap();
+    assert_eq!(skipped(&fixture, &new).await, Some((good, Some(bad))));
+    assert_eq!(skipped(&fixture, &old).await, Some((good, None)));
+
+    let policy = RetentionPolicy { newest: 0, protected: [].into(), build_grace_period: Duration::ZERO };
+    for removal in fixture.repository.prunable(&policy, old.now).await.unwrap() {
+        fixture.repository.remove(&removal).await.unwrap();
+    }
+    assert_eq!(fixture.repository.versions().await.unwrap(), [good]);
+    assert_eq!(skipped(&fixture, &new).await, Some((good, Some(bad))));
+}
+
+#[tokio::test]
+async fn version_is_rebuilt_only_if_it_was_never_announced() {
+    let fixture = Fixture::new();
+    let first = version(&fixture, &source(&fixture, "old.csv", "1").await).await;
+    let build = source(&fixture, "new.csv", "2").await;
+    let unannounced = Build { announce: false, ..build.clone() };
+    let second = version(&fixture, &unannounced).await;
+    assert_eq!(skipped(&fixture, &unannounced).await, Some((second, None)));
+    assert_eq!(skipped(&fixture, &build).await, None);
+
+    fixture.repository.announce(second).await.unwrap();
+    fixture.repository.announce(first).await.unwrap();
+    assert_eq!(skipped(&fixture, &build).await, Some((second, None)), "the user went back to the first version");
+}

@@ -94,6 +94,17 @@ pub struct Args {
     )]
     pub datasets: Vec<Source>,
 
+    /// Candidate source for a dataset, with the same name and syntax as in --kv. Add `dataset=NAME` if its servers know
+    /// the dataset under another name. Repeatable; separate values with spaces in the environment variable
+    #[arg(long = "kv-candidate", env = "DRAGNET_KV_CANDIDATES", value_name = "NAME=URL", value_delimiter = ' ')]
+    #[arg(requires = "dark_reads")]
+    pub candidates: Vec<Source>,
+
+    /// YAML or JSON file with the percentages of keys that are compared with each candidate and answered by it, such as
+    /// `packages: {compare: 10, live: 0}`. It can be changed without a restart
+    #[arg(long, env = "DRAGNET_DARK_READS", value_name = "FILE", requires = "candidates")]
+    pub dark_reads: Option<PathBuf>,
+
     /// Address to serve /metrics and /healthz on [default: disabled]
     #[arg(long, env = "DRAGNET_METRICS_LISTEN", value_name = "ADDRESS:PORT")]
     pub metrics_listen: Option<SocketAddr>,
@@ -154,6 +165,8 @@ pub enum Error {
     MetricsAuth(#[from] service::MetricsAuthError),
     #[error("--archive-passwords: failed to load the file")]
     Passwords(#[from] passwords::Error),
+    #[error("invalid --kv-candidate or --dark-reads")]
+    DarkReads(#[from] enrichment::Error),
     #[error("--name: must be 1 to 253 bytes long")]
     Name,
     #[error("failed to determine the number of CPUs; set --scanners")]
@@ -179,6 +192,9 @@ pub struct Config {
     pub cache_dir: Option<PathBuf>,
     pub buckets_only: bool,
     pub datasets: Vec<Source>,
+    pub candidates: Vec<Source>,
+    /// The file with the percentages of `candidates`.
+    pub dark_reads: Option<PathBuf>,
     pub metrics_listen: Option<SocketAddr>,
     /// Access control for the metrics endpoint.
     pub metrics_auth: MetricsAuth,
@@ -202,6 +218,8 @@ impl Config {
             buckets_only,
             drain_timeout,
             datasets,
+            candidates,
+            dark_reads,
             metrics_listen,
             local_auth,
             metrics_auth,
@@ -213,6 +231,10 @@ impl Config {
         let memory_limit_mib = memory_limit_mib.map_or(2048, NonZeroU32::get);
         if memory_limit_mib < MIN_MEMORY_LIMIT_MIB {
             return Err(Error::Memory { mib: memory_limit_mib });
+        }
+        if let Some(file) = &dark_reads {
+            let current: Vec<_> = datasets.iter().map(|source| source.name.clone()).collect();
+            enrichment::dark::check(&current, &candidates, file)?;
         }
         let credentials = identity.as_deref().map(Credentials::read).transpose()?;
         let name = name.unwrap_or_else(|| match &credentials {
@@ -237,6 +259,8 @@ impl Config {
             cache_dir,
             buckets_only,
             datasets,
+            candidates,
+            dark_reads,
             metrics_listen,
             metrics_auth: MetricsAuth::new(&metrics_auth)?.restricted_to(local_auth.map(Accounts::for_dir)),
             drain_timeout,
@@ -283,6 +307,24 @@ mod tests {
         let names: Vec<_> = config.unwrap().datasets.iter().map(|source| source.name.to_string()).collect();
         assert_eq!(names, ["a", "b", "c"]);
         assert!(Args::try_parse_from(["scan-worker", "--orchestrators", "a:1", "--kv", "nonsense"]).is_err());
+    }
+
+    #[test]
+    fn candidate_needs_a_current_source_and_a_valid_file() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let dark_reads = format!("--dark-reads={}", file.path().display());
+        let [base, candidate] = ["--orchestrators=h:1", "--kv-candidate=a=redis://y:2"];
+        for flag in [candidate, &dark_reads] {
+            assert!(Args::try_parse_from(["scan-worker", base, "--kv=a=redis://x:1", flag]).is_err(), "{flag}");
+        }
+        let check = |content: &str, flags: &[&str]| {
+            std::fs::write(&file, content).unwrap();
+            config(&[&[base, candidate, &dark_reads], flags].concat()).map_err(|error| telemetry::chain(&error))
+        };
+        assert_eq!(check("a: {live: 1}", &["--kv=a=redis://x:1"]).unwrap().candidates.len(), 1);
+        assert!(check("a: {live: 101}", &["--kv=a=redis://x:1"]).unwrap_err().contains("from 0 to 100"));
+        assert!(check("{}", &["--kv=b=redis://x:1"]).unwrap_err().contains("no current source"));
+        assert!(check("{}", &["--kv=a=redis://x:1", candidate]).unwrap_err().contains("two candidates"));
     }
 
     #[test]

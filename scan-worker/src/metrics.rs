@@ -275,11 +275,14 @@ impl Endpoint {
         address: Option<SocketAddr>,
         metrics_auth: MetricsAuth,
         metrics: &Metrics,
-        enrichment: &enrichment::Metrics,
+        datasets: &enrichment::Datasets,
     ) -> Result<Self, Error> {
         let mut registry = Registry::with_prefix("dragnet");
         metrics.register(&mut registry);
-        enrichment.register(&mut registry);
+        datasets.metrics().register(&mut registry);
+        if let Some(dark_reads) = datasets.dark_reads() {
+            dark_reads.metrics().register(&mut registry);
+        }
         let listener = match address {
             Some(address) => {
                 let listener = service::accept::bind(address).map_err(|source| Error::Bind { address, source })?;

@@ -48,6 +48,8 @@ pub enum Error {
     SessionEnded,
     #[error("a job's task panicked")]
     JobPanicked(#[source] tokio::task::JoinError),
+    #[error("the dark-reads task panicked")]
+    DarkReadsPanicked(#[source] tokio::task::JoinError),
 }
 
 /// Runs a worker until `shutdown` is ready, then drains it.
@@ -67,16 +69,26 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         cache_dir,
         buckets_only,
         datasets,
+        candidates,
+        dark_reads,
         metrics_listen,
         metrics_auth,
         drain_timeout,
     } = config;
     let (probe, dataset_report) = DatasetProbe::new(datasets.clone())?;
-    let datasets = Arc::new(Datasets::new(datasets, enrichment::Options::default())?);
+    let datasets = Datasets::new(datasets, enrichment::Options::default())?;
+    let datasets = Arc::new(match dark_reads {
+        Some(file) => datasets.with_candidates(candidates, file)?,
+        None => datasets,
+    });
+    let mut comparisons = JoinSet::new();
+    if let Some(dark_reads) = datasets.dark_reads().cloned() {
+        comparisons.spawn(async move { dark_reads.run().await });
+    }
     let (reloader, passwords) = Reloader::new(password_file, passwords);
     let metrics = Metrics::default();
     metrics.set_scanners(scanners);
-    let endpoint = Endpoint::bind(metrics_listen, metrics_auth, &metrics, datasets.metrics()).await?;
+    let endpoint = Endpoint::bind(metrics_listen, metrics_auth, &metrics, &datasets).await?;
     let launcher = Launcher {
         executable: PathBuf::from("/proc/self/exe"),
         name: "scan-worker",
@@ -152,6 +164,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         never = probe.run() => match never {},
         never = reloader.run() => match never {},
         never = on_demand.run() => match never {},
+        Some(Err(error)) = comparisons.join_next() => Err(Error::DarkReadsPanicked(error)),
         () = reserved.slot_exited() => Err(Error::SlotEnded),
     };
     worker.shut_down().await;

@@ -57,7 +57,8 @@ fn format_match(found: &Match) -> String {
 
 /// Formats a dataset value, such as `packages: coreutils 9.1-1`. Values are untrusted, so they are escaped.
 fn format_fact(fact: &Enrichment) -> String {
-    format!("{}: {}", fact.dataset, escape_bytes(fact.summary().as_bytes(), MAX_VALUE_BYTES))
+    let source = if fact.is_from_candidate() { " (candidate)" } else { "" };
+    format!("{}{source}: {}", fact.dataset, escape_bytes(fact.summary().as_bytes(), MAX_VALUE_BYTES))
 }
 
 /// Prints one JSON line per file or archive member in the format of `yr`. `rows` must be sorted by file and member.
@@ -279,11 +280,16 @@ mod tests {
 
     #[test]
     fn dataset_values_follow_the_file_name() {
-        let fact = |dataset: &str, result| Enrichment { dataset: dataset.to_owned(), version: "1".to_owned(), result };
+        let fact = |dataset: &str, result| Enrichment {
+            dataset: dataset.to_owned(),
+            version: "1".to_owned(),
+            result,
+            source: String::new(),
+        };
         let enrichment = vec![
             fact("packages", LookupResult::Found(br#"{"package":"php","version":"8.2"}"#.to_vec())),
             fact("senders", LookupResult::Found(b"\x1b[2J".to_vec())),
-            fact("domains", LookupResult::Missing),
+            Enrichment { source: "current".to_owned(), ..fact("domains", LookupResult::Missing) },
             fact("mailboxes", LookupResult::Unavailable("away".to_owned())),
         ];
         let finding = Finding { enrichment, ..finding() };
@@ -296,6 +302,8 @@ mod tests {
         summary.add(&finding);
         let notes: Vec<_> = summary.dataset_notes().collect();
         assert_eq!(notes, ["1 finding was recorded while dataset mailboxes was unavailable"]);
+        let live = Enrichment { source: "candidate".to_owned(), ..fact("domains", LookupResult::Missing) };
+        assert_eq!(format_fact(&live), "domains (candidate): -");
     }
 
     #[test]

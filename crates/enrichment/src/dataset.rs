@@ -36,6 +36,8 @@ const TOPOLOGY_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
 /// Settings shared by all nodes of a dataset.
 pub(crate) struct Settings {
     pub(crate) name: Name,
+    /// The name under which the servers know the dataset.
+    pub(crate) served_name: Name,
     pub(crate) database: u32,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
@@ -94,14 +96,16 @@ fn read_password(name: &Name, path: PathBuf) -> Result<String, Error> {
 
 impl Dataset {
     pub(crate) fn new(source: Source, options: Options, metrics: Metrics) -> Result<Self, Error> {
-        let Source { name, servers, database, prefix, cluster, deadline, user, password_file, ca_file } = source;
-        let Options { deadline: default_deadline, batch, max_value, breaker } = options;
+        let Source { name, served_name, servers, database, prefix, cluster, deadline, user, password_file, ca_file } =
+            source;
+        let Options { deadline: default_deadline, batch, max_value, breaker, comparison_queue: _ } = options;
         let password = password_file.map(|path| read_password(&name, path)).transpose()?;
         if let Some(Err(source)) = ca_file.as_deref().map(auth::tls::client_config) {
             return Err(Error::CaFile { name, source });
         }
         let deadline = deadline.unwrap_or(default_deadline);
-        let settings = Settings { name, database, user, password, ca_file, deadline, breaker, metrics };
+        let served_name = served_name.unwrap_or_else(|| name.clone());
+        let settings = Settings { name, served_name, database, user, password, ca_file, deadline, breaker, metrics };
         Ok(Self {
             settings: Arc::new(settings),
             prefix,
@@ -115,7 +119,18 @@ impl Dataset {
         })
     }
 
-    pub(crate) async fn lookup<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
+    /// Looks up keys, and retries each miss under the spellings that `variants` returns for the key's index.
+    pub(crate) async fn lookup_with_variants<K: AsRef<[u8]>>(
+        &self,
+        keys: &[K],
+        variants: impl Fn(usize) -> Vec<Vec<u8>>,
+    ) -> Vec<Lookup> {
+        let mut results = Box::pin(self.lookup(keys)).await;
+        Box::pin(self.lookup_variants(&mut results, variants)).await;
+        results
+    }
+
+    async fn lookup<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
         let keys: Vec<Vec<u8>> = keys.iter().map(|key| [self.prefix.as_bytes(), key.as_ref()].concat()).collect();
         let mut results: Vec<Option<Lookup>> = vec![None; keys.len()];
         let mut pending: Vec<usize> = (0..keys.len()).collect();
@@ -155,7 +170,7 @@ impl Dataset {
     }
 
     /// Looks up the alternative spellings of missing keys and updates `results`.
-    pub(crate) async fn lookup_variants(&self, results: &mut [Lookup], variants: impl Fn(usize) -> Vec<Vec<u8>>) {
+    async fn lookup_variants(&self, results: &mut [Lookup], variants: impl Fn(usize) -> Vec<Vec<u8>>) {
         let missing = results.iter().enumerate().filter(|(_, result)| matches!(result, Lookup::Missing { .. }));
         let variant_keys = missing.flat_map(|(index, _)| variants(index).into_iter().map(move |key| (index, key)));
         let (indexes, keys): (Vec<usize>, Vec<Vec<u8>>) = variant_keys.unzip();
@@ -295,6 +310,11 @@ impl Dataset {
             KeyReply::Failed(reason) => Lookup::Unavailable(reason),
             KeyReply::Moved => return None,
         })
+    }
+
+    /// Returns `false` if a server has rejected `KV.VERSION` as unknown.
+    pub(crate) fn may_report_versions(&self) -> bool {
+        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).values().all(|node| node.may_report_versions())
     }
 
     fn node(&self, server: &Arc<str>) -> Result<Arc<Node>, Reason> {

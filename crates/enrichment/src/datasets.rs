@@ -5,7 +5,18 @@ use std::{collections::BTreeMap, io, path::PathBuf, time::Duration};
 use tokio::time::Instant;
 use types::Name;
 
-use crate::{Limits, Lookup, Metrics, Reason, Source, dataset::Dataset};
+use crate::{
+    Answer, Limits, Lookup, Metrics, Reason, Source,
+    dark::{DarkReads, FileError, Sources},
+    dataset::Dataset,
+};
+
+/// A function that returns the alternative spellings of a key.
+pub type Variants = fn(&[u8]) -> Vec<Vec<u8>>;
+
+pub(crate) fn no_variants(_key: &[u8]) -> Vec<Vec<u8>> {
+    Vec::new()
+}
 
 /// Default options for all datasets. A source may override the deadline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -18,6 +29,8 @@ pub struct Options {
     /// finding.
     pub max_value: usize,
     pub breaker: Limits,
+    /// Maximum size in bytes of the answers that wait to be compared with one source of a dataset.
+    pub comparison_queue: usize,
 }
 
 impl Default for Options {
@@ -30,6 +43,8 @@ impl Default for Options {
             batch: 512,
             max_value: 64 << 10,
             breaker: Limits { failures: 3, cool_down: Duration::from_secs(10) },
+            // About 50,000 keys of 64 bytes with 200-byte values, or 12 full segments.
+            comparison_queue: 16 << 20,
         }
     }
 }
@@ -38,6 +53,14 @@ impl Default for Options {
 pub enum Error {
     #[error("dataset {name} is configured twice")]
     Duplicate { name: Name },
+    #[error("dataset {name} has two candidates")]
+    DuplicateCandidate { name: Name },
+    #[error(
+        "dataset {name} has a candidate but no current source; give the candidate the name of a configured dataset"
+    )]
+    CandidateWithoutCurrent { name: Name },
+    #[error(transparent)]
+    DarkReadsFile(#[from] FileError),
     #[error("failed to read the password of dataset {name} from {path:?}")]
     Password { name: Name, path: PathBuf, source: io::Error },
     #[error("failed to read the CA file of dataset {name}")]
@@ -50,6 +73,9 @@ pub enum Error {
 #[derive(Default)]
 pub struct Datasets {
     by_name: BTreeMap<Name, Dataset>,
+    sources: Vec<Source>,
+    options: Options,
+    dark_reads: Option<DarkReads>,
     metrics: Metrics,
 }
 
@@ -64,14 +90,29 @@ impl Datasets {
     pub fn new(sources: Vec<Source>, options: Options) -> Result<Self, Error> {
         let metrics = Metrics::default();
         let mut by_name = BTreeMap::new();
-        for source in sources {
+        for source in &sources {
             let name = source.name.clone();
-            let dataset = Dataset::new(source, options, metrics.clone())?;
+            let dataset = Dataset::new(source.clone(), options, metrics.clone())?;
             if by_name.insert(name.clone(), dataset).is_some() {
                 return Err(Error::Duplicate { name });
             }
         }
-        Ok(Self { by_name, metrics })
+        Ok(Self { by_name, sources, options, dark_reads: None, metrics })
+    }
+
+    /// Adds candidate sources, whose percentages are in `file`. The caller must also run [`DarkReads::run`].
+    pub fn with_candidates(self, candidates: Vec<Source>, file: PathBuf) -> Result<Self, Error> {
+        let with_current = |candidate: Source| match self.sources.iter().find(|source| source.name == candidate.name) {
+            Some(current) => Ok(Sources { current: Some(current.clone()), candidate }),
+            None => Err(Error::CandidateWithoutCurrent { name: candidate.name }),
+        };
+        let sources = candidates.into_iter().map(with_current).collect::<Result<_, _>>()?;
+        let dark_reads = DarkReads::with_lookup_metrics(file, sources, self.options, &self.metrics)?;
+        Ok(Self { dark_reads: Some(dark_reads), ..self })
+    }
+
+    pub fn dark_reads(&self) -> Option<&DarkReads> {
+        self.dark_reads.as_ref()
     }
 
     pub fn metrics(&self) -> &Metrics {
@@ -87,33 +128,34 @@ impl Datasets {
     /// The call lasts at most one batch timeout for each successful batch, plus one timeout for each unresponsive
     /// server.
     pub async fn lookup<K: AsRef<[u8]>>(&self, name: &Name, keys: &[K]) -> Vec<Lookup> {
-        self.lookup_with_variants(name, keys, |_| Vec::new()).await
+        self.lookup_with_variants(name, keys, no_variants).await.into_iter().map(|answer| answer.lookup).collect()
     }
 
-    /// Looks up keys, retrying misses under alternative spellings.
+    /// Looks up keys, retrying misses under alternative spellings, and also returns the source of each result.
     ///
-    /// `variants` returns the alternatives for the key at an index. A key is [`Lookup::Missing`] only if all its
-    /// spellings are missing. Metrics count each key once.
+    /// A key is [`Lookup::Missing`] only if all its spellings are missing. Metrics count each key once.
     pub async fn lookup_with_variants<K: AsRef<[u8]>>(
         &self,
         name: &Name,
         keys: &[K],
-        variants: impl Fn(usize) -> Vec<Vec<u8>>,
-    ) -> Vec<Lookup> {
+        variants: Variants,
+    ) -> Vec<Answer> {
         if keys.is_empty() {
             return Vec::new();
         }
         let start = Instant::now();
-        let results = match self.by_name.get(name) {
-            Some(dataset) => {
-                let mut results = Box::pin(dataset.lookup(keys)).await;
-                Box::pin(dataset.lookup_variants(&mut results, variants)).await;
-                results
+        let keys: Vec<&[u8]> = keys.iter().map(AsRef::as_ref).collect();
+        let without_source = |lookup| Answer { lookup, source: None };
+        let answers = match (self.by_name.get(name), self.dark_reads().and_then(|dark_reads| dark_reads.get(name))) {
+            (Some(current), Some(dark_read)) => Box::pin(dark_read.lookup(current, &keys, variants)).await,
+            (Some(dataset), None) => {
+                let results = dataset.lookup_with_variants(&keys, |index| variants(keys[index])).await;
+                results.into_iter().map(without_source).collect()
             }
-            None => vec![Lookup::Unavailable(Reason::NotConfigured); keys.len()],
+            (None, _) => vec![without_source(Lookup::Unavailable(Reason::NotConfigured)); keys.len()],
         };
-        self.metrics.record_lookup(name, &results, start.elapsed());
-        results
+        self.metrics.record_lookup(name, &answers, start.elapsed());
+        answers
     }
 
     /// Returns about 30 sample records from a dataset, or the reason that the dataset is unavailable.

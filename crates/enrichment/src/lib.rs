@@ -16,6 +16,8 @@
 //!
 //! In a cluster, requests go to the owner of a key's slot, and to its replicas only if the owner fails.
 //!
+//! A dataset may also have a candidate source, which [`dark`] compares with the current one.
+//!
 //! There is no cache, because batch lookups are fast enough, and there are no writes. Requests are retried only after a
 //! version change, a moved slot or an idle connection that was closed.
 //!
@@ -24,6 +26,7 @@
 //! bypass the circuit breaker.
 
 mod breaker;
+pub mod dark;
 mod dataset;
 mod datasets;
 mod lookup;
@@ -33,8 +36,8 @@ mod source;
 mod topology;
 
 pub use breaker::{Breaker, Limits, Permit};
-pub use datasets::{Datasets, Error, Options};
-pub use lookup::{Lookup, Reason, Version};
+pub use datasets::{Datasets, Error, Options, Variants};
+pub use lookup::{Answer, Lookup, Reason, Version};
 pub use metrics::{Counts, Metrics};
 pub use source::{Source, SourceError};
 

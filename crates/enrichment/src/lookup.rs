@@ -2,6 +2,8 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use crate::dark::Side;
+
 /// The dataset version that a result came from, or `None` if the server does not report versions.
 pub type Version = Option<Arc<str>>;
 
@@ -11,6 +13,14 @@ pub enum Lookup {
     Found { value: Vec<u8>, version: Version },
     Missing { version: Version },
     Unavailable(Reason),
+}
+
+/// The result of looking up one key, and the source that gave it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Answer {
+    pub lookup: Lookup,
+    /// `None` if the dataset has no candidate.
+    pub source: Option<Side>,
 }
 
 /// The reason a lookup has no result.

@@ -16,7 +16,7 @@ use prometheus_client::{
 };
 use types::Name;
 
-use crate::{Lookup, Reason};
+use crate::{Answer, Lookup, Reason};
 
 /// Upper bounds of the latency buckets in seconds, from a local lookup up to a long timeout.
 const BUCKETS: [f64; 12] = [0.000_25, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.5, 2.0, 10.0];
@@ -52,7 +52,7 @@ struct ServerLabels {
 }
 
 #[derive(Clone, Debug)]
-struct Buckets;
+pub(crate) struct Buckets;
 
 impl MetricConstructor<Histogram> for Buckets {
     fn new_metric(&self) -> Histogram {
@@ -90,13 +90,14 @@ impl Metrics {
         registry.register("server_left_alone", "1 while the server's circuit breaker is open", circuit_open.clone());
     }
 
-    pub(crate) fn record_lookup(&self, dataset: &Name, results: &[Lookup], elapsed: Duration) {
+    pub(crate) fn record_lookup(&self, dataset: &Name, answers: &[Answer], elapsed: Duration) {
         let labels = Labels { dataset: dataset.to_string() };
-        let count = |predicate: fn(&Lookup) -> bool| results.iter().filter(|result| predicate(result)).count() as u64;
-        self.lookups.get_or_create(&labels).inc_by(results.len() as u64);
+        let results = || answers.iter().map(|answer| &answer.lookup);
+        let count = |predicate: fn(&Lookup) -> bool| results().filter(|result| predicate(result)).count() as u64;
+        self.lookups.get_or_create(&labels).inc_by(answers.len() as u64);
         self.hits.get_or_create(&labels).inc_by(count(|result| matches!(result, Lookup::Found { .. })));
         self.misses.get_or_create(&labels).inc_by(count(|result| matches!(result, Lookup::Missing { .. })));
-        for result in results {
+        for result in results() {
             if let Lookup::Unavailable(reason) = result {
                 self.unavailable.get_or_create(&reason_labels(dataset, reason)).inc();
             }

@@ -110,21 +110,24 @@ impl Node {
     ///
     /// Returns an error if the whole batch failed.
     pub(crate) async fn query(&self, groups: &[Vec<&[u8]>], role: Role) -> Result<BatchReply, Reason> {
-        for _ in 0..MAX_ATTEMPTS {
-            let with_version = self.supports_version.load(Ordering::Relaxed);
+        let mut with_version = self.supports_version.load(Ordering::Relaxed);
+        let mut switches = 0;
+        while switches < MAX_ATTEMPTS {
             let values = self.call(&self.pipeline(groups, with_version, role), setup_commands(role)).await?;
             let (versions, values) = if with_version { split_versions(values) } else { (None, values) };
             let mut reply = self.parse_replies(groups, values);
             let Some((before, after)) = versions else {
                 // The connection was replaced, and the new server may support versions.
-                if self.supports_version.load(Ordering::Relaxed) {
+                if !with_version && self.supports_version.load(Ordering::Relaxed) {
+                    with_version = true;
                     continue;
                 }
                 return Ok(BatchReply { version: None, replies: reply });
             };
             let (before, version) = (self.parse_version(before), self.parse_version(after));
             if before != version {
-                continue; // the version changed during the batch
+                switches += 1;
+                continue;
             }
             if version.is_none() && self.supports_version.load(Ordering::Relaxed) {
                 self.reject_misses(&mut reply);
@@ -133,6 +136,10 @@ impl Node {
         }
         let switching = KeyReply::Failed(Reason::Switching { server: Arc::clone(&self.server) });
         Ok(BatchReply { version: None, replies: vec![switching; groups.iter().map(Vec::len).sum()] })
+    }
+
+    pub(crate) fn may_report_versions(&self) -> bool {
+        self.supports_version.load(Ordering::Relaxed)
     }
 
     /// Marks the server as no longer in use. Requests in flight still complete.
@@ -145,7 +152,7 @@ impl Node {
     /// Turns misses into errors. If a server supports versions but has no version of this dataset loaded, it cannot
     /// confirm that a key is absent.
     fn reject_misses(&self, reply: &mut [KeyReply]) {
-        let message = format!("it serves no version of {}", self.settings.name);
+        let message = format!("it serves no version of {}", self.settings.served_name);
         let no_version = KeyReply::Failed(Reason::Rejected { server: Arc::clone(&self.server), message });
         reply
             .iter_mut()
@@ -185,7 +192,7 @@ impl Node {
         }
         let add_version_command = |commands: &mut Pipeline| {
             if with_version {
-                commands.cmd("KV.VERSION").arg(self.settings.name.as_str());
+                commands.cmd("KV.VERSION").arg(self.settings.served_name.as_str());
             }
         };
         add_version_command(&mut commands);
@@ -244,7 +251,12 @@ impl Node {
     }
 
     fn rejected(&self, error: &ServerError) -> Reason {
-        let message = format!("{} {}", error.code(), error.details().unwrap_or_default());
+        let details = match error.details().unwrap_or_default() {
+            // Redis quotes the key in this error, and reasons are logged.
+            details if error.code() == "NOPERM" && details.ends_with("' key") => "no permission to access a key",
+            details => details,
+        };
+        let message = format!("{} {details}", error.code());
         Reason::Rejected { server: Arc::clone(&self.server), message: message.trim_end().chars().take(200).collect() }
     }
 

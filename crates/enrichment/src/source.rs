@@ -7,8 +7,10 @@ use types::{Name, NameError};
 /// A parsed `NAME=redis://HOST:PORT[,HOST:PORT..][/DB][?OPTION=VALUE&..]`. The scheme `rediss://` enables TLS.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Source {
-    /// The dataset's name, as used by corpora and in `KV.VERSION`.
+    /// The dataset's name, as used by corpora.
     pub name: Name,
+    /// The name to send in `KV.VERSION`, if the servers know the dataset under another one.
+    pub served_name: Option<Name>,
     /// One or more `HOST:PORT` addresses. In a cluster they are seed nodes, from which the others are discovered.
     pub servers: Vec<String>,
     /// Database number; 0 in a cluster.
@@ -38,8 +40,8 @@ pub enum SourceError {
     #[error("invalid database number {text:?}")]
     Database { text: String },
     #[error(
-        "unknown option {name:?}; expected cluster=true, prefix=TEXT, deadline_ms=NUMBER, user=NAME, \
-         password_file=PATH or ca_file=PATH"
+        "unknown option {name:?}; expected cluster=true, prefix=TEXT, dataset=NAME, deadline_ms=NUMBER, \
+         user=NAME, password_file=PATH or ca_file=PATH"
     )]
     Option { name: String },
     #[error("invalid value {value:?} for option {name}")]
@@ -79,6 +81,7 @@ impl FromStr for Source {
         };
         let mut source = Self {
             name: name.trim().parse()?,
+            served_name: None,
             servers: servers.split(',').map(address).collect::<Result<_, _>>()?,
             database,
             prefix: String::new(),
@@ -106,6 +109,7 @@ impl Source {
         match name {
             "cluster" => self.cluster = value.parse().map_err(|_| invalid("cluster"))?,
             "prefix" => value.clone_into(&mut self.prefix),
+            "dataset" => self.served_name = Some(value.parse().map_err(|_| invalid("dataset"))?),
             "deadline_ms" => {
                 let ms =
                     value.parse().ok().filter(|ms| (1..=60_000).contains(ms)).ok_or_else(|| invalid("deadline_ms"))?;

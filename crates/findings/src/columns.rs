@@ -1,7 +1,8 @@
 //! Converts findings to and from Arrow columns.
 //!
 //! Digests (in hex) and names are strings, so that they are easy to query. Keys, paths and matched data are binary,
-//! because they may not be UTF-8. Only `first_found`, a match's `xor_key` and the member columns are nullable.
+//! because they may not be UTF-8. Only `first_found`, a match's `xor_key`, an enrichment's `source` and the member
+//! columns are nullable.
 
 use std::sync::{Arc, LazyLock};
 
@@ -39,6 +40,8 @@ static ENRICHMENT_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
         required("state", DataType::Utf8),
         required("value", DataType::Binary),
         required("reason", DataType::Utf8),
+        // Null if the dataset had no candidate. Absent in files from earlier releases, whose readers ignore it.
+        Field::new("source", DataType::Utf8, true),
     ])
 });
 
@@ -181,7 +184,7 @@ fn enrichment_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
     let mut lists = ListBuilder::new(structs).with_field(enrichment_field());
     for row in rows {
         let structs = lists.values();
-        for Enrichment { dataset, version, result } in &row.enrichment {
+        for Enrichment { dataset, version, result, source } in &row.enrichment {
             let (value, reason) = match result {
                 LookupResult::Found(value) => (value.as_slice(), ""),
                 LookupResult::Missing => (&[][..], ""),
@@ -191,6 +194,8 @@ fn enrichment_array(rows: &[&Finding]) -> Result<ArrayRef, ArrowError> {
                 structs.field_builder::<StringBuilder>(field).ok_or_else(wrong_builder)?.append_value(text);
             }
             structs.field_builder::<BinaryBuilder>(3).ok_or_else(wrong_builder)?.append_value(value);
+            let source = Some(source).filter(|source| !source.is_empty());
+            structs.field_builder::<StringBuilder>(5).ok_or_else(wrong_builder)?.append_option(source);
             structs.append(true);
         }
         lists.append(true);
@@ -344,6 +349,7 @@ fn read_enrichment(entries: &ArrayRef) -> Option<Vec<Enrichment>> {
     let text = |name| -> Option<&StringArray> { entries.column_by_name(name)?.as_any().downcast_ref() };
     let (dataset, version, state, reason) = (text("dataset")?, text("version")?, text("state")?, text("reason")?);
     let value: &BinaryArray = entries.column_by_name("value")?.as_any().downcast_ref()?;
+    let source = text("source");
     let read_entry = |row| {
         let result = match state.value(row) {
             "found" => LookupResult::Found(value.value(row).to_vec()),
@@ -352,7 +358,8 @@ fn read_enrichment(entries: &ArrayRef) -> Option<Vec<Enrichment>> {
             _ => return None,
         };
         let owned = |column: &StringArray| column.value(row).to_owned();
-        Some(Enrichment { dataset: owned(dataset), version: owned(version), result })
+        let source = source.filter(|sources| sources.is_valid(row)).map(owned).unwrap_or_default();
+        Some(Enrichment { dataset: owned(dataset), version: owned(version), result, source })
     };
     (0..entries.len()).map(read_entry).collect()
 }

@@ -9,6 +9,8 @@ pub struct Enrichment {
     /// The dataset version that was queried, or empty if unknown.
     pub version: String,
     pub result: LookupResult,
+    /// The source that answered, `current` or `candidate`, or empty if the dataset had no candidate.
+    pub source: String,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -34,6 +36,11 @@ impl LookupResult {
 }
 
 impl Enrichment {
+    /// Returns whether the dataset's candidate source answered.
+    pub fn is_from_candidate(&self) -> bool {
+        self.source == "candidate"
+    }
+
     /// Returns the value as JSON, or `None` if the lookup found no value.
     ///
     /// JSON objects and arrays are parsed, and anything else becomes a string. Invalid UTF-8 is replaced, but the
@@ -77,7 +84,7 @@ mod tests {
 
     fn found(value: &str) -> Enrichment {
         let result = LookupResult::Found(value.as_bytes().to_vec());
-        Enrichment { dataset: "packages".to_owned(), version: String::new(), result }
+        Enrichment { dataset: "packages".to_owned(), version: String::new(), result, source: String::new() }
     }
 
     #[test]

@@ -65,7 +65,8 @@ struct Rule<'a> {
     enrichment: Vec<EnrichmentJson<'a>>,
 }
 
-/// The lookup result from one dataset. `reason` is set if the dataset was unavailable.
+/// The lookup result from one dataset. `reason` is set if the dataset was unavailable, and `source` if it had a
+/// candidate.
 #[derive(Serialize)]
 struct EnrichmentJson<'a> {
     dataset: &'a str,
@@ -74,6 +75,8 @@ struct EnrichmentJson<'a> {
     value: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<&'a str>,
+    #[serde(skip_serializing_if = "str::is_empty")]
+    source: &'a str,
 }
 
 #[derive(Serialize)]
@@ -155,6 +158,7 @@ fn enrichment_json(enrichment: &Enrichment) -> EnrichmentJson<'_> {
         state: enrichment.result.state(),
         value: enrichment.json(),
         reason,
+        source: &enrichment.source,
     }
 }
 

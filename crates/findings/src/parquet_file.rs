@@ -159,6 +159,7 @@ mod tests {
                 dataset: "d".to_owned(),
                 version: "1".to_owned(),
                 result: crate::LookupResult::Found(b"x".to_vec()),
+                source: "current".to_owned(),
             }],
         }
     }

@@ -14,7 +14,7 @@ use std::{
 };
 
 use corpus::Hashes;
-use enrichment::{Datasets, Lookup};
+use enrichment::{Answer, Datasets, Lookup};
 use findings::{Enrichment, LookupResult};
 use futures::future::join_all;
 use scanner::wire::EnrichmentVars;
@@ -120,8 +120,8 @@ impl LookupResults {
 /// Returns the results for each hash, in the order of `names`.
 async fn fetch(datasets: &Datasets, names: &[Name], hashes: &[Digest]) -> Vec<Vec<Enrichment>> {
     let keys: Vec<_> = hashes.iter().map(ToString::to_string).collect();
-    let other_keys = |index: usize| other_key_encodings(hashes[index]);
-    let responses = join_all(names.iter().map(|name| datasets.lookup_with_variants(name, &keys, other_keys))).await;
+    let lookups = names.iter().map(|name| datasets.lookup_with_variants(name, &keys, other_key_encodings));
+    let responses = join_all(lookups).await;
     let mut results = vec![Vec::new(); hashes.len()];
     for (name, responses) in names.iter().zip(responses) {
         for (result, response) in results.iter_mut().zip(responses) {
@@ -133,15 +133,17 @@ async fn fetch(datasets: &Datasets, names: &[Name], hashes: &[Digest]) -> Vec<Ve
 
 /// Returns the memory taken by the results that have a value.
 fn found_bytes(results: &[Enrichment]) -> usize {
-    let bytes = |Enrichment { dataset, version, result }: &Enrichment| match result {
-        LookupResult::Found(value) => size_of::<Enrichment>() + dataset.len() + version.len() + value.len(),
+    let bytes = |Enrichment { dataset, version, result, source }: &Enrichment| match result {
+        LookupResult::Found(value) => {
+            size_of::<Enrichment>() + dataset.len() + version.len() + source.len() + value.len()
+        }
         LookupResult::Missing | LookupResult::Unavailable(_) => 0,
     };
     results.iter().map(bytes).sum()
 }
 
-fn to_enrichment(name: &Name, response: Lookup) -> Enrichment {
-    let (result, version) = match response {
+fn to_enrichment(name: &Name, Answer { lookup, source }: Answer) -> Enrichment {
+    let (result, version) = match lookup {
         Lookup::Found { value, version } => (LookupResult::Found(value), version),
         Lookup::Missing { version } => (LookupResult::Missing, version),
         Lookup::Unavailable(reason) => (LookupResult::Unavailable(reason.to_string()), None),
@@ -150,6 +152,7 @@ fn to_enrichment(name: &Name, response: Lookup) -> Enrichment {
         dataset: name.to_string(),
         version: version.map(|version| version.to_string()).unwrap_or_default(),
         result,
+        source: source.map(|side| side.label().to_owned()).unwrap_or_default(),
     }
 }
 

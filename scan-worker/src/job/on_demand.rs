@@ -145,13 +145,13 @@ fn finding(finding: findings::Finding) -> v1::FileFinding {
         v1::PatternMatch { pattern, offset, length, data, xor_key: xor_key.map(u32::from) }
     };
     let fact = |fact: findings::Enrichment| {
-        let findings::Enrichment { dataset, version, result } = fact;
+        let findings::Enrichment { dataset, version, result, source } = fact;
         let knowledge = match result {
             LookupResult::Found(value) => Some(v1::file_fact::Knowledge::Value(value)),
             LookupResult::Missing => None,
             LookupResult::Unavailable(reason) => Some(v1::file_fact::Knowledge::Unavailable(reason)),
         };
-        v1::FileFact { dataset, version, knowledge }
+        v1::FileFact { dataset, version, knowledge, source }
     };
     v1::FileFinding {
         ruleset: finding.ruleset,

@@ -93,9 +93,10 @@ pub fn from_lookups(lookups: &[Enrichment]) -> engine::EnrichmentVars {
     engine::EnrichmentVars::new(good, &package, &version.unwrap_or_default(), prevalence)
 }
 
-/// Returns the accepted key encodings of a SHA-256 other than lowercase hex: uppercase hex and raw bytes.
-pub fn other_key_encodings(hash: Digest) -> Vec<Vec<u8>> {
-    vec![hash.to_string().to_ascii_uppercase().into_bytes(), hash.as_bytes().to_vec()]
+/// Returns the other accepted encodings of a SHA-256 in lowercase hex: uppercase hex and raw bytes.
+pub fn other_key_encodings(key: &[u8]) -> Vec<Vec<u8>> {
+    let hash = str::from_utf8(key).ok().and_then(|hex| hex.parse::<Digest>().ok());
+    hash.map_or_else(Vec::new, |hash| vec![key.to_ascii_uppercase(), hash.as_bytes().to_vec()])
 }
 
 /// Returns whether `key` is a SHA-256 in an accepted encoding.
@@ -152,6 +153,7 @@ mod tests {
             dataset: "d".to_owned(),
             version: "1".to_owned(),
             result: LookupResult::Found(value.as_bytes().to_vec()),
+            source: String::new(),
         };
         values.iter().map(lookup).collect()
     }
@@ -220,7 +222,7 @@ mod tests {
         let record = |key: &[u8], value: &str| (key.to_vec(), value.as_bytes().to_vec());
         let valid = r#"{"known_good":"nan","prevalence":"1.0"}"#;
         let mut records = vec![record(hash.to_string().as_bytes(), valid), record(hash.as_bytes(), "no object")];
-        records.extend(other_key_encodings(hash).iter().map(|key| record(key, "{}")));
+        records.extend(other_key_encodings(hash.to_string().as_bytes()).iter().map(|key| record(key, "{}")));
         assert_eq!(warnings(&records), [""; 0]);
 
         records.push(record(b"left-pad", r#"{"known_good":"maybe","prevalence":"1,200"}"#));

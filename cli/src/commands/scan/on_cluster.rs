@@ -309,6 +309,7 @@ fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Findi
             Some(file_fact::Knowledge::Unavailable(reason)) => LookupResult::Unavailable(reason.clone()),
             None => LookupResult::Missing,
         },
+        source: fact.source.clone(),
     };
     let finding = |found: &v1::FileFinding| {
         Ok(Finding {

@@ -22,6 +22,7 @@ fn parses_all_options() {
     assert_eq!((source.prefix.as_str(), source.cluster), ("pkg:", true));
     assert_eq!(source.deadline, Some(Duration::from_millis(250)));
     assert_eq!((source.user.as_deref(), source.password_file.unwrap().to_str()), (Some("u"), Some("/p")));
+    assert_eq!(parse("d=redis://a:1?dataset=next").unwrap().served_name.unwrap().as_str(), "next");
     assert_eq!(parse("d=redis://a:1/7").unwrap().database, 7);
     assert_eq!(parse("d=rediss://a:1?ca_file=/ca").unwrap().ca_file.unwrap().to_str(), Some("/ca"));
 }

@@ -4,6 +4,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers panic on failure, as tests do")]
 
 mod cluster;
+mod dark;
 mod fake;
 mod faults;
 mod proxy;

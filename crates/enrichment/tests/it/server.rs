@@ -122,6 +122,9 @@ pub(crate) fn missing() -> Lookup {
 pub(crate) fn metrics(datasets: &Datasets) -> String {
     let mut registry = prometheus_client::registry::Registry::with_prefix("dragnet");
     datasets.metrics().register(&mut registry);
+    if let Some(dark_reads) = datasets.dark_reads() {
+        dark_reads.metrics().register(&mut registry);
+    }
     let mut text = String::new();
     prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
     text

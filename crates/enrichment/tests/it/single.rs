@@ -139,8 +139,9 @@ async fn finds_keys_under_alternative_spellings() {
     server.set("B", "in capitals").await;
     let datasets = datasets(&server.address(), options());
     let keys = ["a", "b", "c"];
-    let variants = |index: usize| vec![b"?".to_vec(), keys[index].to_uppercase().into_bytes()];
-    let results = datasets.lookup_with_variants(&name(), &keys, variants).await;
+    let variants = |key: &[u8]| vec![b"?".to_vec(), key.to_ascii_uppercase()];
+    let answers = datasets.lookup_with_variants(&name(), &keys, variants).await;
+    let results: Vec<_> = answers.into_iter().map(|answer| answer.lookup).collect();
     assert_eq!(results, [found("as asked"), found("in capitals"), missing()]);
     let counts = datasets.metrics().counts(&name());
     assert_eq!((counts.lookups, counts.hits, counts.misses), (3, 2, 1), "each key is counted once");

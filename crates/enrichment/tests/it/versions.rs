@@ -117,3 +117,18 @@ async fn requests_versions_again_after_reconnecting() {
     server.hang_up();
     assert_eq!(datasets.lookup(&name(), &["a"]).await, [found_in("of 000001-a", "000001-a")]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reconnect_does_not_count_as_a_version_switch() {
+    let server = Fake::start(|args, reply| match args {
+        ["MGET", keys @ ..] => values(keys, "plain", reply),
+        _ => reply.error("ERR unknown command"),
+    })
+    .await;
+    let datasets = client_for(&server);
+    assert_eq!(datasets.lookup(&name(), &["a"]).await, [found("plain")]);
+    // The new server switches during two attempts, which leaves the third.
+    server.set_script(versioned(["1", "2", "3", "4", "5"]));
+    server.hang_up();
+    assert_eq!(datasets.lookup(&name(), &["a"]).await, [found_in("of 5", "5")]);
+}

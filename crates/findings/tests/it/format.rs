@@ -15,6 +15,22 @@ fn enrichment_round_trips() {
 }
 
 #[test]
+fn answering_source_round_trips_and_may_be_empty() {
+    let mut finding = enriched();
+    finding.enrichment[0].source = "candidate".to_owned();
+    finding.enrichment[2].source = "current".to_owned();
+    assert_eq!(decode(encode(std::slice::from_ref(&finding)).unwrap()).unwrap(), [finding]);
+}
+
+#[test]
+fn decodes_enrichment_without_a_source() {
+    let file = Bytes::from_static(include_bytes!("../../testdata/findings-before-dark-reads.parquet"));
+    let entries = decode(file).unwrap().into_iter().flat_map(|finding| finding.enrichment);
+    let entries: Vec<_> = entries.map(|entry| [entry.summary(), entry.source]).collect();
+    assert_eq!(entries, [["coreutils 9.1-1", ""], ["-", ""]]);
+}
+
+#[test]
 fn empty_list_round_trips() {
     assert_eq!(decode(encode(&[]).unwrap()).unwrap(), []);
 }

@@ -70,6 +70,10 @@ fn includes_enrichment_for_each_rule() {
     ]);
     assert_eq!(line["rules"][0]["enrichment"], expected);
     assert_eq!(line["rules"][1].get("enrichment"), None, "the field is omitted without enrichment");
+
+    let mut live = enriched();
+    live.enrichment[0].source = "candidate".to_owned();
+    assert_eq!(parsed("p", &[&live])["rules"][0]["enrichment"][0]["source"], "candidate");
 }
 
 #[test]

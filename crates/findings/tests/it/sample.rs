@@ -37,6 +37,7 @@ pub(crate) fn enriched() -> Finding {
         dataset: dataset.to_owned(),
         version: version.to_owned(),
         result,
+        source: String::new(),
     };
     let value = br#"{"package":"coreutils","version":"9.1-1"}"#.to_vec();
     let enrichment = vec![

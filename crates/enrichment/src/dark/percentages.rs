@@ -1,0 +1,73 @@
+//! Selects the keys that the candidate answers and the lookups that are compared.
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+/// Seed of the hash that selects live keys. Changing it would make releases disagree during a rolling update.
+const LIVE_SEED: u64 = u64::from_be_bytes(*b"darkread");
+
+/// The settings of one dataset's dark reads, each from 0 to 100.
+#[derive(Clone, Copy, PartialEq, Debug, Default)]
+pub struct Percentages {
+    /// The share of looked-up keys that are also read from the other source and compared.
+    pub compare: f64,
+    /// The share of keys that the candidate answers.
+    pub live: f64,
+}
+
+impl Percentages {
+    /// Returns whether the candidate answers `key`.
+    ///
+    /// The result depends only on the key, so workers and retries agree, and raising the percentage only adds keys. The
+    /// hash is unrelated to the hash slot, so live keys are spread over all shards.
+    pub fn is_live(&self, key: &[u8]) -> bool {
+        is_selected(self.live, || xxh3_64_with_seed(key, LIVE_SEED))
+    }
+
+    /// Decides at random whether to compare one key, so that repeated lookups eventually cover all keys.
+    pub fn should_compare(&self) -> bool {
+        is_selected(self.compare, || RandomState::new().hash_one(()))
+    }
+}
+
+/// Returns whether a uniformly distributed number is in the lowest `percent` of its range.
+fn is_selected(percent: f64, number: impl FnOnce() -> u64) -> bool {
+    percent >= 100.0 || (percent > 0.0 && (number() as f64) < percent / 100.0 * u64::MAX as f64)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn live_keys(live: f64, keys: u32) -> BTreeSet<u32> {
+        let percentages = Percentages { live, compare: 0.0 };
+        (0..keys).filter(|key| percentages.is_live(key.to_string().as_bytes())).collect()
+    }
+
+    #[test]
+    fn raising_live_only_adds_keys() {
+        let mut previous = BTreeSet::new();
+        for (live, expected) in [(0.0, 0..=0), (0.5, 70..=130), (10.0, 1_850..=2_150), (100.0, 20_000..=20_000)] {
+            let keys = live_keys(live, 20_000);
+            assert!(expected.contains(&keys.len()), "{} keys at {live}%", keys.len());
+            assert!(keys.is_superset(&previous));
+            previous = keys;
+        }
+    }
+
+    #[test]
+    fn live_keys_are_the_same_in_every_release() {
+        assert_eq!(Vec::from_iter(live_keys(25.0, 30)), [3, 7, 13, 28]);
+    }
+
+    #[test]
+    fn compares_the_given_share() {
+        let compared = |compare| (0..20_000).filter(|_| Percentages { compare, live: 0.0 }.should_compare()).count();
+        assert_eq!((compared(0.0), compared(100.0)), (0, 20_000));
+        // The bounds are 11 standard deviations from the mean.
+        assert!((1_500..2_500).contains(&compared(10.0)));
+    }
+}

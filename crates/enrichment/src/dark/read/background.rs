@@ -1,0 +1,98 @@
+//! The background task of one dataset, which reads queued keys from the other source and compares the answers.
+
+use std::{convert::Infallible, time::Duration};
+
+use futures::future::join;
+use tokio::{task::yield_now, time::sleep};
+use tracing::{Instrument as _, info_span};
+
+use super::{Comparer, DarkRead};
+use crate::{
+    Lookup, Variants,
+    dark::{
+        Side,
+        comparison::{Outcome, Reply},
+        queue::Chunk,
+    },
+    dataset::Dataset,
+};
+
+/// Delay before an idle queue is read. It collects small lookups into batches, and lets the lookup that woke the
+/// background task finish first.
+const BATCH_DELAY: Duration = Duration::from_millis(10);
+
+/// A key, its answer, and the spellings that the lookup tried.
+type Queued<'a> = (&'a [u8], Reply<'a>, Variants);
+
+impl DarkRead {
+    /// Runs the queued comparisons. Each source has its own queue, so that a slow one does not hold up the other.
+    pub(in crate::dark) async fn run_comparisons(&self) -> Infallible {
+        let comparisons = join(self.compare_with(Side::Current), self.compare_with(Side::Candidate));
+        comparisons.instrument(info_span!("dark_read_comparison")).await.0
+    }
+
+    async fn compare_with(&self, side: Side) -> Infallible {
+        let Comparer { queue, client } = &self.comparers[side as usize];
+        loop {
+            let chunks = queue.take(self.batch);
+            if chunks.is_empty() {
+                queue.wait().await;
+                sleep(BATCH_DELAY).await;
+                continue;
+            }
+            self.compare_chunks(side, client.as_ref(), &chunks).await;
+            queue.release(chunks);
+        }
+    }
+
+    async fn compare_chunks(&self, side: Side, client: Option<&Dataset>, chunks: &[Chunk]) {
+        let mut answers = Vec::new();
+        for chunk in chunks {
+            answers.extend(chunk.answers().map(|(key, reply)| (key, reply, chunk.variants)));
+        }
+        let Some(client) = client else { return self.count(Outcome::Unavailable, answers.len()) };
+        for batch in answers.chunks(self.batch) {
+            let keys: Vec<&[u8]> = batch.iter().map(|(key, ..)| *key).collect();
+            let results = self.read(side, client, &keys, |index| batch[index].2(keys[index])).await;
+            let reread = match side {
+                Side::Candidate => self.reread_unversioned(batch, &results).await,
+                Side::Current => Vec::new(),
+            };
+            let mut replies: Vec<_> = batch.iter().map(|(_, reply, _)| *reply).collect();
+            for (index, later) in &reread {
+                replies[*index] = with_version_of(replies[*index], later);
+            }
+            for ((key, reply), result) in keys.iter().zip(replies).zip(&results) {
+                self.record(key, reply, side, result);
+            }
+            // Reads do not yield while the circuit breaker is open, and lookups share this thread.
+            yield_now().await;
+        }
+    }
+
+    /// Reads keys from the current source again if only the version of their answers is missing to recognize skew. A
+    /// proxied `GET` has no version. Returns the new results by index in `batch`.
+    async fn reread_unversioned(&self, batch: &[Queued<'_>], candidate: &[Lookup]) -> Vec<(usize, Lookup)> {
+        let client = self.comparers[Side::Current as usize].client.as_ref();
+        let Some(client) = client.filter(|client| client.may_report_versions()) else { return Vec::new() };
+        let needs_version = |index: &usize| {
+            let (current, candidate) = (batch[*index].1, Reply::of(&candidate[*index]));
+            current.version.is_none()
+                && candidate.is_some_and(|other| other.version.is_some() && other.value != current.value)
+        };
+        let indexes: Vec<usize> = (0..batch.len()).filter(needs_version).collect();
+        let keys: Vec<&[u8]> = indexes.iter().map(|index| batch[*index].0).collect();
+        let results = self.read(Side::Current, client, &keys, |key| batch[indexes[key]].2(keys[key])).await;
+        indexes.into_iter().zip(results).collect()
+    }
+}
+
+/// Gives `reply` the version of a later answer from the same source. If the value has changed since, `reply` came from
+/// an earlier version.
+fn with_version_of<'a>(reply: Reply<'a>, later: &'a Lookup) -> Reply<'a> {
+    match Reply::of(later).filter(|later| later.version.is_some()) {
+        Some(later) if later.value == reply.value => later,
+        Some(_) => Reply { version: Some("earlier"), ..reply },
+        None => reply,
+    }
+}

@@ -1,0 +1,189 @@
+//! The dark reads of one dataset: reads live keys from the candidate, and compares answers in the background.
+
+mod background;
+
+use std::{
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use futures::future::join;
+use tokio::time::Instant;
+use tracing::{info, warn};
+use types::Name;
+
+use super::{
+    Metrics, Percentages, Side, Sources,
+    comparison::{Outcome, Reply, SampleLimiter, log_sample},
+    metrics::Series,
+    queue::Queue,
+};
+use crate::{Answer, Error, Lookup, Options, Reason, Variants, dataset::Dataset, datasets::no_variants};
+
+/// The dark reads of one dataset. Keys do not include a source's prefix.
+pub struct DarkRead {
+    name: Name,
+    percentages: Mutex<Percentages>,
+    /// The client for live keys.
+    candidate: Dataset,
+    /// Indexed by the [`Side`] that comparisons read.
+    comparers: [Comparer; 2],
+    batch: usize,
+    series: Series,
+    samples: Mutex<SampleLimiter>,
+}
+
+/// The answers that wait for one source's answers, and the client that reads those.
+struct Comparer {
+    queue: Queue,
+    client: Option<Dataset>,
+}
+
+impl DarkRead {
+    pub(super) fn new(
+        Sources { current, candidate }: Sources,
+        options: Options,
+        metrics: &Metrics,
+        lookup_metrics: &crate::Metrics,
+    ) -> Result<Self, Error> {
+        let comparer = |source: Option<_>| -> Result<_, Error> {
+            // The state of these circuit breakers is not exported, because it does not affect lookups.
+            let client = source.map(|source| Dataset::new(source, options, crate::Metrics::default())).transpose()?;
+            Ok(Comparer { queue: Queue::new(options.comparison_queue), client })
+        };
+        Ok(Self {
+            name: candidate.name.clone(),
+            percentages: Mutex::default(),
+            comparers: [comparer(current)?, comparer(Some(candidate.clone()))?],
+            batch: options.batch.max(1),
+            series: metrics.series(&candidate.name),
+            samples: Mutex::default(),
+            candidate: Dataset::new(candidate, options, lookup_metrics.clone())?,
+        })
+    }
+
+    /// Returns the percentages in effect.
+    pub fn percentages(&self) -> Percentages {
+        *self.percentages.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn set_percentages(&self, new: Percentages) {
+        let old = std::mem::replace(&mut *self.percentages.lock().unwrap_or_else(PoisonError::into_inner), new);
+        self.series.compare_percent.set(new.compare);
+        self.series.live_percent.set(new.live);
+        if old != new {
+            info!(dataset = %self.name, compare = new.compare, live = new.live, "dark-read percentages changed");
+        }
+    }
+
+    /// Looks up live keys in the candidate. Returns one result per key, in order.
+    pub async fn read_candidate<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
+        self.read(Side::Candidate, &self.candidate, keys, |_| Vec::new()).await
+    }
+
+    /// Queues the answers of one source for comparison with the other. Never waits: answers that do not fit into the
+    /// queue are dropped and counted. The caller samples the keys with [`Percentages::should_compare`].
+    pub fn compare<'a>(&self, answered_by: Side, answers: impl IntoIterator<Item = (&'a [u8], &'a Lookup)>) {
+        self.enqueue(answered_by, answers, no_variants);
+    }
+
+    /// Counts sampled keys that the caller could not hand over for comparison.
+    pub fn record_dropped(&self, keys: u64) {
+        self.series.dropped.inc_by(keys);
+    }
+
+    /// Records the duration of a lookup that the caller sent itself.
+    pub fn record_latency(&self, side: Side, elapsed: Duration) {
+        self.series.latency[side as usize].observe(elapsed.as_secs_f64());
+    }
+
+    /// Looks up each key in the source that answers it, and queues a sample of the answers for comparison.
+    pub(crate) async fn lookup(&self, current: &Dataset, keys: &[&[u8]], variants: Variants) -> Vec<Answer> {
+        let percentages = self.percentages();
+        let is_live: Vec<bool> = keys.iter().map(|key| percentages.is_live(key)).collect();
+        let lookup_in = async |side: Side, client: &Dataset| {
+            let own = keys.iter().zip(&is_live).filter(|(_, is_live)| **is_live == (side == Side::Candidate));
+            let keys: Vec<&[u8]> = own.map(|(key, _)| *key).collect();
+            let results = self.read(side, client, &keys, |index| variants(keys[index])).await;
+            if percentages.compare > 0.0 {
+                let sample = keys.iter().copied().zip(&results).filter(|_| percentages.should_compare());
+                self.enqueue(side, sample, variants);
+            }
+            results.into_iter().map(move |lookup| Answer { lookup, source: Some(side) })
+        };
+        let (mut current, mut live) =
+            join(lookup_in(Side::Current, current), lookup_in(Side::Candidate, &self.candidate)).await;
+        let mut answers = Vec::with_capacity(keys.len());
+        answers.extend(is_live.iter().filter_map(|is_live| if *is_live { live.next() } else { current.next() }));
+        answers
+    }
+
+    /// Looks up keys with `client`, and records the duration as the latency of `side`.
+    async fn read<K: AsRef<[u8]>>(
+        &self,
+        side: Side,
+        client: &Dataset,
+        keys: &[K],
+        variants: impl Fn(usize) -> Vec<Vec<u8>>,
+    ) -> Vec<Lookup> {
+        if keys.is_empty() {
+            return Vec::new();
+        }
+        let start = Instant::now();
+        let results = client.lookup_with_variants(keys, variants).await;
+        // An open circuit breaker fails at once, which would make a dead source look fast.
+        if !results.iter().all(|result| matches!(result, Lookup::Unavailable(Reason::CircuitOpen { .. }))) {
+            self.record_latency(side, start.elapsed());
+        }
+        results
+    }
+
+    fn enqueue<'a>(
+        &self,
+        answered_by: Side,
+        answers: impl IntoIterator<Item = (&'a [u8], &'a Lookup)>,
+        variants: Variants,
+    ) {
+        let answers = answers.into_iter();
+        let mut sample = Vec::with_capacity(answers.size_hint().1.unwrap_or(0));
+        sample.extend(answers);
+        let sampled = sample.len();
+        sample.retain(|(_, lookup)| !matches!(lookup, Lookup::Unavailable(_)));
+        self.count(Outcome::Unavailable, sampled - sample.len());
+        let dropped = self.comparers[answered_by.other() as usize].queue.push(sample, variants);
+        self.record_dropped(dropped as u64);
+    }
+
+    /// Counts and samples the comparison of `reply` with `result`, which came from `side`.
+    fn record(&self, key: &[u8], reply: Reply<'_>, side: Side, result: &Lookup) {
+        let (current, candidate) = match (Reply::of(result), side) {
+            (Some(other), Side::Current) => (other, reply),
+            (Some(other), Side::Candidate) => (reply, other),
+            (None, _) => return self.record_unavailable(side, result),
+        };
+        let outcome = Outcome::of(current, candidate);
+        if outcome != Outcome::Equal && self.may_log(outcome) {
+            log_sample(&self.name, outcome, key, current, candidate);
+        }
+        self.count(outcome, 1);
+    }
+
+    fn record_unavailable(&self, side: Side, result: &Lookup) {
+        // The circuit breaker logs why it opened.
+        if let Lookup::Unavailable(reason) = result
+            && !matches!(reason, Reason::CircuitOpen { .. })
+            && self.may_log(Outcome::Unavailable)
+        {
+            warn!(dataset = %self.name, source = side.label(), %reason, "dark read got no answer to compare");
+        }
+        self.count(Outcome::Unavailable, 1);
+    }
+
+    fn may_log(&self, outcome: Outcome) -> bool {
+        self.samples.lock().unwrap_or_else(PoisonError::into_inner).allow(outcome, Instant::now())
+    }
+
+    fn count(&self, outcome: Outcome, keys: usize) {
+        self.series.comparisons[outcome as usize].inc_by(keys as u64);
+    }
+}

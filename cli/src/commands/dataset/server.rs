@@ -8,9 +8,11 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use dataset::Repository;
+use kv_admin::{Desired, Kind, LastError, Selection};
 use redis::{
     IntoConnectionInfo as _, ProtocolVersion, RedisConnectionInfo, RedisError, Value, aio::MultiplexedConnection,
 };
+use serde::Deserialize as _;
 
 use crate::{commands::Context, render::utc};
 
@@ -115,8 +117,7 @@ pub(super) fn show(address: &str, states: &[serde_json::Value], ctx: &mut Contex
                 serde_json::Value::Null => continue,
                 serde_json::Value::String(text) if text.is_empty() => continue,
                 serde_json::Value::String(text) => text.clone(),
-                error if name == "last_error" => format_error(error),
-                other => other.to_string(),
+                other => format_field(name, other),
             };
             ctx.out.line(format!("  {name:24} {text}"))?;
         }
@@ -124,32 +125,45 @@ pub(super) fn show(address: &str, states: &[serde_json::Value], ctx: &mut Contex
     Ok(())
 }
 
-/// Formats a server's last error as one line: time, kind, version, file, offset and message.
-fn format_error(error: &serde_json::Value) -> String {
-    let text = |name: &str| error[name].as_str();
-    let number = |name: &str| error[name].as_u64();
-    let Some(message) = text("error") else { return error.to_string() };
-    let details = [
-        number("at_ms").map(utc),
-        text("kind").map(describe_error_kind),
-        text("version").map(|version| format!("version {version}")),
-        text("file").map(|file| format!("file {file}")),
-        number("offset").map(|offset| format!("offset {offset}")),
-    ];
-    let details: Vec<String> = details.into_iter().flatten().collect();
-    format!("{}: {message}", details.join(", "))
+/// Formats a field of the status. Structures that cannot be parsed, as a newer server may send, are shown as JSON.
+fn format_field(name: &str, value: &serde_json::Value) -> String {
+    let formatted = match name {
+        "last_error" => LastError::deserialize(value).ok().map(format_error),
+        "desired" => Desired::deserialize(value).ok().map(format_desired),
+        _ => None,
+    };
+    formatted.unwrap_or_else(|| value.to_string())
 }
 
-/// Returns a description of the server's error kind. Unknown kinds are returned unchanged.
-fn describe_error_kind(kind: &str) -> String {
-    let description = match kind {
-        "storage" => "object storage failed",
-        "verification" => "verification failed",
-        "no_space" => "disk full",
-        "local" => "local disk or memory failure",
-        unknown => unknown,
+/// Formats a server's last error as one line: time, kind, version, file, offset and message.
+fn format_error(error: LastError) -> String {
+    let kind = match error.kind {
+        Kind::Storage => "object storage failed",
+        Kind::Verification => "verification failed",
+        Kind::NoSpace => "disk full",
+        Kind::Local => "local disk or memory failure",
     };
-    description.to_owned()
+    let details = [
+        Some(utc(error.at_ms)),
+        Some(kind.to_owned()),
+        error.version.map(|version| format!("version {version}")),
+        error.file.map(|file| format!("file {file}")),
+        error.offset.map(|offset| format!("offset {offset}")),
+    ];
+    let details: Vec<String> = details.into_iter().flatten().collect();
+    format!("{}: {}", details.join(", "), error.error)
+}
+
+/// Formats an owner's desired state as one line.
+fn format_desired(Desired { owner, generation, selection }: Desired) -> String {
+    let Selection { serve, prepare, fallback } = selection;
+    let parts = [
+        Some(serve.map_or_else(|| "no version".to_owned(), |version| format!("serve {version}"))),
+        prepare.map(|version| format!("prepare {version}")),
+        fallback.map(|version| format!("fallback {version}")),
+    ];
+    let parts: Vec<String> = parts.into_iter().flatten().collect();
+    format!("{} (generation {generation} of owner {owner:?})", parts.join(", "))
 }
 
 fn to_json(value: Value) -> serde_json::Value {
@@ -179,6 +193,7 @@ mod tests {
 
     #[test]
     fn last_error_is_formatted_as_one_line() {
+        let format_error = |error| format_field("last_error", error);
         let error = json!({
             "at_ms": 1_795_355_063_000_u64, "kind": "no_space", "version": "000002-1f0c22ab", "file": "/data/x.sst",
             "offset": 4_194_304, "error": "failed to write: No space left on device",
@@ -190,7 +205,15 @@ mod tests {
             "at_ms": 0, "kind": "storage", "version": null, "file": null, "offset": null, "error": "timed out",
         });
         assert_eq!(format_error(&vague), "1970-01-01 00:00:00Z, object storage failed: timed out");
-        assert_eq!(format_error(&json!({ "of": "a later server" })), r#"{"of":"a later server"}"#);
+        assert_eq!(format_field("last_error", &json!({ "of": "a later server" })), r#"{"of":"a later server"}"#);
+    }
+
+    #[test]
+    fn desired_state_is_formatted_as_one_line() {
+        let desired =
+            json!({ "owner": "a\n", "generation": 7, "serve": "000001-0000000a", "prepare": "000002-0000000b" });
+        let expected = r#"serve 000001-0000000a, prepare 000002-0000000b (generation 7 of owner "a\n")"#;
+        assert_eq!(format_field("desired", &desired), expected);
     }
 
     #[test]

@@ -76,7 +76,7 @@ impl ServingState {
     fn read(dataset_dir: &DatasetDir, owned: bool) -> Self {
         let state: Self = read_json(&dataset_dir.path().join(STATE_FILE));
         match owned {
-            true => Self { order: None, ..state },
+            true => Self { order: None, rolled_back: BTreeSet::new(), ..state },
             false => Self { desired: None, desired_at_ms: None, file_owner: None, ..state },
         }
     }

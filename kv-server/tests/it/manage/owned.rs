@@ -165,6 +165,10 @@ fn state_of_a_release_opens_with_and_without_an_owner() {
     assert_eq!((status.observed.serving, status.observed.last_served), (None, Some(first)));
     server.push(&serve("a", 1, second));
     server.wait_for_tag("v2");
+    drop(server);
+
+    let status = fixture.server(&["--switch=when-told"]).wait_for("a version is served", |status| status.is_served());
+    assert_eq!(status.observed.serving, Some(second), "the owner's selection replaced the earlier rollback");
 }
 
 #[test]

@@ -24,12 +24,13 @@ use crate::{
     partitioned::{listed, partition},
 };
 
+/// Set in the child process, to the directory of the server.
 const INNER: &str = "DRAGNET_TEST_S3";
 
 /// A running server with one bucket. Dropping it stops the server.
 struct Server {
     process: Child,
-    _dir: TempDir,
+    dir: TempDir,
 }
 
 impl Drop for Server {
@@ -61,7 +62,7 @@ impl Server {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        (Self { process, _dir: dir }, port)
+        (Self { process, dir }, port)
     }
 }
 
@@ -77,7 +78,7 @@ async fn on_s3(test: &str) -> Option<String> {
         assert!(env::var_os("CI").is_none(), "tests must not be skipped in CI");
         return None;
     };
-    let (_server, port) = Server::start(&gateway);
+    let (server, port) = Server::start(&gateway);
     let deadline = Instant::now() + Duration::from_secs(30);
     while TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_err() {
         assert!(Instant::now() < deadline, "timed out waiting for the server to listen");
@@ -85,7 +86,7 @@ async fn on_s3(test: &str) -> Option<String> {
     }
     let status = Command::new(env::current_exe().unwrap())
         .args(["--exact", test, "--include-ignored", "--nocapture"])
-        .env(INNER, "1")
+        .env(INNER, server.dir.path())
         .env("AWS_ENDPOINT", format!("http://127.0.0.1:{port}"))
         .env("AWS_ALLOW_HTTP", "true")
         .env("AWS_REGION", "us-east-1")
@@ -224,4 +225,19 @@ async fn source_on_s3_is_read_once_and_watched_for_changes() {
     for error in errors {
         assert!(matches!(&error, Error::SourceChanged { file } if *file == from.join(name)), "{error}");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
+async fn source_without_etags_is_compared_by_modification_time() {
+    let Some(url) = on_s3("s3::source_without_etags_is_compared_by_modification_time").await else { return };
+    let (repository, from) = (Repository::open(&url).unwrap(), Path::new("s3://bucket/rows"));
+    let file = PathBuf::from(env::var_os(INNER).unwrap()).join("bucket/rows/a.csv");
+    fs::create_dir(file.parent().unwrap()).unwrap();
+    fs::write(&file, "key,value\na,1\n").unwrap();
+    assert_eq!(run(listed(from, 1, false).await, &repository).await.unwrap().manifest.keys, 1);
+    let is_unchanged = async || listed(from, 1, false).await.find_unchanged(&repository).await.unwrap().is_some();
+    assert!(is_unchanged().await);
+    fs::File::open(&file).unwrap().set_modified(std::time::UNIX_EPOCH + Duration::from_secs(1)).unwrap();
+    assert!(!is_unchanged().await);
 }

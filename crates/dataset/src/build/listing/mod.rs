@@ -43,7 +43,7 @@ pub struct SourceSpec {
 #[derive(Clone, Debug)]
 pub struct Listing {
     spec: SourceSpec,
-    /// `None` if the source includes a pipe or device, whose metadata does not identify its content.
+    /// `None` if a file has no revision.
     fingerprint: Option<Digest>,
     /// The path and revision of each file, to name the file that changed.
     revisions: BTreeSet<(PathBuf, String)>,
@@ -69,7 +69,7 @@ struct FoundFile {
     path: PathBuf,
     /// The path below the location, or the file name if the location is the file itself.
     name: PathBuf,
-    /// The size and the ETag or modification time, or `None` for a pipe or device.
+    /// The size and the ETag or modification time, or `None` if nothing identifies the content, as for a pipe.
     revision: Option<String>,
     object: Option<RemoteObject>,
 }
@@ -78,7 +78,7 @@ impl SourceSpec {
     /// Lists the source. Returns its files in the order of the locations, and sorted by name within a directory.
     pub async fn list(&self) -> Result<(Vec<SourceFile>, Listing), ListError> {
         let (mut files, mut revisions, mut tables_with_logs) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
-        let (mut fields, mut has_pipe) = (Vec::new(), false);
+        let (mut fields, mut lacks_revision) = (Vec::new(), false);
         for location in &self.from {
             let found = find(location).await?;
             if self.partitions.is_some() {
@@ -88,7 +88,7 @@ impl SourceSpec {
             tables_with_logs.extend(found.tables_with_logs);
             for found in found.files {
                 let file = self.source_file(&found)?;
-                has_pipe |= found.revision.is_none();
+                lacks_revision |= found.revision.is_none();
                 let revision = found.revision.unwrap_or_default();
                 fields.push(found.name.into_os_string().into_encoded_bytes());
                 fields.push(format!("{} {revision}", file.format).into_bytes());
@@ -96,7 +96,7 @@ impl SourceSpec {
                 files.push(file);
             }
         }
-        let fingerprint = (!has_pipe).then(|| Digest::of(&fields.join(&0)));
+        let fingerprint = (!lacks_revision).then(|| Digest::of(&fields.join(&0)));
         Ok((files, Listing { spec: self.clone(), fingerprint, revisions, tables_with_logs }))
     }
 

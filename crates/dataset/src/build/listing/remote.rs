@@ -39,13 +39,18 @@ pub(super) async fn find(url: &str) -> Result<Found, ListError> {
         return Err(ListError::NotFound { url: url.to_owned() });
     }
     let mut found = Found { is_dir: true, ..Found::default() };
-    for entry in entries {
+    for mut entry in entries {
         found.has_success_marker |= entry.key == SUCCESS_MARKER;
         if entry.key.split('/').any(is_table_log) {
             found.tables_with_logs.insert(url.into());
         }
         // Empty objects include the placeholders of directories.
         if entry.bytes > 0 && !entry.key.split('/').any(is_tool_metadata) {
+            if !has_etag(&entry) {
+                // A gateway to a file system lists no ETag for a file that was not uploaded through it. Asking for the
+                // object itself yields one that is based on its modification time.
+                entry.etag = store.etag(&entry.key).await.map_err(failed)?.unwrap_or_default();
+            }
             let path = format!("{url}/{}", entry.key).into();
             found.files.push(RemoteObject { store: store.clone(), entry }.into_file(path));
         }
@@ -65,6 +70,10 @@ async fn find_object(url: &str) -> Option<RemoteObject> {
     // Storage with real directories reports them as empty objects.
     let bytes = store.size(&key).await.ok()?.filter(|bytes| *bytes > 0)?;
     Some(RemoteObject { store, entry: Entry { key, bytes, etag } })
+}
+
+fn has_etag(entry: &Entry) -> bool {
+    !entry.etag.trim_matches('"').is_empty()
 }
 
 /// Returns the directory for downloads within a build's temporary directory. A file is named after its index in
@@ -97,7 +106,8 @@ pub(crate) async fn download(
 impl RemoteObject {
     fn into_file(self, path: PathBuf) -> FoundFile {
         let Entry { key, bytes, etag } = &self.entry;
-        FoundFile { path, name: key.into(), revision: Some(format!("{bytes} {etag}")), object: Some(self) }
+        let revision = has_etag(&self.entry).then(|| format!("{bytes} {etag}"));
+        FoundFile { path, name: key.into(), revision, object: Some(self) }
     }
 
     /// Copies the object to `target`. Returns [`Error::SourceChanged`] if its ETag is no longer the listed one.

@@ -1,0 +1,211 @@
+"""Builds Dragnet datasets from Spark DataFrames.
+
+`build_dataset` turns a DataFrame into an announced version, and needs `dragnet` on the driver and the executors.
+`write_source` only writes the partitioned source, for a BatchDataset or another batch runner to build from.
+
+Copy this file next to your job. It needs only PySpark, and executors do not need a copy.
+See docs/guides/spark.md in the Dragnet repository.
+"""
+
+import binascii
+import json
+import os
+import re
+import subprocess
+import sys
+import uuid
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from pyspark import cloudpickle
+from pyspark.sql import Column, DataFrame, functions, types
+
+SHARD_COLUMN = "dragnet_shard"
+HASH_SLOTS = 16384
+MAX_SHARDS = 4096
+
+# Makes Spark send this module's code with each task, instead of importing the module on the executor.
+cloudpickle.register_pickle_by_value(sys.modules[__name__])  # type: ignore[no-untyped-call]
+
+
+class BuildError(Exception):
+    """A row has no key, or a `dragnet` command failed."""
+
+
+@dataclass(frozen=True)
+class Version:
+    """A built dataset version."""
+
+    name: str
+    content_digest: str
+    keys: int
+    announced: bool
+
+
+def build_dataset(
+    rows: DataFrame,
+    *,
+    source: str,
+    to: str,
+    key: str,
+    shards: int,
+    value: str | None = None,
+    prefix: str = "",
+    overwrite: bool = False,
+    options: Sequence[str] = (),
+    dragnet: str = "dragnet",
+) -> Version:
+    """Builds and announces a version of the dataset at the URL `to`.
+
+    Writes `rows` to `source` as `write_source` does, builds each shard in a Spark task, and assembles the version on
+    the driver. Tasks may be retried or run twice. The source is not deleted afterwards.
+
+    Args:
+        rows: The rows, with unique keys.
+        source: An s3a://, s3:// or gs:// URL, or a directory that the driver and all executors share.
+        to: The dataset URL, as for `dragnet dataset build --to`.
+        key: The key column.
+        shards: The number of shards, and of build tasks.
+        value: The value column. Default: all columns except the key, as one JSON object.
+        prefix: The prefix that clients prepend to keys.
+        overwrite: Whether to delete everything in `source` first. Otherwise it must not exist.
+        options: Further arguments for every `dragnet dataset build`, such as `["--memory", "2GiB"]`.
+        dragnet: The name or path of the program, on the driver and on the executors.
+
+    Raises:
+        ValueError: If an argument is invalid.
+        TypeError: If the key column has an unsupported type.
+        BuildError: If the build fails.
+    """
+    spark_source, dragnet_source = _source_locations(source)
+    if value is not None:
+        rows = rows.select(*(_column(rows, name) for name in dict.fromkeys([key, value])))
+    # The `--flag=text` form also works for text that starts with a dash.
+    command = [
+        *(dragnet, "--json", "dataset", "build", "--partitioned", "--format=parquet", f"--from={dragnet_source}"),
+        *(f"--to={to}", f"--key={key}", "--value-json" if value is None else f"--value={value}"),
+        *(f"--shards={shards}", f"--prefix={prefix}", f"--build-id=spark-{uuid.uuid4().hex}", *options),
+    ]
+    _run([dragnet, "--version"])  # report a missing program before the expensive part
+    write_source(rows, spark_source, key=key, shards=shards, prefix=prefix, overwrite=overwrite)
+
+    def build_shard(row: types.Row) -> None:
+        _run([*command, f"--part={row.id}"])
+
+    with _unwrap_task_errors():
+        rows.sparkSession.range(shards, numPartitions=shards).foreach(build_shard)
+    built = json.loads(_run([*command, "--finish"]))
+    return Version(built["version"], built["content_digest"], built["keys"], built["announced"])
+
+
+def write_source(
+    rows: DataFrame, source: str, *, key: str, shards: int, prefix: str = "", overwrite: bool = False
+) -> None:
+    """Writes `rows` to `source` as Parquet, with one directory per shard and a `_SUCCESS` marker.
+
+    `source` is any location that Spark can write. The other arguments and the errors are those of `build_dataset`.
+    The build must use the same `key`, `shards` and `prefix`.
+    """
+    _check_shards(shards)
+    if SHARD_COLUMN in (name.lower() for name in rows.columns):
+        raise ValueError(f"the column name {SHARD_COLUMN!r} is reserved; rename or drop that column")
+    prefix_bytes = prefix.encode()
+
+    def shard_of_key(stored_key: bytes | None) -> int:
+        if not stored_key:
+            raise BuildError(f"the key column {key!r} has a null or empty value; filter out those rows")
+        return shard_of(prefix_bytes + stored_key, shards)
+
+    shard = functions.udf(shard_of_key, types.IntegerType(), useArrow=False)(_stored_key(rows, key))
+    # Unlike `repartition`, rebalancing lets several tasks write one large shard.
+    writer = rows.withColumn(SHARD_COLUMN, shard).hint("rebalance", SHARD_COLUMN).write
+    # Override session settings that would keep an earlier run's rows in a shard that is now empty, or omit the marker.
+    writer = writer.option("partitionOverwriteMode", "static")
+    writer = writer.option("mapreduce.fileoutputcommitter.marksuccessfuljobs", "true")
+    with _unwrap_task_errors():
+        writer.parquet(source, mode="overwrite" if overwrite else "errorifexists", partitionBy=SHARD_COLUMN)
+
+
+def hash_slot(key: bytes) -> int:
+    """Returns the Redis Cluster hash slot of a key, including its prefix."""
+    tag, closing_brace, _ = key.partition(b"{")[2].partition(b"}")
+    return binascii.crc_hqx(tag if tag and closing_brace else key, 0) % HASH_SLOTS
+
+
+def shard_of(key: bytes, shards: int) -> int:
+    """Returns the shard that holds a key, including its prefix."""
+    _check_shards(shards)
+    return ((hash_slot(key) + 1) * shards - 1) // HASH_SLOTS
+
+
+def _check_shards(shards: int) -> None:
+    if not isinstance(shards, int) or not 1 <= shards <= MAX_SHARDS:
+        raise ValueError(f"shards must be an integer from 1 to {MAX_SHARDS}, not {shards!r}")
+
+
+def _column(rows: DataFrame, name: str) -> Column:
+    """Returns a column by its exact name. Spark alone would ignore case and treat a dot as a field access."""
+    if rows.columns.count(name) != 1:
+        raise ValueError(f"expected exactly one column named {name!r}; the columns are {rows.columns}")
+    return rows["`" + name.replace("`", "``") + "`"]
+
+
+def _stored_key(rows: DataFrame, key: str) -> Column:
+    """Returns the bytes that Dragnet stores for each key: binary as it is, text as UTF-8, and integers as digits."""
+    column = _column(rows, key)
+    kind = rows.schema[key].dataType
+    if isinstance(kind, types.BinaryType):
+        return column
+    if kind.typeName() in ("geometry", "geography"):  # by name, because older releases of PySpark lack the classes
+        return functions.call_function("st_asbinary", column)
+    is_text = isinstance(kind, types.StringType | types.CharType | types.VarcharType)
+    is_integer = isinstance(kind, types.IntegralType) or (isinstance(kind, types.DecimalType) and kind.scale == 0)
+    if is_text or is_integer:
+        return column.cast("string").cast("binary")
+    raise TypeError(
+        f"the key column {key!r} has type {kind.simpleString()}; "
+        "convert it to a string, binary, integer or decimal with scale 0"
+    )
+
+
+def _source_locations(source: str) -> tuple[str, str]:
+    """Returns the location of a source as Spark names it and as Dragnet names it."""
+    scheme, is_url, rest = source.partition("://")
+    if not is_url or (scheme == "file" and rest.startswith("/")):
+        path = rest if is_url else source
+        if not path:
+            raise ValueError("source is empty; name a directory or a URL")
+        # Without the scheme, Spark would use its default file system, which may be HDFS.
+        return f"file://{os.path.abspath(path)}", os.path.abspath(path)
+    if scheme in ("s3a", "s3", "gs"):
+        return source, source
+    raise ValueError(f"unsupported source {source!r}; use an s3a://, s3:// or gs:// URL, or a shared directory")
+
+
+def _run(command: Sequence[str]) -> str:
+    """Runs `dragnet` and returns its standard output. Warnings go to this process's log."""
+    try:
+        done = subprocess.run(
+            command, stdin=subprocess.DEVNULL, capture_output=True, encoding="utf-8", errors="replace", check=False
+        )
+    except OSError as error:
+        raise BuildError(
+            f"failed to run {command[0]!r}: {error.strerror}; install Dragnet on the driver and on every executor"
+        ) from None
+    if done.returncode != 0:
+        output = " ".join(line.strip() for line in (done.stderr + done.stdout).splitlines())
+        raise BuildError(f"dragnet {command[-1]} exited with code {done.returncode}: {output}")
+    sys.stderr.write(done.stderr)
+    return done.stdout
+
+
+@contextmanager
+def _unwrap_task_errors() -> Iterator[None]:
+    """Raises a task's `BuildError` on the driver. Spark passes it on only as text, inside a long stack trace."""
+    try:
+        yield
+    except Exception as error:
+        if found := re.search(r"^[\w.]*BuildError: (.+)", str(error), re.MULTILINE):
+            raise BuildError(found[1]) from None
+        raise

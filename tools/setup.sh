@@ -6,7 +6,7 @@
 #   tools/setup.sh test     build dependencies, and the peers that `make test` compares with
 #   tools/setup.sh check    build dependencies, and the linters of `make check`
 #   tools/setup.sh          that, and what tests and benches need: peers, foreign clients, a server for object
-#                           storage, Prometheus' own check of alerts, a Kubernetes cluster
+#                           storage, Prometheus' own check of alerts, Spark, a Kubernetes cluster
 #
 # On Debian and its kin, missing packages are installed when we are root or sudo asks for no password; else the one command to
 # run is printed. Rust is never installed from here: that is the user's toolchain.
@@ -55,6 +55,7 @@ find_missing() {
         have shellcheck || missing+=(shellcheck)
         have node || missing+=(nodejs)
         have npm || missing+=(npm)
+        have python3 && have_venv || missing+=(python3-venv)
     fi
     [ "$for" != check ] || return 0
     have yara || missing+=(yara) # the peers in benches and in tests that compare answers
@@ -76,8 +77,7 @@ find_missing() {
     have xorriso || missing+=(xorriso)
     have python3 || missing+=(python3)
     [ "$for" != test ] || return 0
-    # Clients that the key-value server must get along with; the tests install them by their lock files.
-    have python3 && have_venv || missing+=(python3-venv)
+    # Clients that the key-value server must get along with; the tests install them by their lock files. Spark also needs Java.
     have java && have javac || missing+=(default-jdk-headless)
     have mvn || missing+=(maven)
     # Nodes of the cluster that tests run on: containers, their networks, keys. The rest is built from published Go modules.
@@ -148,6 +148,28 @@ install_buf() {
     npm install --prefix "$prefix" --no-audit --no-fund --silent "$buf" || fail "npm could not install $buf"
 }
 
+# Installs PySpark, pytest, ruff and mypy in a virtual environment. The copy of the requirements marks it as complete.
+install_python_tools() {
+    local venv=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools/python requirements=examples/spark/tests/requirements.txt
+    ! { cmp -s "$requirements" "$venv/requirements.txt" && [ -x "$venv/bin/python" ]; } || return 0
+    local found
+    found=$(python3 -c 'import platform; print(platform.python_version())')
+    at_least "$found" 3.11 || fail "Python 3.11 or newer is needed by the checks of the Spark module, this is $found"
+    say "installing PySpark and the Python linters, which take about 600 MB"
+    python3 -m venv --clear "$venv" &&
+        "$venv/bin/pip" install --quiet --disable-pip-version-check --no-deps --requirement "$requirements" ||
+        fail "pip could not install $requirements"
+    cp "$requirements" "$venv/requirements.txt"
+}
+
+# Spark uses the Java in JAVA_HOME if that is set. Debian 12's default is Java 17.
+check_java() {
+    local found
+    found=$("${JAVA_HOME:+$JAVA_HOME/bin/}java" -version 2>&1 | sed -n 's/.* version "\([0-9.]*\).*/\1/p') || true
+    at_least "${found:-0}" 17 ||
+        fail "Java 17 or newer is needed by tests, this is ${found:-unknown}: install openjdk-17-jdk-headless and set JAVA_HOME"
+}
+
 # Any Go from 1.21 on fetches the newer one that a module asks for, if it is let: Debian's is not by itself. Debian 12 has an older one.
 check_go() {
     have go || PATH=$PATH:/usr/local/go/bin
@@ -195,8 +217,9 @@ if [ "${#missing[@]}" -gt 0 ]; then
 fi
 check_rust
 [ "$(uname -s)" != Linux ] || tools/rocksdb.sh || fail "RocksDB could not be built"
-case $for in check | everything) install_buf ;; esac
+case $for in check | everything) install_buf; install_python_tools ;; esac
 if [ "$for" = everything ]; then
+    check_java
     check_go
     install_go_programs
     build_cluster

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::process::{cargo, program};
 use crate::workspace::Workspace;
-use crate::{charts, fuzz};
+use crate::{charts, fuzz, python};
 
 /// Runs the command. With `only_generated`, only regenerates files.
 pub(crate) fn run(only_generated: bool) -> Result<()> {
@@ -23,7 +23,8 @@ fn fix_code() -> Result<()> {
     let clippy = ["clippy", "--fix", "--allow-dirty", "--allow-staged", "--release", "--workspace", "--all-targets"];
     cargo(&clippy).run()?;
     cargo(&["fmt", "--all"]).run()?;
-    cargo(&["fmt", "--manifest-path", fuzz::MANIFEST]).run()
+    cargo(&["fmt", "--manifest-path", fuzz::MANIFEST]).run()?;
+    python::fix()
 }
 
 /// Regenerates files. CRDs come first because the charts are generated from them.

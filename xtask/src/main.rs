@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! verify ─► steps ─► cargo fmt, clippy, build, test, doc      fix ─► cargo fmt, clippy --fix
-//!              ├───► licences, protobuf, shellcheck            └───► generated files: crds/, charts, references
+//!              ├───► licences, protobuf, shellcheck, python    └───► generated files: crds/, charts, references
 //!              └───► tidy (repository rules that the compiler cannot check)
 //! ```
 
@@ -14,6 +14,7 @@ mod mutations;
 mod prefilter;
 mod process;
 mod protobuf;
+mod python;
 mod shellcheck;
 mod sim;
 mod skipped;

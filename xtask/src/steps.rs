@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use crate::process::cargo;
 use crate::test_counts::TestCounts;
 use crate::workspace::Workspace;
-use crate::{fuzz, licences, protobuf, shellcheck, test_steps, tidy};
+use crate::{fuzz, licences, protobuf, python, shellcheck, test_steps, tidy};
 
 /// A group of steps that one `make` target runs. CI runs all three.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -25,10 +25,17 @@ impl Suite {
     pub(crate) fn steps(self) -> &'static [Step] {
         match self {
             Self::Test => &[Step::Build, Step::Tests],
-            Self::Check => {
-                &[Step::Format, Step::Tidy, Step::Licences, Step::Shellcheck, Step::Protobuf, Step::Clippy, Step::Docs]
-            }
-            Self::E2e => &[Step::Build, Step::Upgrade, Step::Kubernetes, Step::System, Step::Fuzz],
+            Self::Check => &[
+                Step::Format,
+                Step::Tidy,
+                Step::Licences,
+                Step::Shellcheck,
+                Step::Python,
+                Step::Protobuf,
+                Step::Clippy,
+                Step::Docs,
+            ],
+            Self::E2e => &[Step::Build, Step::Upgrade, Step::Kubernetes, Step::System, Step::Spark, Step::Fuzz],
         }
     }
 }
@@ -47,6 +54,8 @@ pub(crate) enum Step {
     Licences,
     /// Run ShellCheck on shell scripts
     Shellcheck,
+    /// Run ruff and mypy on the Spark module
+    Python,
     /// Check that the gRPC API is compatible with every release
     Protobuf,
     /// Run clippy with warnings as errors
@@ -64,6 +73,8 @@ pub(crate) enum Step {
     Kubernetes,
     /// Run the tests marked `#[ignore]` because they need root or third-party programs
     System,
+    /// Test the Spark module and its guide with PySpark
+    Spark,
     /// Run each fuzz target for 1 minute
     Fuzz,
 }
@@ -81,6 +92,7 @@ impl Step {
             Self::Tidy => tidy::check(&Workspace::load()?),
             Self::Licences => licences::check(&Workspace::load()?),
             Self::Shellcheck => shellcheck::check(&Workspace::load()?),
+            Self::Python => python::check(),
             Self::Protobuf => protobuf::check(&Workspace::load()?),
             Self::Clippy => clippy(),
             Self::Docs => docs(),
@@ -89,6 +101,7 @@ impl Step {
             Self::Upgrade => test_steps::first_release(counts),
             Self::Kubernetes => test_steps::kubernetes(counts),
             Self::System => test_steps::system_tests(counts),
+            Self::Spark => python::test(counts),
             Self::Fuzz => fuzz::run(),
         }
     }

@@ -41,7 +41,7 @@ struct Args {
 enum Bench {
     /// Compare the scan worker with the yara command: large files, small files, changed rules, overhead
     Scan(scan::Args),
-    /// Compare kv-server with redis-server: throughput, CPU, latency, memory, startup, version switches
+    /// Compare kv-server with redis-server, and measure partitioned builds and dark reads
     Kv(kv::Args),
     /// Compare on-demand scan latency during a sweep with the yara command
     OnDemand(on_demand::Args),

@@ -1,10 +1,15 @@
 //! Benchmarks of the key-value tier: options, the data directory and the report.
 
+mod builds;
+mod counting_relay;
 mod data;
+mod hung_candidate;
 mod load;
 mod noop_server;
+mod parquet_source;
 mod processes;
 mod serving;
+mod shadow;
 
 use std::env;
 use std::fs;
@@ -12,15 +17,20 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+use processes::Server;
 
 use crate::machine;
-use crate::report::Report;
+use crate::report::{Report, Row};
 
 const SEED: u64 = 20_240_229;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Number of keys in each server
+    /// Run only these benchmarks [default: all]
+    #[arg(long, value_name = "BENCHMARK", value_delimiter = ',')]
+    only: Vec<Benchmark>,
+    /// Number of keys in each server and build
     #[arg(long, default_value_t = 10_000_000, value_parser = clap::value_parser!(u64).range(1_000..))]
     keys: u64,
     /// Seconds per measurement. Many short ones spread machine noise evenly over both servers
@@ -38,6 +48,23 @@ pub(crate) struct Args {
     /// Directory in which to keep and reuse the data [default: a temporary directory]
     #[arg(long, value_name = "FOLDER")]
     folder: Option<PathBuf>,
+}
+
+/// A benchmark that `--only` can select.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, ValueEnum)]
+enum Benchmark {
+    /// kv-server against redis-server: throughput, latency, memory, startup and version switches
+    Serving,
+    /// Bytes that all builders read from a partitioned source in S3, with 10% of the keys
+    SourceBytes,
+    /// Speed per core of a partitioned build
+    BuildSpeed,
+    /// Peak memory of a builder with 10% of the keys and with all of them
+    BuildMemory,
+    /// The worker's lookup latency with a hung candidate and without a candidate
+    HungCandidate,
+    /// Latency that `dragnet shadow` adds to redis-server
+    Shadow,
 }
 
 pub(crate) fn run(args: &Args) -> Result<()> {
@@ -64,7 +91,10 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
     let dir = fs::canonicalize(&dir).with_context(|| format!("failed to find {}", dir.display()))?;
     let bench = Bench { args, dir, kv_server, dragnet: processes::program("dragnet")? };
-    let report = Report(bench.serving()?);
+    let mut report = Report(Vec::new());
+    for benchmark in if args.only.is_empty() { Benchmark::value_variants() } else { &args.only } {
+        report.0.extend(bench.run(*benchmark)?);
+    }
     println!("\n{report}");
     println!("written to {}", report.save("kv")?.display());
     Ok(())
@@ -75,6 +105,33 @@ struct Bench<'a> {
     dir: PathBuf,
     kv_server: PathBuf,
     dragnet: PathBuf,
+}
+
+impl Bench<'_> {
+    fn run(&self, benchmark: Benchmark) -> Result<Vec<Row>> {
+        match benchmark {
+            Benchmark::Serving => self.serving(),
+            Benchmark::SourceBytes => self.source_bytes(),
+            Benchmark::BuildSpeed => self.build_speed(),
+            Benchmark::BuildMemory => self.build_memory(),
+            Benchmark::HungCandidate => self.hung_candidate(),
+            Benchmark::Shadow => self.shadow(),
+        }
+    }
+
+    /// Returns the number of keys for the dark read benchmarks, whose results do not depend on the dataset's size.
+    fn small_keys(&self) -> u64 {
+        self.args.keys.min(100_000)
+    }
+
+    /// Starts a Redis with [`Self::small_keys`] keys on the servers' cores.
+    fn small_redis(&self, name: &str) -> Result<Server> {
+        let dir = self.dir.join(name);
+        fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
+        let redis = machine::pinned_to(&machine::server_cores()?, || Server::empty_redis(&dir))??;
+        load::fill(redis.address, self.small_keys())?;
+        Ok(redis)
+    }
 }
 
 /// Runs a command and returns its standard output.

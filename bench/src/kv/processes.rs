@@ -1,4 +1,4 @@
-//! Starts and stops kv-server and Redis, and measures their resource use.
+//! Starts and stops kv-server, Redis and the shadow proxy, and measures their resource use.
 
 #![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
 
@@ -57,6 +57,21 @@ impl Server {
         Self::start(command, address, &dir.join("kv-server.log"))
     }
 
+    /// Starts `dragnet shadow` for the dataset `facts`, with the percentages in `file`.
+    pub(crate) fn shadow(dragnet: &Path, current: SocketAddr, candidate: SocketAddr, file: &Path) -> Result<Self> {
+        let address = free_address()?;
+        let mut command = Command::new(dragnet);
+        command.args(["shadow", "--listen", &address.to_string()]);
+        command.args([
+            "--current",
+            &format!("redis://{current}"),
+            "--candidate",
+            &format!("facts=redis://{candidate}"),
+        ]);
+        command.arg("--dark-reads").arg(file);
+        Self::start(command, address, &file.with_extension("log"))
+    }
+
     fn start(mut command: Command, address: SocketAddr, log: &Path) -> Result<Self> {
         let output = File::create(log).with_context(|| format!("failed to create {}", log.display()))?;
         let errors = output.try_clone().context("failed to duplicate the log file descriptor")?;
@@ -113,6 +128,11 @@ impl Server {
             Ok(kib / 1024.0)
         };
         Ok(Memory { anonymous: mib("RssAnon:")?, files: mib("RssFile:")? + mib("RssShmem:")? })
+    }
+
+    /// Suspends the server. The kernel still accepts its connections, but nothing responds.
+    pub(crate) fn suspend(&self) -> Result<()> {
+        kill_process(Pid::from_child(&self.child), Signal::STOP).context("failed to suspend a server")
     }
 
     /// Terminates the server and waits for it to exit.

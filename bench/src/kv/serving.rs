@@ -176,7 +176,7 @@ impl Bench<'_> {
         }
     }
 
-    fn load(&self, address: SocketAddr, pipeline: usize, misses_percent: u64, seed: u64) -> Load {
+    pub(super) fn load(&self, address: SocketAddr, pipeline: usize, misses_percent: u64, seed: u64) -> Load {
         Load {
             address,
             connections: self.args.connections,

@@ -63,6 +63,7 @@ find_missing() {
     have redis-server || missing+=(redis-server)
     have redis-cli && have redis-benchmark || missing+=(redis-tools)
     have openssl || missing+=(openssl)
+    have curl || missing+=(curl)
     have pgrep && have sysctl || missing+=(procps)
     # Tests build their archives with these. bsdtar is also the peer in the scan benchmark.
     have zip || missing+=(zip)

@@ -99,7 +99,7 @@ mod tests {
 
     #[test]
     fn status_of_a_released_server_is_accepted_and_keeps_its_fields() {
-        let released: Value = serde_json::from_str(include_str!("../testdata/status-61ba717.json")).unwrap();
+        let released: Value = serde_json::from_str(include_str!("../testdata/status-d835f32.json")).unwrap();
         let status: Status = from_value(released.clone()).unwrap();
         assert!(!status.observed.owned && status.report.last_error.as_ref().unwrap().is_version_missing());
         let current = json!(status);

@@ -149,7 +149,7 @@ fn state_of_a_release_opens_with_and_without_an_owner() {
     fixture.remove_storage();
     let restore_state = || {
         for file in ["serving.json", "announced.json"] {
-            let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/61ba717").join(file);
+            let stored = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/d835f32").join(file);
             fs::copy(stored, fixture.data_dir().join("facts").join(file)).unwrap();
         }
     };

@@ -251,12 +251,7 @@ impl Node {
     }
 
     fn rejected(&self, error: &ServerError) -> Reason {
-        let details = match error.details().unwrap_or_default() {
-            // Redis quotes the key in this error, and reasons are logged.
-            details if error.code() == "NOPERM" && details.ends_with("' key") => "no permission to access a key",
-            details => details,
-        };
-        let message = format!("{} {details}", error.code());
+        let message = format!("{} {}", error.code(), error.details().unwrap_or_default());
         Reason::Rejected { server: Arc::clone(&self.server), message: message.trim_end().chars().take(200).collect() }
     }
 

@@ -48,7 +48,9 @@ fn read_text(path: &Path) -> Result<String, String> {
         return Err("it is UTF-16 or binary; save it as UTF-8".to_owned());
     }
     // Names and numbers are ASCII, so only a comment can hold text in a legacy encoding.
-    Ok(String::from_utf8_lossy(&bytes).trim_start_matches('\u{feff}').to_owned())
+    let text = String::from_utf8_lossy(&bytes);
+    // YAML rejects tabs in indentation, and text copied from web pages has no-break spaces.
+    Ok(text.trim_start_matches('\u{feff}').replace(['\t', '\u{a0}'], " "))
 }
 
 fn parse(text: &str, candidates: &[Name]) -> Result<BTreeMap<Name, Percentages>, String> {
@@ -56,7 +58,8 @@ fn parse(text: &str, candidates: &[Name]) -> Result<BTreeMap<Name, Percentages>,
     if text.trim().is_empty() {
         return Err(format!("it is empty; write a line such as {EXAMPLE}, or `{{}}` to set everything to 0"));
     }
-    let datasets = match yaml_serde::from_str(text).map_err(|error| format!("invalid YAML or JSON: {error}"))? {
+    let invalid = |error| format!("invalid YAML or JSON: {error}; expected lines such as {EXAMPLE}");
+    let datasets = match yaml_serde::from_str(text).map_err(invalid)? {
         Value::Mapping(datasets) => datasets,
         Value::Null => return Ok(BTreeMap::new()),
         _ => return Err(format!("expected one line for each dataset, such as {EXAMPLE}")),
@@ -125,6 +128,7 @@ mod tests {
             &b"packages: {compare: 10, live: 0.5}"[..],
             b"\xef\xbb\xbf# migration\r\npackages:\r\n  compare: 10 # caf\xe9\r\n  live: .5\r\n",
             b"---\npackages:\n  compare: 10%\n  live: \"0.5 %\"\n",
+            b"packages:\n\tcompare:\xc2\xa010\n\tlive: 0.5",
             b"{\n\t\"packages\": {\n\t\t\"compare\": 1e1,\n\t\t\"live\": 0.5\n\t}\n}",
         ] {
             assert_eq!(read(content), Ok(vec![("packages".to_owned(), 10.0, 0.5)]), "{}", content.escape_ascii());

@@ -219,12 +219,3 @@ async fn changed_file_takes_effect_and_invalid_file_keeps_the_percentages() {
         assert!(text.contains(line), "{line} is not in\n{text}");
     }
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn reasons_do_not_quote_keys() {
-    let server = Server::start(&[]).await;
-    let () = server.command(&["ACL", "SETUSER", "default", "resetkeys", "~public"]).await;
-    let results = crate::server::datasets(&server.address(), options()).lookup(&name(), &["confidential"]).await;
-    let [Lookup::Unavailable(reason)] = &results[..] else { panic!("{results:?}") };
-    assert!(reason.to_string().contains("NOPERM") && !reason.to_string().contains("confidential"), "{reason}");
-}

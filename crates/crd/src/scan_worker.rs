@@ -34,6 +34,7 @@ use crate::{
          ScanWorker for another Orchestrator")
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("!has(self.darkReads) || self.darkReads.all(entry, has(self.datasets) && entry.dataset in self.datasets)", "each dataset in darkReads must also be listed in datasets"))]
 pub struct ScanWorkerSpec {
     /// Orchestrator to take jobs from. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -77,6 +78,10 @@ pub struct ScanWorkerSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,
+    /// Candidates that may replace some of `datasets`. Changing a percentage restarts no pod, and takes about a minute.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["dataset"]))]
+    pub dark_reads: Vec<DarkRead>,
     /// Time that a terminating pod has to finish its scans. Unfinished jobs are reassigned.
     #[serde(default = "default_drain_timeout")]
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('1h')", "drainTimeout must be between 1s and 1h"))]
@@ -91,6 +96,27 @@ pub struct ScanWorkerSpec {
     /// Suspends reconciliation. Pods keep running.
     #[serde(default)]
     pub paused: bool,
+}
+
+/// A candidate source for a dataset, and the share of lookups that use it.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("self.candidate != self.dataset", "a candidate in darkReads must be another BatchDataset than its dataset"))]
+pub struct DarkRead {
+    /// The current source: a BatchDataset that is listed in `datasets`. Corpora keep using this name.
+    #[schemars(length(min = 1, max = 63))]
+    pub dataset: String,
+    /// The candidate source: another BatchDataset in this namespace.
+    #[schemars(length(min = 1, max = 63))]
+    pub candidate: String,
+    /// Percentage of looked-up keys that are also read from the other source and compared in the background.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = 100))]
+    pub compare: f64,
+    /// Percentage of keys that the candidate answers. Its values reach rules and stay in findings.
+    #[serde(default)]
+    #[schemars(range(min = 0, max = 100))]
+    pub live: f64,
 }
 
 /// Scales the pool with the backlog.

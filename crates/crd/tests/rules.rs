@@ -193,6 +193,13 @@ fn invalid_scan_worker_is_rejected() {
     rejects(json!({ "resources": { "limits": { "memory": "1 GB" } } }), "512Mi or 4Gi for memory");
     let base = merged(&base, &json!({ "resources": { "requests": { "cpu": 2, "memory": "4Gi" } } }));
     assert_eq!(rejections::<ScanWorker>("x", &base, None), [""; 0]);
+    let dark_reads = |dataset: &str, candidate: &str| {
+        let entry = json!({ "dataset": dataset, "candidate": candidate, "compare": 10, "live": 0.5 });
+        json!({ "datasets": ["a"], "darkReads": [entry] })
+    };
+    assert_eq!(rejections::<ScanWorker>("x", &merged(&base, &dark_reads("a", "b")), None), [""; 0]);
+    rejects(dark_reads("b", "c"), "must also be listed in datasets");
+    rejects(dark_reads("a", "a"), "must be another BatchDataset");
     rejects(json!({ "fileTimeout": "2h" }), "between 1s and 1h");
     rejects(json!({ "drainTimeout": "2h" }), "between 1s and 1h");
     rejects(json!({ "autoscaling": { "minReplicas": 5, "maxReplicas": 2 } }), "minReplicas must not be above");
@@ -495,18 +502,19 @@ fn invalid_values(schema: &Value) -> Vec<(String, Value)> {
     let least = schema["minimum"].as_f64().and_then(|least| least.to_string().parse::<i64>().ok());
     invalid.extend(least.filter(|_| schema["type"] == "integer").map(|least| at_root(json!(least - 1))));
     if let Some(items) = schema["items"].as_object() {
-        // Some lists require unique names.
+        // Some lists require unique keys.
+        let list_key = schema["x-kubernetes-list-map-keys"][0].as_str();
+        let key = list_key.unwrap_or("name");
         let item = |number: usize| match items.get("properties") {
-            Some(fields) if fields["name"].is_object() => json!({ "name": format!("x{number}") }),
+            Some(fields) if fields[key].is_object() => json!({ key: format!("x{number}") }),
             Some(_) => json!({}),
             None => json!(format!("x{number}")),
         };
         invalid.extend(number("maxItems").map(|most| at_root((0..=most).map(item).collect())));
         let inside = invalid_values(&schema["items"]);
-        let keyed = schema["x-kubernetes-list-map-keys"] == json!(["name"]);
         invalid.extend(inside.into_iter().map(|(path, mut value)| {
-            if keyed && value["name"].is_null() {
-                value["name"] = json!("x"); // The server checks list keys before it validates the items.
+            if list_key.is_some() && value[key].is_null() {
+                value[key] = json!("x"); // The server checks list keys before it validates the items.
             }
             (format!("[0]{path}"), json!([value]))
         }));

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::debug;
 
 use super::{
+    dark_reads::{self, Candidate},
     objects::{self, Dependencies},
     scaling::{DELETION_COST, History, capacity, deletion_costs, recommend, share},
     status::{self, StatusInputs},
@@ -335,18 +336,27 @@ fn dependencies(
     let (mut datasets, mut dataset_access, mut generations) = (Vec::new(), BTreeMap::new(), BTreeMap::new());
     generations
         .insert(format!("Orchestrator {}", orchestrator.name_any()), orchestrator.metadata.generation.unwrap_or(0));
-    for name in &worker.spec.datasets {
+    let mut find = |field: &str, name: &str| {
         let Some(found) = ctx.datasets.get(&namespace, name) else {
             unresolved.push(Unresolved {
                 reason: reason::REFERENCE_NOT_FOUND,
-                message: format!("spec.datasets: there is no BatchDataset {name} in namespace {namespace}"),
+                message: format!("{field}: there is no BatchDataset {name} in namespace {namespace}"),
             });
-            continue;
+            return None;
         };
-        if let Ok(dataset) = &found.0 {
-            datasets.push(source(&namespace, dataset));
-            dataset_access.extend(dataset.spec.access.clone().map(|access| (name.clone(), access)));
-            generations.insert(format!("BatchDataset {name}"), dataset.metadata.generation.unwrap_or(0));
+        let dataset = found.0.as_ref().ok()?;
+        generations.insert(format!("BatchDataset {name}"), dataset.metadata.generation.unwrap_or(0));
+        Some((source(&namespace, dataset), dataset.spec.access.clone()))
+    };
+    let mut candidates = Vec::new();
+    for name in &worker.spec.datasets {
+        let Some((source, access)) = find("spec.datasets", name) else { continue };
+        datasets.push(source);
+        dataset_access.extend(access.map(|access| (name.clone(), access)));
+        if let Some(entry) = worker.spec.dark_reads.iter().find(|entry| entry.dataset == *name)
+            && let Some((source, access)) = find("spec.darkReads", &entry.candidate)
+        {
+            candidates.push(Candidate { dataset: name.clone(), name: entry.candidate.clone(), source, access });
         }
     }
     let certified = access::stage(ctx, orchestrator).certified_workers;
@@ -360,6 +370,7 @@ fn dependencies(
         storage: orchestrator.spec.storage.credentials(),
         datasets,
         access: dataset_access,
+        candidates,
         generations,
     }
 }
@@ -470,6 +481,9 @@ fn is_settled(deployment: &Deployment) -> bool {
 
 async fn execute(ctx: &Context, worker: &ScanWorker, dependencies: &Dependencies, staged: bool) -> Result<(), Error> {
     apply::apply(ctx, &objects::account(worker)).await?;
+    if let Some(config_map) = dark_reads::config_map(worker, &dependencies.candidates) {
+        apply::apply(ctx, &config_map).await?;
+    }
     let mut deployment = objects::deployment(&ctx.settings, worker, dependencies);
     let namespace = worker.namespace().unwrap_or_default();
     let existing = ctx.children.deployments.get(&namespace, &objects::name(worker));
@@ -485,6 +499,15 @@ async fn execute(ctx: &Context, worker: &ScanWorker, dependencies: &Dependencies
     apply::apply(ctx, &deployment).await?;
     if existing.is_none() {
         ctx.event(worker, "Created", format!("Deployment with {} pods", worker.spec.replicas)).await;
+    }
+    if !staged {
+        let pods =
+            ctx.children.pods.with_labels(&namespace, &labels::selector(Component::ScanWorker, &worker.name_any()));
+        let pods: Vec<_> = pods.iter().map(Arc::as_ref).collect();
+        let replaced = existing.as_ref().and_then(|existing| existing.spec.as_ref()?.template.spec.as_ref());
+        for config_map in dark_reads::unused_config_maps(worker, &dependencies.candidates, replaced, &pods) {
+            apply::delete(ctx, &config_map, false).await?;
+        }
     }
     Ok(())
 }

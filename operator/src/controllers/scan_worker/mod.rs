@@ -2,11 +2,13 @@
 //!
 //! ```text
 //! spec, its Orchestrator, its datasets ──objects──► Deployment
+//! spec.darkReads ──dark_reads──► ConfigMap with the percentages
 //! leader: sessions, backlog ──scaling──► number of pods ──► /scale
 //!                        └──────────────status──► counts, conditions
 //! ```
 
 mod controller;
+mod dark_reads;
 mod objects;
 mod scaling;
 mod status;

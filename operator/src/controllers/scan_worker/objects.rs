@@ -13,6 +13,7 @@ use k8s_openapi::{
 };
 use kube::ResourceExt as _;
 
+use super::dark_reads::{self, Candidate};
 use crate::{
     config::Settings,
     controllers::{dataset, orchestrator::access::ACCESS},
@@ -46,6 +47,7 @@ pub(crate) struct Dependencies {
     pub(crate) datasets: Vec<String>,
     /// Authentication settings of the datasets that have them.
     pub(crate) access: BTreeMap<String, DatasetAccess>,
+    pub(crate) candidates: Vec<Candidate>,
     /// The resources that these inputs come from, with their generations.
     pub(crate) generations: BTreeMap<String, i64>,
 }
@@ -98,6 +100,9 @@ fn requested(worker: &ScanWorker) -> serde_json::Value {
     if let (Some(secret), Some(inputs)) = (&spec.archive_passwords_secret, inputs.as_array_mut()) {
         inputs.push(serde_json::json!(secret));
     }
+    if let Some(inputs) = inputs.as_array_mut() {
+        inputs.extend(spec.dark_reads.iter().map(|entry| serde_json::json!([entry.dataset, entry.candidate])));
+    }
     inputs
 }
 
@@ -128,6 +133,7 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies:
             .map(|access| dataset::access::configure_worker(&mut container, &mut volumes, name, source, access));
         arguments.push(format!("--kv={}", configured.as_ref().unwrap_or(source)));
     }
+    arguments.extend(dark_reads::configure(worker, &dependencies.candidates, &mut container, &mut volumes));
     if let Some(secret) = &spec.archive_passwords_secret {
         let file = secret_files::project_keys(&secret.name, &[(ARCHIVE_PASSWORDS, ARCHIVE_PASSWORDS)]);
         let dir = secret_files::mount(&mut container, &mut volumes, "archive-passwords", vec![file]);
@@ -172,11 +178,14 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies:
     }
     let mut metadata = apply::meta(worker, name(worker), labels::labels(Component::ScanWorker, &instance));
     let mut annotations = upgrade_limit::annotations(&template, &requested(worker), worker.metadata.generation);
-    let Dependencies { orchestrators, storage, certified, datasets, access, generations } = dependencies;
+    let Dependencies { orchestrators, storage, certified, datasets, access, candidates, generations } = dependencies;
     let mut inputs = serde_json::json!([orchestrators, storage, datasets]);
     // Leaving out unset inputs keeps the digest that older operators computed.
     if let (true, Some(inputs)) = (*certified || !access.is_empty(), inputs.as_array_mut()) {
         inputs.push(serde_json::json!([certified, access]));
+    }
+    if let Some(inputs) = inputs.as_array_mut() {
+        inputs.extend(candidates.iter().map(|candidate| serde_json::json!(candidate)));
     }
     upgrade_limit::add_dependencies(&mut annotations, &inputs, generations);
     metadata.annotations = Some(annotations);

@@ -12,11 +12,11 @@ use super::{
 };
 use crate::{config::Settings, testing::golden};
 
-fn settings() -> Settings {
+pub(super) fn settings() -> Settings {
     Settings { image: "dragnet:1".to_owned(), max_concurrent_upgrades: 1, ..Settings::default() }
 }
 
-fn worker(spec: serde_json::Value) -> ScanWorker {
+pub(super) fn worker(spec: serde_json::Value) -> ScanWorker {
     let spec: ScanWorkerSpec = serde_json::from_value(spec).unwrap();
     let mut worker = ScanWorker::new("y", spec);
     worker.metadata.namespace = Some("n".to_owned());
@@ -24,7 +24,7 @@ fn worker(spec: serde_json::Value) -> ScanWorker {
     worker
 }
 
-fn dependencies() -> Dependencies {
+pub(super) fn dependencies() -> Dependencies {
     Dependencies {
         orchestrators: vec!["x-orchestrator.n.svc:7601".to_owned()],
         storage: serde_json::from_value(json!({ "endpoint": "https://s3", "credentialsSecret": { "name": "keys" } }))
@@ -32,6 +32,7 @@ fn dependencies() -> Dependencies {
         certified: false,
         datasets: vec!["known=redis://known-kv.n.svc:6379".to_owned()],
         access: BTreeMap::new(),
+        candidates: Vec::new(),
         generations: [("Orchestrator x".to_owned(), 3), ("BatchDataset known".to_owned(), 1)].into(),
     }
 }

@@ -51,6 +51,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         datasets,
         kv_servers,
         kv,
+        dark_reads: _,
         no_datasets: _,
         archive_passwords: _,
         no_archive_passwords: _,

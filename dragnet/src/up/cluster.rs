@@ -258,6 +258,7 @@ impl LocalCluster {
             WORKER_NAME.into(),
         ];
         let (name, mut args) = (WORKER_PROCESS.to_owned(), [args.to_vec(), kv.worker_args()].concat());
+        args.extend(settings.dark_reads.worker_args(kv));
         if let Some(path) = &settings.archive_passwords {
             args.extend(["--archive-passwords".into(), path.into()]);
         }

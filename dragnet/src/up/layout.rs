@@ -23,6 +23,8 @@ use cli::{dirs, report::UsageError};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
+use super::dark_reads::DarkReads;
+
 /// The supported member counts. More than 3 members on one machine would add nothing.
 pub(crate) const MEMBER_COUNTS: [u16; 2] = [1, 3];
 
@@ -50,6 +52,8 @@ pub(crate) struct Settings {
     /// Externally served datasets, as `NAME=redis://..`.
     #[serde(default)]
     pub(crate) kv: Vec<String>,
+    #[serde(default, skip_serializing_if = "DarkReads::is_empty")]
+    pub(crate) dark_reads: DarkReads,
     /// A Unix group whose members may use the cluster, in addition to the owner and root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<String>,
@@ -73,6 +77,7 @@ impl Settings {
                 datasets: Vec::new(),
                 kv_servers: 0,
                 kv: Vec::new(),
+                dark_reads: DarkReads::default(),
                 group: None,
                 archive_passwords: None,
             });
@@ -116,7 +121,7 @@ impl Settings {
         clear: bool,
     ) -> Self {
         if clear {
-            return Self { datasets: Vec::new(), kv: Vec::new(), ..self };
+            return Self { datasets: Vec::new(), kv: Vec::new(), dark_reads: DarkReads::default(), ..self };
         }
         let or = |given: Vec<String>, stored| if given.is_empty() { stored } else { given };
         Self {
@@ -302,6 +307,7 @@ mod tests {
             datasets,
             kv_servers: 2,
             kv,
+            dark_reads: DarkReads::default(),
             group: None,
             archive_passwords: None,
         })

@@ -9,6 +9,7 @@
 //! persists across restarts.
 
 pub(crate) mod cluster;
+mod dark_reads;
 pub(crate) mod kv;
 pub(crate) mod layout;
 mod permissions;
@@ -81,7 +82,9 @@ pub(crate) struct Args {
     /// Dataset on an external Redis-compatible server. May be repeated. Remembered like --dataset
     #[arg(long, value_name = "NAME=redis://HOST:PORT[,..][/DB][?prefix=P&cluster=true]", value_parser = parse_kv_source)]
     pub(crate) kv: Vec<String>,
-    /// Clear the remembered datasets
+    #[command(flatten)]
+    pub(crate) dark_reads: dark_reads::Args,
+    /// Clear the remembered datasets and their candidates
     #[arg(long, conflicts_with_all = ["datasets", "kv"])]
     pub(crate) no_datasets: bool,
     /// File with passwords to try on encrypted archives after `infected`, one per line. It can be changed without a
@@ -132,6 +135,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
         datasets,
         kv_servers,
         kv,
+        dark_reads,
         no_datasets,
         archive_passwords,
         no_archive_passwords,
@@ -150,7 +154,9 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let settings = Settings::merge(layout.settings()?, port, orchestrators)?;
     let settings = settings.with_datasets(datasets, kv, kv_servers, no_datasets).with_group(group, no_group);
     let settings = settings.with_archive_passwords(archive_passwords, no_archive_passwords)?;
+    let settings = Settings { dark_reads: settings.dark_reads.merge(dark_reads)?, ..settings };
     let kv = KvConfig::from_settings(&settings).await?;
+    settings.dark_reads.check(&kv)?;
     prepare(&layout, &settings, &kv).await?;
     for dataset_dir in kv.datasets.iter().filter_map(|dataset| permissions::world_readable_dataset(&dataset.url)) {
         print_status(&format!(

@@ -15,8 +15,13 @@ rule needle { strings: $a = "needle" condition: $a }
 "#;
 
 /// Builds and announces a dataset keyed by the hashes of `contents`. Returns its URL.
-fn build(cluster_dir: &std::path::Path, contents: &[(&str, Value)], shards: u16) -> String {
-    let dir = cluster_dir.join("sets/packages");
+pub(crate) fn build_named(
+    cluster_dir: &std::path::Path,
+    name: &str,
+    contents: &[(&str, Value)],
+    shards: u16,
+) -> String {
+    let dir = cluster_dir.join("sets").join(name);
     fs::create_dir_all(&dir).unwrap();
     let mut rows = String::new();
     for (content, fields) in contents {
@@ -51,7 +56,7 @@ fn known_good_row() -> Value {
 
 /// Starts a cluster that serves the dataset `packages`, keyed by the hashes of `contents`.
 pub(crate) fn up(dir: &tempfile::TempDir, contents: &[(&str, Value)], servers: u16) -> Cluster {
-    let url = build(dir.path(), contents, servers);
+    let url = build_named(dir.path(), "packages", contents, servers);
     let cluster =
         Cluster::start_with(&["--orchestrators", "1", "--dataset", &url, "--kv-servers", &servers.to_string()]);
     let ready: Value = cluster.up_output().lines().find_map(|line| serde_json::from_str(line).ok()).unwrap();
@@ -66,7 +71,7 @@ pub(crate) fn up(dir: &tempfile::TempDir, contents: &[(&str, Value)], servers: u
     cluster
 }
 
-fn get(address: &str, path: &str) -> Option<String> {
+pub(crate) fn get(address: &str, path: &str) -> Option<String> {
     use std::io::{Read as _, Write as _};
     let mut stream = std::net::TcpStream::connect(address).ok()?;
     write!(stream, "GET {path} HTTP/1.0\r\nHost: x\r\n\r\n").ok()?;
@@ -76,7 +81,7 @@ fn get(address: &str, path: &str) -> Option<String> {
 }
 
 /// Returns the findings as sorted tuples of file name, rule and dataset values.
-fn findings(cluster: &Cluster) -> Vec<(String, String, Value)> {
+pub(crate) fn findings(cluster: &Cluster) -> Vec<(String, String, Value)> {
     let mut found = Vec::new();
     for line in cluster.objects(&["findings"]) {
         let name = line["path"].as_str().unwrap().rsplit('/').next().unwrap().to_owned();

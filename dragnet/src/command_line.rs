@@ -22,6 +22,7 @@ fn programs() -> Vec<clap::Command> {
         kv_server::config::Args::command(),
         orchestrator::config::Args::command(),
         scan_worker::config::Args::command(),
+        shadow::config::Args::command(),
     ]
 }
 

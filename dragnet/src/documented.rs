@@ -20,6 +20,7 @@ fn parse_error(words: &[String]) -> Option<String> {
         Some("kv-server") => kv_server::config::Args::try_parse_from(words_of(1)).err(),
         Some("orchestrator") => orchestrator::config::Args::try_parse_from(words_of(1)).err(),
         Some("scan-worker") => scan_worker::config::Args::try_parse_from(words_of(1)).err(),
+        Some("shadow") => shadow::config::Args::try_parse_from(words_of(1)).err(),
         _ => command_line().try_get_matches_from(words_of(0)).err(),
     };
     rejected.filter(clap::Error::use_stderr).map(|error| format!("{}\n{error}", words.join(" ")))
@@ -58,7 +59,7 @@ fn help_examples_parse() {
         command.get_subcommands().for_each(|sub| examples(sub, into));
     }
     let mut all = Vec::new();
-    examples(&command_line(), &mut all);
+    BUNDLE.all_command_lines().iter().for_each(|command| examples(command, &mut all));
     let rejected: Vec<String> = all.iter().filter_map(|words| parse_error(words)).collect();
     assert!(rejected.is_empty(), "{}", rejected.join("\n"));
     assert!(all.len() > 40, "only {} examples", all.len());

@@ -1,4 +1,5 @@
-//! The multi-call binary, which contains the CLI, `dragnet up`, and every program that `up` starts.
+//! The multi-call binary, which contains the CLI, `dragnet up`, every program that `up` starts, and the dark-read
+//! proxy.
 //!
 //! ```text
 //! dragnet hunt list                  the CLI
@@ -26,10 +27,11 @@ use std::{
 type EntryPoint = fn(Vec<OsString>) -> ExitCode;
 
 /// The programs other than the CLI.
-const PROGRAMS: [(&str, EntryPoint); 3] = [
+const PROGRAMS: [(&str, EntryPoint); 4] = [
     ("kv-server", kv_server::program::run),
     ("orchestrator", orchestrator::program::run),
     ("scan-worker", scan_worker::program::run),
+    ("shadow", shadow::program::run),
 ];
 
 fn main() -> ExitCode {

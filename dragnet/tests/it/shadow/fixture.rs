@@ -1,0 +1,209 @@
+//! Starts the proxy and its servers, and talks to them in raw bytes.
+
+use std::{
+    fs::{self, File},
+    io::{Read as _, Write as _},
+    net::TcpStream,
+    process::{Child, Command, Stdio},
+    time::Duration,
+};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
+
+use crate::cluster::{dragnet, free_port, stderr, wait_for};
+
+/// A server on a loopback port. It is killed on drop.
+pub(super) struct Server {
+    pub(super) port: u16,
+    pub(super) process: Child,
+    dir: TempDir,
+}
+
+impl Server {
+    fn start(mut command: Command, port: u16, dir: TempDir) -> Self {
+        let log = File::create(dir.path().join("log")).unwrap();
+        command.current_dir(dir.path()).stdin(Stdio::null()).stdout(log.try_clone().unwrap()).stderr(log);
+        let process = command.spawn().unwrap_or_else(|error| panic!("failed to start {command:?}: {error}"));
+        let mut server = Self { port, process, dir };
+        wait_for("the server is listening", || {
+            assert!(server.process.try_wait().unwrap().is_none(), "{command:?} exited: {}", server.log());
+            TcpStream::connect(("127.0.0.1", port)).is_ok()
+        });
+        server
+    }
+
+    /// Starts Redis and runs `commands`, which are inline commands with one-line replies.
+    pub(super) fn redis(commands: &[&str]) -> Self {
+        let port = free_port(1);
+        let mut command = Command::new("redis-server");
+        command.args(["--bind", "127.0.0.1", "--save", "", "--enable-debug-command", "yes", "--port"]);
+        command.arg(port.to_string());
+        let redis = Self::start(command, port, TempDir::new().unwrap());
+        let mut client = redis.connect();
+        for command in commands {
+            let reply = client.line(command);
+            assert!(!reply.starts_with('-'), "{command}: {reply}");
+        }
+        redis
+    }
+
+    /// Starts kv-server with the dataset `facts`. Each of `rows` is `KEY,VALUE`.
+    pub(super) fn kv(rows: &[&str]) -> Self {
+        let (dir, port) = (TempDir::new().unwrap(), free_port(2));
+        fs::write(dir.path().join("rows.csv"), format!("key,value\n{}\n", rows.join("\n"))).unwrap();
+        let url = format!("file://{}/facts", dir.path().display());
+        let build = ["dataset", "build", "--from", "rows.csv", "--key", "key", "--value", "value", "--to", &url];
+        let built = dragnet(&build).current_dir(dir.path()).output().unwrap();
+        assert!(built.status.success(), "{}", stderr(&built));
+        let mut command = dragnet(&["kv-server", "--dataset", &url, "--data-dir", "data", "--disk-reserve", "1"]);
+        command.args([format!("--listen=127.0.0.1:{port}"), format!("--admin-listen=127.0.0.1:{}", port + 1)]);
+        let server = Self::start(command, port, dir);
+        wait_for("kv-server is ready", || http_get(port + 1, "/readyz").starts_with("HTTP/1.1 200"));
+        server
+    }
+
+    pub(super) fn url(&self) -> String {
+        format!("redis://127.0.0.1:{}", self.port)
+    }
+
+    pub(super) fn connect(&self) -> Client {
+        let stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
+        // Only a stuck proxy reaches these timeouts.
+        stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+        stream.set_write_timeout(Some(Duration::from_secs(60))).unwrap();
+        Client(stream)
+    }
+
+    pub(super) fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process), signal).unwrap();
+    }
+
+    pub(super) fn log(&self) -> String {
+        fs::read_to_string(self.dir.path().join("log")).unwrap()
+    }
+
+    /// Returns a field of Redis's `INFO`, or an empty string if it is absent.
+    pub(super) fn info(&self, field: &str) -> String {
+        let info = self.connect().finish("INFO everything\n");
+        info.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(':')).unwrap_or_default().to_owned()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        _ = self.process.kill();
+        _ = self.process.wait();
+    }
+}
+
+/// The proxy for the dataset `facts`.
+pub(super) struct Proxy {
+    pub(super) server: Server,
+}
+
+impl Proxy {
+    pub(super) fn start(current: &str, candidate: &str, percentages: &str) -> Self {
+        Self::start_with(current, candidate, percentages, &[])
+    }
+
+    pub(super) fn start_with(current: &str, candidate: &str, percentages: &str, flags: &[&str]) -> Self {
+        let (dir, port) = (TempDir::new().unwrap(), free_port(2));
+        fs::write(dir.path().join("dark.yaml"), format!("facts: {{{percentages}}}")).unwrap();
+        let mut command = dragnet(&["shadow", "--current", current, "--dark-reads", "dark.yaml"]);
+        command.arg(format!("--candidate=facts={candidate}")).args(flags);
+        command.args([format!("--listen=127.0.0.1:{port}"), format!("--metrics-listen=127.0.0.1:{}", port + 1)]);
+        // The metrics port opens last, and probing it does not count as a client.
+        let mut server = Server::start(command, port + 1, dir);
+        server.port = port;
+        Self { server }
+    }
+
+    pub(super) fn connect(&self) -> Client {
+        self.server.connect()
+    }
+
+    pub(super) fn write_file(&self, text: &str) {
+        fs::write(self.server.dir.path().join("dark.yaml"), text).unwrap();
+    }
+
+    /// Changes `live`, sets `compare` to 0, and waits until the change applies.
+    pub(super) fn set_live(&self, live: u8) {
+        self.write_file(&format!("facts: {{live: {live}}}"));
+        self.wait_for_metric("setting=\"live\"", live.into());
+    }
+
+    /// Returns the sum of the samples whose name or labels contain `pattern`.
+    pub(super) fn metric(&self, pattern: &str) -> f64 {
+        let scrape = http_get(self.server.port + 1, "/metrics");
+        let lines = scrape.lines().filter(|line| line.starts_with("dragnet_") && line.contains(pattern));
+        let values: Vec<f64> = lines.map(|line| line.rsplit(' ').next().unwrap().parse().unwrap()).collect();
+        assert!(!values.is_empty(), "no metric matches {pattern}:\n{scrape}");
+        values.iter().sum()
+    }
+
+    pub(super) fn wait_for_metric(&self, pattern: &str, value: f64) {
+        wait_for(&format!("{pattern} is {value}"), || self.metric(pattern) == value);
+    }
+}
+
+pub(super) struct Client(pub(super) TcpStream);
+
+impl Client {
+    pub(super) fn send(&mut self, text: &str) {
+        self.0.write_all(text.as_bytes()).unwrap();
+    }
+
+    pub(super) fn read_line(&mut self) -> String {
+        let (mut line, mut byte) = (Vec::new(), [0]);
+        while !line.ends_with(b"\r\n") {
+            self.0.read_exact(&mut byte).unwrap();
+            line.extend(byte);
+        }
+        String::from_utf8(line).unwrap().trim_end().to_owned()
+    }
+
+    /// Sends an inline command and returns the first line of its reply.
+    pub(super) fn line(&mut self, command: &str) -> String {
+        self.send(&format!("{command}\n"));
+        self.read_line()
+    }
+
+    /// Sends `requests` at once, and checks the next lines of the reply, which `expected` separates by spaces.
+    #[track_caller]
+    pub(super) fn check(&mut self, requests: &str, expected: &str) {
+        self.send(requests);
+        for word in expected.split(' ') {
+            let line = self.read_line();
+            assert_eq!(line.split(' ').next(), Some(word), "{requests:?} should get {expected:?}, but got {line:?}");
+        }
+    }
+
+    /// Sends `requests` and `QUIT`, and returns everything that arrives until the connection closes.
+    pub(super) fn finish(mut self, requests: &str) -> String {
+        self.send(&format!("{requests}QUIT\n"));
+        self.read_to_end()
+    }
+
+    pub(super) fn read_to_end(mut self) -> String {
+        let mut replies = String::new();
+        self.0.read_to_string(&mut replies).unwrap();
+        replies
+    }
+}
+
+/// Encodes a request as client libraries do.
+pub(super) fn encode(arguments: &[&str]) -> String {
+    let encoded: String = arguments.iter().map(|argument| format!("${}\r\n{argument}\r\n", argument.len())).collect();
+    format!("*{}\r\n{encoded}", arguments.len())
+}
+
+/// Returns the whole HTTP response, or an empty string if the request fails.
+fn http_get(port: u16, path: &str) -> String {
+    let mut response = String::new();
+    _ = TcpStream::connect(("127.0.0.1", port)).and_then(|mut stream| {
+        write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
+        stream.read_to_string(&mut response)
+    });
+    response
+}

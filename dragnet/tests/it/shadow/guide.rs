@@ -1,0 +1,73 @@
+//! Runs the migration in `docs/guides/dark-reads.md`, and checks the output that the guide shows.
+
+use std::{
+    env, fs,
+    os::unix::process::CommandExt as _,
+    path::Path,
+    process::{Child, Command, Stdio},
+};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use tempfile::TempDir;
+
+use crate::cluster::{PROGRAM, free_port, poll_until, stderr, stdout};
+
+const PAGE: &str = "../docs/guides/dark-reads.md";
+const SECTION: &str = "## Migrate from Redis to kv-server";
+/// The ports in the guide, which the test replaces with free ones.
+const PORTS: [&str; 5] = ["7379", "7380", "7381", "9380", "9381"];
+
+/// The process groups of the commands that have run, including their background jobs. They are killed on drop.
+struct Groups(Vec<Child>);
+
+impl Drop for Groups {
+    fn drop(&mut self) {
+        for shell in &self.0 {
+            _ = kill_process_group(Pid::from_child(shell), Signal::KILL);
+        }
+    }
+}
+
+fn shell(script: &str, dir: &Path) -> Command {
+    let path = format!("{}:{}", Path::new(PROGRAM).parent().unwrap().display(), env::var("PATH").unwrap());
+    let mut command = Command::new("bash");
+    command.args(["-e", "-c", script]).current_dir(dir).env("PATH", path).stdin(Stdio::null());
+    command.env("no_proxy", "127.0.0.1");
+    command
+}
+
+#[test]
+fn migration_guide_works() {
+    let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE)).unwrap();
+    let mut section = page.split_once(SECTION).unwrap().1.split("\n## ").next().unwrap().to_owned();
+    for port in PORTS {
+        // The preceding character keeps a port from matching inside one that has already been replaced.
+        let free = free_port(1);
+        for before in [':', ' '] {
+            section = section.replace(&format!("{before}{port}"), &format!("{before}{free}"));
+        }
+    }
+    let blocks: Vec<_> = section.split("```").skip(1).step_by(2).map(|block| block.split_once('\n').unwrap()).collect();
+    let (dir, mut groups, mut checks) = (TempDir::new().unwrap(), Groups(Vec::new()), 0);
+    for (index, (_, script)) in blocks.iter().enumerate().filter(|(_, (language, _))| *language == "sh") {
+        if let Some(("text", expected)) = blocks.get(index + 1) {
+            // A block with output only inspects, so it can be repeated until the previous step has taken effect.
+            let mut printed = String::new();
+            let matches = poll_until(|| {
+                let output = shell(script, dir.path()).output().unwrap();
+                printed = stdout(&output) + &stderr(&output);
+                printed.trim_end() == expected.trim_end()
+            });
+            assert!(matches, "{script}printed:\n{printed}");
+            checks += 1;
+        } else {
+            let log = dir.path().join(format!("{index}.log"));
+            let out = fs::File::create(&log).unwrap();
+            let mut command = shell(script, dir.path());
+            groups.0.push(command.process_group(0).stdout(out.try_clone().unwrap()).stderr(out).spawn().unwrap());
+            let status = groups.0.last_mut().unwrap().wait().unwrap();
+            assert!(status.success(), "{script}{}", fs::read_to_string(log).unwrap());
+        }
+    }
+    assert!(checks >= 6, "only {checks} outputs were checked");
+}

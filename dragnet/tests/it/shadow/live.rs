@@ -1,0 +1,139 @@
+//! Above `live: 0`, the candidate answers the live keys of clients that the current server accepts.
+
+use std::process::Command;
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use super::fixture::{Proxy, Server, encode};
+use crate::cluster::wait_for;
+
+/// Starts a proxy at `live: 100`. The key `a` is `old` on the current server and `new` on the candidate.
+fn all_live(setup: &[&str]) -> (Proxy, Server, Server) {
+    let (redis, candidate) = (Server::redis(&[&["SET a old"], setup].concat()), Server::redis(&["SET a new"]));
+    (Proxy::start(&redis.url(), &candidate.url(), "live: 100"), redis, candidate)
+}
+
+#[test]
+fn percentages_change_on_an_open_connection() {
+    let keys: Vec<String> = (0..200).map(|key| format!("k{key}")).collect();
+    let redis = Server::redis(&[&format!("MSET {} old", keys.join(" old "))]);
+    let rows: Vec<String> = keys.iter().map(|key| format!("{key},new")).collect();
+    let candidate = Server::kv(&rows.iter().map(String::as_str).collect::<Vec<_>>());
+    let proxy = Proxy::start(&redis.url(), &candidate.url(), "live: 0");
+    let mut client = proxy.connect();
+    let mut live_keys = || -> Vec<&String> {
+        let gets: String = keys.iter().map(|key| format!("GET {key}\n")).collect();
+        client.send(&format!("{gets}MGET {}\n", keys.join(" ")));
+        let lines: Vec<String> = (0..4 * keys.len() + 1).map(|_| client.read_line()).collect();
+        assert_eq!(lines[..400], lines[401..], "GET and MGET should agree");
+        keys.iter().zip(lines.chunks(2)).filter(|(_, reply)| reply[1] == "new").map(|(key, _)| key).collect()
+    };
+    assert!(live_keys().is_empty());
+    proxy.set_live(50);
+    let half = live_keys();
+    assert!((70..130).contains(&half.len()), "{}", half.len());
+
+    proxy.write_file("facts: {live: 101}");
+    proxy.wait_for_metric("file_invalid", 1.0);
+    assert_eq!(live_keys(), half);
+    proxy.set_live(100);
+    assert_eq!(live_keys().len(), keys.len());
+    proxy.set_live(0);
+    assert!(live_keys().is_empty());
+}
+
+#[test]
+fn live_reads_keep_their_order_and_do_not_need_the_current_server() {
+    let (proxy, redis, _candidate) = all_live(&[]);
+    let mut client = proxy.connect();
+    client.check("GET a\n", "$3 new");
+    client.check("GET a\nWAIT 1 20\nMGET b a\nECHO x\nGET b\n", "$3 new :0 *2 $-1 $3 new $1 x $-1");
+    redis.signal(Signal::STOP);
+    client.check("GET a\n", "$3 new");
+}
+
+#[test]
+fn nulls_follow_the_protocol_version() {
+    let (proxy, _redis, _candidate) = all_live(&[]);
+    let mut client = proxy.connect();
+    client.send("HELLO 3\nGET b\n");
+    while client.read_line() != "_" {}
+    client.check("HELLO 4\nMGET b a\n", "-NOPROTO *2 _ $3 new");
+    client.check("GET b\nRESET\nGET b\n", "_ +RESET $-1");
+}
+
+#[test]
+fn candidate_data_needs_authentication_by_the_current_server() {
+    let (proxy, _redis, _candidate) = all_live(&["ACL SETUSER limited on >pw +get ~b", "CONFIG SET requirepass pw"]);
+    let mut client = proxy.connect();
+    client.check("GET a\nAUTH wrong\nMGET a\n", "-NOAUTH -WRONGPASS -NOAUTH");
+    client.check("GET a\nAUTH pw\nGET a\n", "-NOAUTH +OK $3 new");
+    client.check("GET a\nRESET\nGET a\n", "$3 new +RESET -NOAUTH");
+    client.check("AUTH limited pw\nGET b\n", "+OK $-1");
+    client.check("GET a\n", "-NOPERM");
+}
+
+#[test]
+fn transactions_tracking_subscriptions_and_other_databases_bypass_the_candidate() {
+    let (proxy, _redis, _candidate) = all_live(&["SELECT 1", "SET a one"]);
+    let mut client = proxy.connect();
+    for (requests, replies) in [
+        ("MULTI\nGET a\nEXEC\n", "+OK +QUEUED *1 $3 old"),
+        ("SELECT 1\nGET a\nSELECT 99\nGET a\nSELECT 0\n", "+OK $3 one -ERR $3 one +OK"),
+        ("CLIENT TRACKING on\nGET a\nCLIENT TRACKING off\n", "+OK $3 old +OK"),
+        ("MULTI\nSELECT 1\nEXEC\nGET a\nRESET\n", "+OK +QUEUED *1 +OK $3 one +RESET"),
+    ] {
+        client.check("GET a\n", "$3 new");
+        client.check(requests, replies);
+    }
+    client.check("GET a\nSUBSCRIBE x\nRESET\nGET a\n", "$3 new *3 $9 subscribe $1 x :1 +RESET $3 old");
+    client.check("SET a 1\nCLIENT REPLY SKIP\nSET a 2\nGET a\n", "-READONLY $3 old");
+}
+
+#[test]
+fn unavailable_candidate_is_an_error_and_not_a_fallback() {
+    let (proxy, _redis, candidate) = all_live(&[]);
+    drop(candidate);
+    let mut client = proxy.connect();
+    let error = client.line("GET a");
+    assert!(error.starts_with("-ERR dragnet shadow failed to read from the candidate: no connection to"), "{error}");
+    client.check("MGET a b\nPING\n", "-ERR +PONG");
+    assert_eq!(proxy.metric("failed_live_reads_total"), 2.0);
+}
+
+#[test]
+fn writes_are_refused_only_while_keys_are_live() {
+    let (proxy, redis, candidate) = all_live(&[]);
+    let mut client = proxy.connect();
+    client.check("SET a 1\nEVAL \"return 1\" 0\nEVAL_RO \"return 1\" 0\n", "-READONLY -READONLY :1");
+    client.check("MULTI\nDEL a\nEXEC\n", "+OK -READONLY -EXECABORT");
+    client.check(&(encode(&["SET", "a", &"v".repeat(2 << 20)]) + "PING\n"), "-READONLY +PONG");
+    client.check("SELECT 1\nSET a 1\nMOVE a 0\nFLUSHALL\nSELECT 0\n", "+OK +OK -READONLY -READONLY +OK");
+    redis.connect().check("GET a\n", "$3 old");
+
+    proxy.set_live(0);
+    client.check("SET a 1\nGET a\n", "+OK $1 1");
+    candidate.connect().check("GET a\n", "$3 new");
+}
+
+#[test]
+fn keys_outside_the_prefix_stay_writable() {
+    let (redis, candidate) = (Server::redis(&[]), Server::redis(&["SET a new"]));
+    let proxy = Proxy::start(&format!("{}?prefix=fact:", redis.url()), &candidate.url(), "live: 100");
+    let requests = "SET a own\nMSET b 1 fact:a 1\nFLUSHDB\nMGET a fact:a\n";
+    proxy.connect().check(requests, "+OK -READONLY -READONLY *2 $3 own $3 new");
+}
+
+#[test]
+fn every_write_command_of_redis_is_refused() {
+    let (proxy, redis, _candidate) = all_live(&[]);
+    let table = Command::new("redis-cli").args(["-2", "--json", "-p", &redis.port.to_string(), "COMMAND"]).output();
+    let table: Vec<Value> = serde_json::from_slice(&table.unwrap().stdout).unwrap();
+    let writes = table.iter().filter(|command| command[2].as_array().unwrap().contains(&"write".into()));
+    let mut client = proxy.connect();
+    for name in writes.map(|command| command[0].as_str().unwrap()) {
+        client.check(&format!("{name} a\n"), "-READONLY");
+    }
+    wait_for("the writes are counted", || proxy.metric("refused_writes_total") > 90.0);
+}

@@ -1,0 +1,47 @@
+//! Limits the memory that all sessions together use for queued requests.
+//!
+//! The limit is shared and large because many clients write a whole pipeline before they read any reply. A small limit
+//! for each connection would deadlock them.
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Usage above which comparisons are dropped.
+const MAX_WITH_COMPARISONS: usize = 64 << 20;
+
+/// Usage above which clients with queued requests must wait. A queued `GET` takes about 300 bytes, so this is about
+/// 900,000 of them.
+const MAX_BYTES: usize = 256 << 20;
+
+#[derive(Debug, Default)]
+pub(super) struct Budget {
+    used: AtomicUsize,
+}
+
+/// Bytes that count against a [`Budget`] until this value is dropped.
+#[derive(Debug)]
+pub(super) struct Reservation<'a> {
+    budget: &'a Budget,
+    bytes: usize,
+}
+
+impl Budget {
+    /// Reserves `bytes`, even beyond the limit. Callers check the limit before they read more requests.
+    pub(super) fn reserve(&self, bytes: usize) -> Reservation<'_> {
+        self.used.fetch_add(bytes, Ordering::Relaxed);
+        Reservation { budget: self, bytes }
+    }
+
+    pub(super) fn allows_comparisons(&self) -> bool {
+        self.used.load(Ordering::Relaxed) < MAX_WITH_COMPARISONS
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.used.load(Ordering::Relaxed) >= MAX_BYTES
+    }
+}
+
+impl Drop for Reservation<'_> {
+    fn drop(&mut self) {
+        self.budget.used.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}

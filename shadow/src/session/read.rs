@@ -1,0 +1,136 @@
+//! A `GET` or `MGET` with keys that are live or compared: selects the keys, compares them and builds the reply.
+
+use enrichment::{
+    Lookup,
+    dark::{Percentages, Side},
+};
+use resp::{Protocol, Reply, Request};
+
+use super::{Expected, Shared, budget::Reservation};
+
+/// Approximate bookkeeping bytes of one heap allocation.
+const ALLOCATION_OVERHEAD: usize = 24;
+
+/// The current server's value for each key of a read, with `None` for a missing key.
+pub(super) type Values<'v> = [Option<&'v [u8]>];
+
+pub(super) struct Read<'a> {
+    is_mget: bool,
+    /// Number of keys in the request.
+    key_count: usize,
+    /// The keys that are live or compared, in request order.
+    selected: Vec<Key>,
+    _memory: Reservation<'a>,
+}
+
+struct Key {
+    /// Position among the request's keys.
+    index: usize,
+    /// The key without the current server's prefix.
+    name: Box<[u8]>,
+    is_live: bool,
+    is_compared: bool,
+}
+
+impl<'a> Read<'a> {
+    /// Selects the live and compared keys of `request`. Returns `None` if there are none.
+    pub(super) fn select(
+        request: &Request,
+        is_mget: bool,
+        percentages: Percentages,
+        shared: &'a Shared,
+    ) -> Option<Self> {
+        let mut selected = Vec::new();
+        for (index, key) in request.iter().skip(1).enumerate() {
+            let Some(name) = key.strip_prefix(shared.prefix.as_slice()) else { continue };
+            let (is_live, mut is_compared) = (percentages.is_live(name), percentages.should_compare());
+            if is_compared && !is_live && !shared.budget.allows_comparisons() {
+                shared.dataset.record_dropped(1);
+                is_compared = false;
+            }
+            if is_live || is_compared {
+                selected.push(Key { index, name: name.into(), is_live, is_compared });
+            }
+        }
+        if selected.is_empty() {
+            return None;
+        }
+        selected.shrink_to_fit();
+        let keys: usize = selected.iter().map(|key| size_of::<Key>() + key.name.len() + ALLOCATION_OVERHEAD).sum();
+        // The queue may have twice the capacity that it uses.
+        let memory = shared.budget.reserve(2 * size_of::<Expected>() + keys);
+        Some(Self { is_mget, key_count: request.len() - 1, selected, _memory: memory })
+    }
+
+    pub(super) fn key_count(&self) -> usize {
+        self.key_count
+    }
+
+    pub(super) fn live_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.selected.iter().filter(|key| key.is_live).map(|key| &*key.name)
+    }
+
+    pub(super) fn has_live_keys(&self) -> bool {
+        self.live_keys().next().is_some()
+    }
+
+    pub(super) fn is_all_live(&self) -> bool {
+        self.live_keys().count() == self.key_count
+    }
+
+    /// Counts the comparisons of a read without live keys as dropped.
+    pub(super) fn drop_comparisons(&self, shared: &Shared) {
+        shared.dataset.record_dropped(self.selected.len() as u64);
+    }
+
+    /// Queues the current server's values for comparison.
+    pub(super) fn compare_current(&self, values: &Values, shared: &Shared) {
+        let keys = self.selected.iter().filter(|key| key.is_compared);
+        let answers: Vec<_> = keys.map(|key| (&*key.name, lookup(values[key.index]))).collect();
+        shared.dataset.compare(Side::Current, answers.iter().map(|(key, answer)| (*key, answer)));
+    }
+
+    /// Queues the candidate's results for comparison. All keys must be live.
+    pub(super) fn compare_candidate(&self, results: &[Lookup], shared: &Shared) {
+        let compared = self.selected.iter().zip(results).filter(|(key, _)| key.is_compared);
+        shared.dataset.compare(Side::Candidate, compared.map(|(key, result)| (&*key.name, result)));
+    }
+
+    /// Appends the reply, with the candidate's values for live keys and the current server's for the others.
+    ///
+    /// If the candidate is unavailable for any key, the reply is an error and the result is `false`.
+    pub(super) fn write_reply(
+        &self,
+        current: Option<&Values>,
+        candidate: &[Lookup],
+        protocol: Protocol,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let mut reply = Reply::new(out, protocol);
+        let mut values = current.map_or_else(|| vec![None; self.key_count], <[_]>::to_vec);
+        for (key, answer) in self.selected.iter().filter(|key| key.is_live).zip(candidate) {
+            values[key.index] = match answer {
+                Lookup::Found { value, .. } => Some(value),
+                Lookup::Missing { .. } => None,
+                Lookup::Unavailable(reason) => {
+                    reply.error(format!("ERR dragnet shadow failed to read from the candidate: {reason}"));
+                    return false;
+                }
+            };
+        }
+        if self.is_mget {
+            reply.array(values.len());
+        }
+        for value in values {
+            match value {
+                Some(value) => reply.bulk(value),
+                None => reply.null(),
+            }
+        }
+        true
+    }
+}
+
+fn lookup(value: Option<&[u8]>) -> Lookup {
+    value.map_or(Lookup::Missing { version: None }, |value| Lookup::Found { value: value.to_vec(), version: None })
+}

@@ -1,0 +1,183 @@
+//! Splits the current server's bytes into replies, and matches each with its request.
+
+use std::mem;
+
+use enrichment::dark::Side;
+use resp::{Framer, parse_values};
+use tokio::time::Instant;
+
+use super::{Error, Expected, MAX_LIVE_REPLY, REFUSED_WRITE, Session, read::Read};
+use crate::buffer::Buffer;
+
+/// Maximum size of a reply that is copied for comparison. Larger replies are only forwarded.
+pub(super) const MAX_COMPARED_REPLY: usize = 16 << 20;
+
+/// Capacity that an empty queue of expected replies keeps.
+const IDLE_QUEUE_CAPACITY: usize = 64;
+
+const READONLY: &[u8] = b"-READONLY dragnet shadow refuses writes while the live percentage is above 0\r\n";
+
+#[derive(Debug, Default)]
+pub(super) struct ReplyScanner {
+    framer: Framer,
+    handling: Handling,
+    /// The part of the current reply that has arrived, unless it is only forwarded.
+    collected: Buffer,
+    has_refused_writes: bool,
+    /// Set once the stream is not RESP, as after `SYNC`. Everything is then forwarded.
+    is_raw: bool,
+}
+
+/// The treatment of a reply's bytes as they arrive.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Handling {
+    #[default]
+    Forward,
+    /// Forward them, and keep a copy to inspect.
+    Copy,
+    /// Withhold them, because the reply may be replaced.
+    Withhold,
+}
+
+impl ReplyScanner {
+    /// Starts checking error replies for the marker of a refused write.
+    pub(super) fn expect_refusals(&mut self) {
+        self.has_refused_writes = true;
+    }
+}
+
+impl<'a> Session<'a> {
+    /// Processes the next bytes from the current server.
+    pub(crate) fn receive_replies(&mut self, mut bytes: &[u8], now: Instant) -> Result<(), Error> {
+        while let Some(first) = bytes.first()
+            && !self.reply_scanner.is_raw
+        {
+            if self.reply_scanner.framer.is_between_replies() {
+                self.reply_scanner.handling = self.choose_handling(*first);
+            }
+            let end = match self.reply_scanner.framer.advance(bytes) {
+                Ok(end) => end,
+                Err(error) if !self.expected.is_empty() => return Err(error.into()),
+                Err(_) => {
+                    self.state.unpair();
+                    self.reply_scanner.is_raw = true;
+                    break;
+                }
+            };
+            let (part, rest) = bytes.split_at(end.map_or(bytes.len(), |end| end.consumed));
+            self.receive_part(part)?;
+            if let Some(end) = end {
+                self.finish_reply(end.is_push, now);
+                self.release_live_reads();
+            }
+            bytes = rest;
+        }
+        self.replies.push(bytes);
+        Ok(())
+    }
+
+    /// Queues the live reads that no longer wait behind a reply from the current server.
+    pub(super) fn release_live_reads(&mut self) {
+        // A push message may be partly forwarded.
+        while self.reply_scanner.framer.is_between_replies()
+            && let Some(Expected::Live(read)) = self.expected.pop_front_if(|next| matches!(next, Expected::Live(_)))
+        {
+            self.replies.push_live(read, None, self.state.protocol());
+        }
+        if self.expected.is_empty() {
+            self.expected.shrink_to(IDLE_QUEUE_CAPACITY);
+        }
+    }
+
+    fn choose_handling(&self, first_byte: u8) -> Handling {
+        match (first_byte, self.expected.front()) {
+            (b'>', _) => Handling::Forward,
+            (_, Some(Expected::Read { .. })) if !self.state.reads_dataset() => Handling::Forward,
+            (_, Some(Expected::Read { read, .. })) if read.has_live_keys() => Handling::Withhold,
+            (_, Some(Expected::Read { .. } | Expected::Change { .. })) => Handling::Copy,
+            (b'-', _) if self.reply_scanner.has_refused_writes => Handling::Withhold,
+            (_, Some(Expected::Plain(_) | Expected::Live(_)) | None) => Handling::Forward,
+        }
+    }
+
+    fn receive_part(&mut self, part: &[u8]) -> Result<(), Error> {
+        let ReplyScanner { handling, collected, .. } = &mut self.reply_scanner;
+        let size = collected.len() + part.len();
+        match handling {
+            Handling::Withhold if size > MAX_LIVE_REPLY => return Err(Error::ReplyTooLarge),
+            Handling::Copy if size > MAX_COMPARED_REPLY => {
+                *handling = Handling::Forward;
+                collected.clear();
+            }
+            Handling::Withhold | Handling::Copy => collected.push(part),
+            Handling::Forward => {}
+        }
+        if *handling != Handling::Withhold {
+            self.replies.push(part);
+        }
+        Ok(())
+    }
+
+    fn finish_reply(&mut self, is_push: bool, now: Instant) {
+        let mut collected = mem::take(&mut self.reply_scanner.collected);
+        let reply = collected.as_slice();
+        let answered = if is_push { None } else { self.pop_expected() };
+        let is_replaced = match answered {
+            Some(Expected::Read { read, sent_at, epoch }) => self.finish_read(read, reply, sent_at, epoch, now),
+            Some(Expected::Change { change, .. }) => {
+                self.state.complete(change, reply);
+                false
+            }
+            _ if is_refusal(reply) => {
+                self.replies.push(READONLY);
+                true
+            }
+            Some(Expected::Plain(_) | Expected::Live(_)) | None => false,
+        };
+        if self.reply_scanner.handling == Handling::Withhold && !is_replaced {
+            self.replies.push(reply);
+        }
+        collected.clear();
+        self.reply_scanner.collected = collected;
+    }
+
+    /// Removes the oldest expectation if the current server answers it.
+    fn pop_expected(&mut self) -> Option<Expected<'a>> {
+        match self.expected.front_mut()? {
+            Expected::Plain(count @ 2..) => {
+                *count -= 1;
+                Some(Expected::Plain(1))
+            }
+            Expected::Live(_) => None,
+            Expected::Plain(_) | Expected::Change { .. } | Expected::Read { .. } => self.expected.pop_front(),
+        }
+    }
+
+    /// Compares the current server's values, and returns whether the candidate replaces the reply.
+    fn finish_read(&mut self, read: Read<'a>, reply: &[u8], sent_at: Instant, epoch: u64, now: Instant) -> bool {
+        let shared = self.shared;
+        if self.state.reads_dataset() && self.reply_scanner.handling == Handling::Forward {
+            read.drop_comparisons(shared); // the reply was too large to copy
+            return false;
+        }
+        let Some(values) = parse_values(reply).filter(|values| values.len() == read.key_count()) else {
+            shared.metrics.bypassed_reads.inc();
+            return false;
+        };
+        self.state.prove(epoch, now);
+        shared.dataset.record_latency(Side::Current, now - sent_at);
+        read.compare_current(&values, shared);
+        let is_live = read.has_live_keys();
+        if is_live {
+            self.replies.push_live(read, Some(reply.to_vec()), self.state.protocol());
+        }
+        is_live
+    }
+}
+
+/// Returns whether `reply` is the current server's error for the command that stands in for a refused write.
+fn is_refusal(reply: &[u8]) -> bool {
+    // The name is in quotes, which differ between Redis versions.
+    let quoted = reply.strip_prefix(b"-ERR unknown command ");
+    quoted.and_then(|quoted| quoted.get(1..)).is_some_and(|name| name.starts_with(REFUSED_WRITE.as_bytes()))
+}

@@ -1,0 +1,185 @@
+//! Splits the client's bytes into requests, and forwards, refuses or diverts each one.
+
+use std::mem;
+
+use enrichment::dark::Percentages;
+use resp::{Decoded, Decoder, Framer, Limits, Request, write_request};
+use tokio::time::Instant;
+
+use super::{Error, Expected, REFUSED_WRITE, Session, read::Read};
+use crate::{
+    buffer::Buffer,
+    command::{Change, Command},
+    writes::Scope,
+};
+
+/// Size above which an incomplete request is streamed instead of buffered. Its arguments are then not inspected.
+pub(super) const MAX_INSPECTED: usize = 1 << 20;
+
+/// Decoder memory that is kept between requests.
+const IDLE_DECODER_MEMORY: usize = 16 << 10;
+
+/// The current server enforces its own limits.
+const LIMITS: Limits = Limits { authenticated: true, arguments: usize::MAX, bulk: usize::MAX / 2 };
+
+#[derive(Debug, Default)]
+pub(super) struct RequestScanner {
+    unprocessed: Buffer,
+    decoder: Decoder,
+    mode: Mode,
+}
+
+#[derive(Debug, Default)]
+enum Mode {
+    #[default]
+    Decoding,
+    /// Inside an oversized request, which has the same framing as an array reply.
+    Streaming { framer: Framer, is_refused: bool },
+    /// After a protocol error. Everything is forwarded, so that the current server reports the error.
+    Raw,
+}
+
+impl<'a> Session<'a> {
+    /// Processes the next bytes from the client.
+    pub(crate) fn receive_requests(&mut self, bytes: &[u8], now: Instant) -> Result<(), Error> {
+        let percentages = self.shared.dataset.percentages();
+        let mut scanner = mem::take(&mut self.request_scanner);
+        scanner.unprocessed.push(bytes);
+        while !scanner.unprocessed.is_empty()
+            && let Some(consumed) = self.scan_request(&mut scanner, percentages, now)?
+        {
+            scanner.unprocessed.consume(consumed);
+        }
+        if scanner.unprocessed.is_empty() && scanner.decoder.memory() > IDLE_DECODER_MEMORY {
+            scanner.decoder.reset();
+        }
+        self.request_scanner = scanner;
+        self.release_live_reads();
+        Ok(())
+    }
+
+    /// Processes at most one request. Returns the number of bytes consumed, or `None` if more are needed.
+    fn scan_request(
+        &mut self,
+        scanner: &mut RequestScanner,
+        percentages: Percentages,
+        now: Instant,
+    ) -> Result<Option<usize>, Error> {
+        let RequestScanner { unprocessed, decoder, mode } = scanner;
+        let input = unprocessed.as_slice();
+        let (consumed, is_forwarded) = match mode {
+            Mode::Decoding => match decoder.decode(input, &LIMITS) {
+                Ok(Decoded::Request { request, consumed }) => (consumed, self.route(&request, percentages, now)),
+                Ok(Decoded::Empty { consumed }) => (consumed, true),
+                Ok(Decoded::Incomplete) if input.len() <= MAX_INSPECTED => return Ok(None),
+                Ok(Decoded::Incomplete) => {
+                    let name = decoder.incomplete_name(input).unwrap_or_default();
+                    let is_refused = !self.route_oversized(name, percentages);
+                    *mode = Mode::Streaming { framer: Framer::default(), is_refused };
+                    decoder.reset();
+                    (0, false)
+                }
+                Err(_) => self.stop_decoding(mode),
+            },
+            Mode::Streaming { framer, is_refused } => match (framer.advance(input), !*is_refused) {
+                (Ok(None), is_forwarded) => (input.len(), is_forwarded),
+                (Ok(Some(end)), is_forwarded) => {
+                    *mode = Mode::Decoding;
+                    (end.consumed, is_forwarded)
+                }
+                (Err(_), true) => self.stop_decoding(mode),
+                (Err(_), false) => return Err(Error::MalformedWrite),
+            },
+            Mode::Raw => (input.len(), true),
+        };
+        if is_forwarded {
+            self.to_server.push(&input[..consumed]);
+        }
+        Ok(Some(consumed))
+    }
+
+    fn stop_decoding(&mut self, mode: &mut Mode) -> (usize, bool) {
+        *mode = Mode::Raw;
+        self.state.unpair();
+        (0, false)
+    }
+
+    /// Records the reply that `request` needs, and returns whether to forward the request.
+    fn route(&mut self, request: &Request, percentages: Percentages, now: Instant) -> bool {
+        match Command::of(request) {
+            Command::Get => return self.route_read(request, false, percentages, now),
+            Command::Mget => return self.route_read(request, true, percentages, now),
+            Command::Write(scope) => {
+                let names_dataset = request.iter().skip(1).any(|argument| argument.starts_with(&self.shared.prefix));
+                return self.route_write(scope, names_dataset, percentages);
+            }
+            Command::Hello { is_named_user } => {
+                self.state.authenticate(is_named_user);
+                return self.route_change(Change::Protocol);
+            }
+            Command::Change(change) => return self.route_change(change),
+            Command::Auth { is_named_user } => self.state.authenticate(is_named_user),
+            // Reads in a transaction get the reply QUEUED, so the next proof arrives after it has ended.
+            Command::Multi => self.state.start_epoch(),
+            Command::Unpaired => self.state.unpair(),
+            Command::Other => {}
+        }
+        self.expect(Expected::Plain(1));
+        true
+    }
+
+    /// Like [`Self::route`], for a request of which only the name is known.
+    fn route_oversized(&mut self, name: &[u8], percentages: Percentages) -> bool {
+        match Command::of_oversized(name) {
+            Command::Write(scope) => return self.route_write(scope, true, percentages),
+            Command::Get | Command::Mget => {
+                self.shared.metrics.reads.inc();
+                self.shared.metrics.bypassed_reads.inc();
+            }
+            Command::Unpaired => self.state.unpair(),
+            Command::Auth { .. } | Command::Hello { .. } | Command::Multi | Command::Change(_) | Command::Other => {}
+        }
+        self.expect(Expected::Plain(1));
+        true
+    }
+
+    fn route_read(&mut self, request: &Request, is_mget: bool, percentages: Percentages, now: Instant) -> bool {
+        self.shared.metrics.reads.inc();
+        match Read::select(request, is_mget, percentages, self.shared) {
+            None => self.expect(Expected::Plain(1)),
+            Some(_) if !self.state.is_paired() => _ = self.shared.metrics.bypassed_reads.inc(),
+            Some(read) if read.is_all_live() && self.state.may_skip_current(now) => {
+                self.expect(Expected::Live(read));
+                return false;
+            }
+            Some(read) => self.expect(Expected::Read { read, sent_at: now, epoch: self.state.epoch() }),
+        }
+        true
+    }
+
+    fn route_change(&mut self, change: Change) -> bool {
+        self.state.request(change);
+        // The entry may be followed by a plain one, and the queue may have twice the capacity that it uses.
+        let memory = self.shared.budget.reserve(4 * size_of::<Expected<'a>>());
+        self.expect(Expected::Change { change, _memory: memory });
+        true
+    }
+
+    /// Refuses a write that may modify the dataset while keys are live, because the candidate would not see it.
+    fn route_write(&mut self, scope: Scope, names_dataset: bool, percentages: Percentages) -> bool {
+        self.expect(Expected::Plain(1));
+        let modifies_dataset = match scope {
+            Scope::Arguments => names_dataset && self.state.may_write_dataset(),
+            Scope::ArgumentsInAnyDatabase => names_dataset,
+            Scope::Database => self.state.may_write_dataset(),
+            Scope::Server => true,
+        };
+        let is_refused = modifies_dataset && percentages.live > 0.0;
+        if is_refused {
+            self.shared.metrics.refused_writes.inc();
+            self.reply_scanner.expect_refusals();
+            write_request([REFUSED_WRITE.as_bytes()].into_iter(), self.to_server.tail());
+        }
+        !is_refused
+    }
+}

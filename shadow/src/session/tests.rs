@@ -1,0 +1,165 @@
+//! Tests of sessions in situations that are hard to produce with real servers: exact timing, chunking and limits.
+
+use std::fs;
+
+use enrichment::{
+    Lookup, Options,
+    dark::{DarkReads, Sources},
+};
+use prometheus_client::{encoding::text::encode, registry::Registry};
+
+use super::{replies::MAX_COMPARED_REPLY, requests::MAX_INSPECTED, state::PROOF_LIFETIME, *};
+use crate::metrics::Metrics;
+
+/// Returns the shared state for the given percentages. Nothing connects to the sources.
+fn shared(percentages: &str) -> (Shared, DarkReads) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, format!("facts: {{{percentages}}}")).unwrap();
+    let source: Source = "facts=redis://127.0.0.1:1".parse().unwrap();
+    let sources = vec![Sources { current: None, candidate: source.clone() }];
+    let dark_reads = DarkReads::new(file.path().to_owned(), sources, Options::default()).unwrap();
+    (Shared::new(Arc::clone(dark_reads.get(&source.name).unwrap()), &source), dark_reads)
+}
+
+fn take(buffer: &mut Buffer) -> String {
+    let text = String::from_utf8(buffer.as_slice().to_vec()).unwrap();
+    buffer.clear();
+    text
+}
+
+/// Sends bytes from the client and returns those that reach the current server.
+fn request(session: &mut Session, text: &str, now: Instant) -> String {
+    session.receive_requests(text.as_bytes(), now).unwrap();
+    take(&mut session.to_server)
+}
+
+/// Sends bytes from the current server and returns those that reach the client. The candidate's values are `new`.
+fn reply(session: &mut Session, text: &str, now: Instant) -> String {
+    session.receive_replies(text.as_bytes(), now).unwrap();
+    while let Some(keys) = session.replies.next_batch() {
+        let results = vec![Lookup::Found { value: b"new".to_vec(), version: None }; keys.len()];
+        session.replies.complete_batch(&results, session.shared);
+    }
+    take(&mut session.replies.ready)
+}
+
+/// Returns a session whose first read the current server has accepted.
+fn proven(shared: &Shared, now: Instant) -> Session<'_> {
+    let mut session = Session::new(shared);
+    assert_eq!(request(&mut session, "GET a\n", now), "GET a\n");
+    assert_eq!(reply(&mut session, "$3\r\nold\r\n", now), "$3\r\nnew\r\n");
+    session
+}
+
+#[test]
+fn live_reads_skip_the_current_server_until_the_proof_expires() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    let mut session = proven(&shared, now);
+    assert_eq!(request(&mut session, "GET a\n", now + PROOF_LIFETIME / 2), "");
+    assert_eq!(request(&mut session, "GET a\n", now + PROOF_LIFETIME), "GET a\n");
+    assert_eq!(reply(&mut session, "-NOPERM\r\n", now), "$3\r\nnew\r\n-NOPERM\r\n");
+}
+
+#[test]
+fn reply_from_before_a_change_is_no_proof() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    for change in ["AUTH a", "HELLO 3", "RESET", "SELECT 1", "MULTI", "CLIENT TRACKING on", "SUBSCRIBE a", "QUIT"] {
+        let mut session = Session::new(&shared);
+        request(&mut session, &format!("GET a\n{change}\n"), now);
+        reply(&mut session, "$3\r\nold\r\n", now);
+        assert_eq!(request(&mut session, "GET a\n", now), "GET a\n", "{change}");
+    }
+}
+
+#[test]
+fn every_read_of_a_named_user_reaches_the_current_server() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    for login in ["AUTH user pw", "HELLO 2 SETNAME x auth user pw", r#"HELLO 2 "AUTH\x00" user pw"#] {
+        let mut session = Session::new(&shared);
+        request(&mut session, &format!("{login}\nGET a\n"), now);
+        assert_eq!(reply(&mut session, "*0\r\n$-1\r\n", now), "*0\r\n$3\r\nnew\r\n");
+        assert_eq!(request(&mut session, "GET a\n", now), "GET a\n", "{login}");
+    }
+}
+
+#[test]
+fn live_reply_waits_for_the_end_of_a_push_message() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    let mut session = proven(&shared, now);
+    assert_eq!(reply(&mut session, ">1\r\n", now), ">1\r\n");
+    request(&mut session, "GET a\n", now);
+    assert_eq!(reply(&mut session, "", now), "");
+    assert_eq!(reply(&mut session, "+a\r\n", now), "+a\r\n$3\r\nnew\r\n");
+}
+
+#[test]
+fn result_does_not_depend_on_chunk_size() {
+    let ((shared, _), now) = (shared("live: 100, compare: 100"), Instant::now());
+    let requests = "*2\r\n$3\r\nGET\r\n$1\r\na\r\n\r\nPING\nSET a b\nMGET a b\n";
+    let replies = format!("_\r\n>1\r\n+a\r\n+PONG\r\n-ERR unknown command '{REFUSED_WRITE}'\r\n*2\r\n_\r\n$0\r\n\r\n");
+    for size in 1..replies.len() {
+        let mut session = Session::new(&shared);
+        let chunks = |text: &str| -> Vec<String> {
+            text.as_bytes().chunks(size).map(|chunk| String::from_utf8_lossy(chunk).into_owned()).collect()
+        };
+        let sent: String = chunks(requests).iter().map(|chunk| request(&mut session, chunk, now)).collect();
+        assert_eq!(sent, requests.replace("SET a b\n", &format!("*1\r\n$28\r\n{REFUSED_WRITE}\r\n")));
+        let received: String = chunks(&replies).iter().map(|chunk| reply(&mut session, chunk, now)).collect();
+        assert_eq!(
+            received,
+            "$3\r\nnew\r\n>1\r\n+a\r\n+PONG\r\n\
+             -READONLY dragnet shadow refuses writes while the live percentage is above 0\r\n\
+             *2\r\n$3\r\nnew\r\n$3\r\nnew\r\n"
+        );
+        assert!(session.is_idle());
+    }
+}
+
+#[test]
+fn oversized_request_is_forwarded_before_it_is_complete() {
+    let ((shared, _), now) = (shared("compare: 100"), Instant::now());
+    let mut session = Session::new(&shared);
+    let start = format!("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$500000000\r\n{}", "v".repeat(MAX_INSPECTED));
+    assert_eq!(request(&mut session, &start, now).len(), start.len());
+    assert!(session.wants_requests());
+}
+
+#[test]
+fn reply_that_is_too_large_to_compare_is_forwarded_and_counted() {
+    let ((shared, dark_reads), now) = (shared("compare: 100"), Instant::now());
+    let mut session = Session::new(&shared);
+    request(&mut session, "GET a\n", now);
+    let value = format!("${MAX_COMPARED_REPLY}\r\n{}\r\n", "v".repeat(MAX_COMPARED_REPLY));
+    assert!(reply(&mut session, &value, now) == value);
+    assert_eq!(dark_reads.metrics().counts(&"facts".parse().unwrap()).dropped, 1);
+}
+
+#[test]
+fn full_budget_drops_comparisons_without_stopping_the_client() {
+    let ((shared, dark_reads), now) = (shared("compare: 100"), Instant::now());
+    let _others = shared.budget.reserve(1 << 30);
+    let mut session = Session::new(&shared);
+    assert_eq!(request(&mut session, "GET a\nMGET b c\n", now), "GET a\nMGET b c\n");
+    assert!(session.wants_requests());
+    assert_eq!(dark_reads.metrics().counts(&"facts".parse().unwrap()).dropped, 3);
+}
+
+#[test]
+fn full_budget_pauses_live_reads_until_they_are_answered() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    let _others = shared.budget.reserve(1 << 30);
+    let mut session = proven(&shared, now);
+    request(&mut session, "GET a\nGET b\n", now);
+    assert!(!session.wants_requests());
+    reply(&mut session, "", now);
+    assert!(session.wants_requests());
+}
+
+#[test]
+fn metrics_are_documented() {
+    let (mut registry, mut scrape) = (Registry::with_prefix("dragnet"), String::new());
+    Metrics::default().register(&mut registry);
+    shared("compare: 1").1.metrics().register(&mut registry);
+    encode(&mut scrape, &registry).unwrap();
+    testkit::metrics::assert_documented("shadow", &scrape);
+}

@@ -11,7 +11,7 @@ use std::{
 
 use dataset::{
     AnnounceOutcome, FetchOptions, Repository,
-    build::{Build, Error},
+    build::{Build, Error, SourceSpec},
 };
 use futures::TryStreamExt as _;
 use store::{Read, Store};
@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::{task::JoinSet, time::Instant};
 
 use crate::{
-    fixture::{Fixture, at_upload, build_config, no_progress, run},
+    fixture::{Fixture, at_upload, build_config, error_chain, no_progress, run},
     lifecycle,
     partitioned::{listed, partition},
 };
@@ -240,4 +240,15 @@ async fn source_without_etags_is_compared_by_modification_time() {
     assert!(is_unchanged().await);
     fs::File::open(&file).unwrap().set_modified(std::time::UNIX_EPOCH + Duration::from_secs(1)).unwrap();
     assert!(!is_unchanged().await);
+}
+
+#[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
+async fn unreadable_source_is_reported_without_the_servers_response() {
+    let Some(_) = on_s3("s3::unreadable_source_is_reported_without_the_servers_response").await else { return };
+    for (from, expected) in [("s3://bucket/rows", "no files found at"), ("s3://other/rows", "NoSuchBucket")] {
+        let spec = SourceSpec { from: vec![from.into()], format: None, partitions: None };
+        let error = error_chain(&spec.list().await.unwrap_err());
+        assert!(error.contains(from) && error.contains(expected) && !error.contains("<Error>"), "{error}");
+    }
 }

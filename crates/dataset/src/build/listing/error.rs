@@ -9,8 +9,9 @@ use super::{SHARD_COLUMN, SUCCESS_MARKER};
 pub enum ListError {
     #[error("failed to read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("failed to list {url}")]
-    Store { url: String, source: store::Error },
+    /// `reason` is a summary, because the server's full response may repeat the request's credentials.
+    #[error("failed to list {url}: {reason}")]
+    Store { url: String, reason: String },
     #[error("no files found at {url}")]
     NotFound { url: String },
     #[error("{url} is not a local path; write file:///absolute/path, with '?' as %3F and '#' as %23")]
@@ -19,7 +20,7 @@ pub enum ListError {
     LinkCycle { dir: PathBuf },
     #[error("{} does not end in .parquet, .csv or .jsonl; pass --format", file.display())]
     UnknownFormat { file: PathBuf },
-    #[error("{} is a file; a partitioned source is a directory of {SHARD_COLUMN}=I directories", file.display())]
+    #[error("there is no directory {}; --partitioned needs the parent of {SHARD_COLUMN}=I", file.display())]
     NotADirectory { file: PathBuf },
     #[error(
         "{} has no {SUCCESS_MARKER} marker, so the job that writes it has failed or is still running; build after \

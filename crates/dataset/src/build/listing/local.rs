@@ -11,12 +11,13 @@ use std::{
 use super::{Found, FoundFile, ListError, SUCCESS_MARKER, is_table_log, is_tool_metadata};
 
 pub(super) fn find(root: &Path) -> Result<Found, ListError> {
-    let metadata = root.metadata().map_err(unreadable(root))?;
     // An anonymous pipe has no canonical path.
     let local_root = fs::canonicalize(root).ok();
-    if !metadata.is_dir() {
+    if !root.is_dir() {
+        // A missing file is an error only if a step has to read it.
+        let revision = root.metadata().ok().as_ref().and_then(revision);
         let name = root.file_name().unwrap_or_default().into();
-        let file = FoundFile { path: root.to_owned(), name, revision: revision(&metadata), object: None };
+        let file = FoundFile { path: root.to_owned(), name, revision, object: None };
         return Ok(Found { files: vec![file], local_root, ..Found::default() });
     }
     let has_success_marker = root.join(SUCCESS_MARKER).is_file();

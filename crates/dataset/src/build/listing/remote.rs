@@ -32,7 +32,7 @@ pub(super) async fn find(url: &str) -> Result<Found, ListError> {
     if let Some(object) = find_object(url).await {
         return Ok(Found { files: vec![object.into_file(url.into())], ..Found::default() });
     }
-    let failed = |source| ListError::Store { url: url.to_owned(), source };
+    let failed = |error: store::Error| ListError::Store { url: url.to_owned(), reason: error.summary() };
     let store = Store::open_with_env_prefix(url, ENV_PREFIX).map_err(failed)?;
     let entries: Vec<Entry> = store.entries().try_collect().await.map_err(failed)?;
     if entries.is_empty() {
@@ -114,7 +114,7 @@ impl RemoteObject {
     async fn download(self, url: PathBuf, target: PathBuf, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Error> {
         let failed = |error| match error {
             store::Error::NotFound { .. } => Error::SourceChanged { file: url.clone() },
-            error => Error::Read { file: url.clone(), source: io::Error::other(error) },
+            error => Error::Read { file: url.clone(), source: io::Error::other(error.summary()) },
         };
         let mut chunks = match self.store.read_if_unchanged(&self.entry).await.map_err(failed)? {
             Read::Content(chunks) => chunks,

@@ -254,7 +254,7 @@ mod tests {
     #[test]
     fn errors_are_classified_by_code_and_time() {
         let classify = |code: &str, desired_at_ms: u64| {
-            let error = json!({ "at_ms": 5, "version": VERSION, "kind": "verification", "code": code, "error": "there is no version" });
+            let error = json!({ "at_ms": 5, "version": VERSION, "kind": "verification", "code": code, "error": "" });
             let error = report(json!({ "last_error": error, "desired_at_ms": desired_at_ms })).last_error.unwrap();
             (error.is_permanent, error.is_missing)
         };

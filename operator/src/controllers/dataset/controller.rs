@@ -32,7 +32,7 @@ use super::{
     observe::{address, is_terminating, observe_servers},
     push::push_versions,
     rollout::{ACTIVE_POLL_INTERVAL, IDLE_POLL_INTERVAL, RolloutInputs, decide, initial_assignment, next_assignment},
-    status::{StatusInputs, status},
+    status::{StatusInputs, stale_after_error, status},
     topology::{Topology, topology},
     volume_resize::{ResizeStep, plan_resize},
 };
@@ -140,7 +140,8 @@ async fn reconcile(
         Ok((status, updates, outcome)) => (status, updates, Ok(outcome)),
         Err(error) if error.is_conflict() => return Err(error),
         Err(error) => {
-            let (updates, is_rejected) = failure_conditions(&error);
+            let (mut updates, is_rejected) = failure_conditions(&error);
+            updates.extend(stale_after_error(&before, Timestamp::now()));
             let outcome = if is_rejected { Ok(Outcome::After(REJECTION_RETRY_DELAY)) } else { Err(error) };
             // Keep the old observed generation, because the spec change has not been applied.
             (before.clone(), updates, outcome)

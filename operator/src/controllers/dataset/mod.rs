@@ -7,7 +7,7 @@
 //! ready pods ──topology──► hash slot assignment ──► ConfigMap and admin HTTP API
 //! ```
 //!
-//! The operator is the only writer of the servers' desired version. Servers report the announcement but do not act on it.
+//! The operator is the only writer of the servers' desired version. Servers only report the announcement.
 //!
 //! `build`, `rollout`, `topology` and `volume_resize` are pure planning functions. `objects` builds the Kubernetes
 //! objects.

@@ -67,7 +67,8 @@ mod tests {
     #[test]
     fn each_server_gets_the_request_that_it_understands() {
         let version = "000002-bbbbbbbb";
-        let assignment = serde_json::json!({ "owner": "o", "generation": 1, "serve": null, "servers": { "uid": { "serve": version } } });
+        let servers = serde_json::json!({ "uid": { "serve": version } });
+        let assignment = serde_json::json!({ "owner": "o", "generation": 1, "serve": null, "servers": servers });
         let assignment: Assignment = serde_json::from_value(assignment).unwrap();
         let desired = assignment.desired_for(Some("uid"));
         let decision = Decision { switch: [("kv-0".into(), version.into())].into(), ..Decision::default() };

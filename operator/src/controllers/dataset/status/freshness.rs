@@ -60,6 +60,14 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus) 
     }
 }
 
+/// Returns the condition for a reconcile that failed, if the last known version has become stale. A persistent error,
+/// such as a quota that rejects every Job, must not leave the dataset looking fresh.
+pub(crate) fn stale_after_error(before: &BatchDatasetStatus, now: Timestamp) -> Option<ConditionUpdate> {
+    let stale = before.stale_time.as_ref()?.parse().ok().filter(|stale: &Timestamp| *stale <= now)?;
+    let message = format!("the served version has been stale since {stale:.0}; see the Degraded condition");
+    Some(ConditionUpdate::no(Fresh, reason::STALE, message))
+}
+
 fn cause(inputs: &StatusInputs<'_>) -> &'static str {
     let is_pinned = latest_announcement(inputs.servers).is_some_and(|report| report.pinned.is_some());
     match &inputs.build {

@@ -19,6 +19,8 @@ use super::{
 };
 use crate::runtime::{conditions::ConditionUpdate, pods};
 
+pub(crate) use freshness::stale_after_error;
+
 /// Inputs for computing the status.
 pub(crate) struct StatusInputs<'a> {
     pub(crate) spec: &'a BatchDatasetSpec,

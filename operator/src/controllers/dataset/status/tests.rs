@@ -53,7 +53,9 @@ fn evaluate(
     });
     let build_spec = serde_json::json!({"schedule": problem.schedule});
     let versions = serde_json::json!({"url": "s3://facts/p", "credentialsSecret": {"name": "keys"}});
-    let spec = serde_json::json!({"versions": versions, "source": source, "shards": 2, "build": build_spec, "maxAge": problem.max_age});
+    let spec = serde_json::json!({
+        "versions": versions, "source": source, "shards": 2, "build": build_spec, "maxAge": problem.max_age
+    });
     let spec: BatchDatasetSpec = serde_json::from_value(spec).unwrap();
     let inputs = StatusInputs {
         spec: &spec,
@@ -325,6 +327,13 @@ fn build_time_is_remembered_while_no_server_responds() {
     problems.before = evaluate(&server_with_build_time(january(1, 4)), &serving(A), None, &problems).0;
     assert_eq!(find(&evaluate(&silent, &serving(A), None, &problems).1, Fresh).0, Some(false));
     assert_eq!(find(&evaluate(&silent, &serving(B), None, &problems).1, Fresh).0, None);
+}
+
+#[test]
+fn dataset_goes_stale_while_reconciles_fail() {
+    let before = BatchDatasetStatus { stale_time: Some(january(3, 0).to_string()), ..BatchDatasetStatus::default() };
+    let reasons = [january(2, 23), january(3, 0)].map(|now| stale_after_error(&before, now).map(|it| it.reason));
+    assert_eq!(reasons, [None, Some("Stale")]);
 }
 
 #[test]

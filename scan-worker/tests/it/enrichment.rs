@@ -400,6 +400,30 @@ async fn slow_file_does_not_affect_enrichment_of_others() {
 }
 
 #[tokio::test]
+async fn wrong_candidate_is_counted_but_does_not_change_findings() {
+    let (current, candidate) = (Kv::start().await, Kv::start().await);
+    current.set(b"as installed", GOOD);
+    candidate.set(b"unknown", GOOD);
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "packages: {compare: 100}").unwrap();
+    let metrics = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+    let sources = ["--kv", &current.flag(), "--kv-candidate", &candidate.flag()];
+    let flags = ["--dark-reads", file.path().to_str().unwrap(), "--metrics-listen", &metrics];
+    let fixture = Fixture::new(&[sources, flags].concat()).await;
+    fixture.write("a", "as installed");
+    fixture.write("b", "unknown");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, "rule good { condition: known_good }").await;
+    let (lease, _) = scan(&fixture, &["packages"], &segment, vec![target(1, &rules)]).await;
+    assert_eq!(fixture.found(1, 1, lease).await, [pair("a", "good")]);
+    let lines = ["missing_in_current", "missing_in_candidate"]
+        .map(|result| format!("dragnet_dark_read_comparisons_total{{dataset=\"packages\",result=\"{result}\"}} 1\n"));
+    let has_both = |text: &String| lines.iter().all(|line| text.contains(line));
+    let text = until("both differences", || Some(get(&metrics, "/metrics")).filter(has_both)).await;
+    assert_documented("scan-worker", text.split_once("\r\n\r\n").unwrap().1);
+}
+
+#[tokio::test]
 async fn lookups_are_counted_in_metrics() {
     let kv = Kv::start().await;
     kv.set(b"evil", GOOD);

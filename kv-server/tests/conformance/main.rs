@@ -1,4 +1,5 @@
-//! Redis conformance tests: run real clients against kv-server, and compare its replies with Redis's.
+//! Redis conformance tests: run real clients against kv-server and through the dark-read proxy, and compare
+//! kv-server's replies with Redis's.
 
 #![expect(clippy::unwrap_used, reason = "test helpers may panic")]
 
@@ -6,6 +7,7 @@ mod differential;
 mod install;
 mod kv_server;
 mod process;
+mod proxy;
 mod redis_server;
 mod scenario;
 mod servers;

@@ -1,7 +1,9 @@
-//! Runs each client against kv-server and against Redis, which confirms that the scenario is valid.
+//! Runs each client against kv-server, through the dark-read proxy, and against Redis, which confirms that the scenario
+//! is valid.
 
 use crate::kv_server::{Datasets, KvServer};
 use crate::process::skip;
+use crate::proxy::Proxy;
 use crate::redis_server::Redis;
 use crate::scenario::{Data, Scenario};
 
@@ -18,21 +20,33 @@ const MAX_ATTEMPTS: u64 = 20;
 /// Runs a client through every scenario in turn.
 pub(crate) fn in_all_scenarios(client: impl Fn(&Scenario)) {
     let data = Data::new();
-    with_redis(&data, &client);
-    with_kv_server(&data, &client);
+    let datasets = Datasets::new(&data);
+    with_redis(&data, &datasets, &client);
+    with_kv_server(&data, &datasets, &client);
 }
 
-fn with_redis(data: &Data, client: &impl Fn(&Scenario)) {
+fn with_redis(data: &Data, datasets: &Datasets, client: &impl Fn(&Scenario)) {
     let Some(redis) = Redis::with_data(data, Some(PASSWORD)) else { return skip("clients with redis", "redis-server") };
     for resp in [Some(2), Some(3)] {
         client(&standalone(data, redis.port, resp, "READONLY"));
     }
+    through_proxy(data, &redis, datasets, client);
     let Some(nodes) = Redis::cluster(data) else { return skip("clients with redis", "redis-server") };
     client(&Scenario { cluster: true, ..data.scenario(&[nodes[0].port, nodes[1].port]) });
 }
 
-fn with_kv_server(data: &Data, client: &impl Fn(&Scenario)) {
-    let datasets = Datasets::new(data);
+fn through_proxy(data: &Data, redis: &Redis, datasets: &Datasets, client: &impl Fn(&Scenario)) {
+    let password_file = datasets.password_file(PASSWORD);
+    let candidate = datasets.serve(&["--password-file", &password_file]);
+    // At 50%, each server answers some keys of one MGET.
+    for (resp, live) in [(2, 100), (3, 50)] {
+        let proxy = Proxy::start(redis.port, candidate.port, &password_file, live);
+        client(&standalone(data, proxy.port, Some(resp), "READONLY"));
+        proxy.assert_no_differences();
+    }
+}
+
+fn with_kv_server(data: &Data, datasets: &Datasets, client: &impl Fn(&Scenario)) {
     let password_file = datasets.password_file(PASSWORD);
     // NOPERM differs only in the error code, so one protocol is enough.
     for (mutation_error, refusal, protocols) in

@@ -197,6 +197,10 @@ pub struct BuildStatus {
     /// version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchanged: bool,
+    /// Version that was built from the same files and then rolled back. The build was skipped so that this version's
+    /// data does not return.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rolled_back: Option<String>,
     /// Version that the build produced.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,

@@ -53,6 +53,7 @@ struct Report {
     bytes: Option<i64>,
     #[serde(default)]
     unchanged: bool,
+    rolled_back: Option<String>,
 }
 
 /// Returns the status of the build, and the Job to create, if any.
@@ -102,6 +103,7 @@ fn finishing(observed: &Observed<'_>, finish: &Job, status: BuildStatus) -> Buil
                 progress: if unchanged { "unchanged" } else { "done" }.to_owned(),
                 shards_done: observed.shards,
                 unchanged,
+                rolled_back: report.as_ref().and_then(|report| report.rolled_back.clone()),
                 bytes: report.as_ref().and_then(|report| report.bytes),
                 version: report.map(|report| report.version),
                 ..status
@@ -233,6 +235,13 @@ mod tests {
         let (status, _) = plan_for(None, Some(&job("f", 1, Some("Complete"))), &[report], None);
         assert_eq!((status.phase.as_str(), status.progress.as_str(), status.unchanged), (SUCCEEDED, "unchanged", true));
         assert_eq!(status.version.as_deref(), Some("000001-aaaaaaaa"));
+    }
+
+    #[test]
+    fn skipped_build_reports_a_rolled_back_version() {
+        let report = pod("f", 0, r#"{"version":"000001-aaaaaaaa","unchanged":true,"rolled_back":"000002-bbbbbbbb"}"#);
+        let (status, _) = plan_for(None, Some(&job("f", 1, Some("Complete"))), &[report], None);
+        assert_eq!(status.rolled_back.as_deref(), Some("000002-bbbbbbbb"));
     }
 
     #[test]

@@ -62,6 +62,9 @@ pub(crate) async fn sync_build(
     if current.phase != SUCCEEDED && status.phase == SUCCEEDED {
         let version = status.version.as_deref().unwrap_or("unknown");
         let (reason, note) = match status.unchanged {
+            true if let Some(bad) = &status.rolled_back => {
+                ("BuildSkipped", format!("the source is still that of version {bad}, which was rolled back"))
+            }
             true => ("BuildSkipped", format!("the source has not changed since version {version} was built")),
             false => ("Built", format!("version {version} was built and announced")),
         };

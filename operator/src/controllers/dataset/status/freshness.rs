@@ -78,6 +78,10 @@ fn cause(inputs: &StatusInputs<'_>) -> &'static str {
         _ if rejected_version(inputs).is_some() => "the newest version was rejected; see status.badVersions",
         _ if inputs.decision.rollout.is_some() => "a rollout has not completed; see status.rollout",
         Some(build) if build.phase == RUNNING => "a build is running; see status.build",
+        Some(build) if build.rolled_back.is_some() => {
+            "the version built from the current source was rolled back; correct the source, or change \
+             spec.source.revision to build it again"
+        }
         Some(build) if build.unchanged => {
             "the source has not changed; check the job that writes it, or raise spec.maxAge"
         }

@@ -312,6 +312,8 @@ fn stale_dataset_names_the_cause() {
     };
     assert!(cause(&servers, &serving(A), SUCCEEDED).contains("the source has not changed"));
     assert!(cause(&servers, &serving(A), FAILED).contains("the last build failed"));
+    let skipped = BuildStatus { unchanged: true, rolled_back: Some(B.into()), ..BuildStatus::default() };
+    assert!(find(&evaluate(&servers, &serving(A), Some(skipped), &late).1, Fresh).2.contains("was rolled back"));
     servers[0].report.as_mut().unwrap().announced = Some(B.into());
     let rejected = Decision { bad: vec![BadVersion { version: B.into(), ..BadVersion::default() }], ..serving(A) };
     assert!(cause(&servers, &rejected, SUCCEEDED).contains("was rejected"));

@@ -9,12 +9,14 @@ const OWNER: &str = "dataset-uid";
 struct Owned {
     scenario: Scenario,
     assignment: Option<Assignment>,
+    /// Version that servers cannot download.
+    pruned: Option<&'static str>,
 }
 
 impl Owned {
     /// Creates 3 servers that serve A and have seen the announcement of B.
     fn new() -> Self {
-        let mut owned = Self { scenario: Scenario::new(3), assignment: None };
+        let mut owned = Self { scenario: Scenario::new(3), assignment: None, pruned: None };
         owned.change_reports(|report| (report.is_owned, report.prepared) = (true, None));
         owned
     }
@@ -41,7 +43,9 @@ impl Owned {
                 let desired = assignment.desired_for(server.uid.as_deref());
                 let is_acceptable = |old: &kv_admin::Desired| old.generation < desired.generation || *old == desired;
                 assert!(report.desired.as_ref().is_none_or(is_acceptable), "{:?} then {desired:?}", report.desired);
-                report.serving = desired.selection.serve.map(String::from);
+                let serve = desired.selection.serve.map(String::from);
+                report.serving =
+                    serve.filter(|version| self.pruned != Some(version.as_str())).or(report.serving.take());
                 report.prepared = desired.selection.prepare.map(String::from);
                 report.desired = Some(desired);
             }
@@ -97,6 +101,23 @@ fn version_pinned_in_storage_is_prepared_and_can_be_rolled_back() {
     owned.scenario.report(2).keys = 1;
     assert_eq!(owned.steps(5), [A, A, A], "the pin still overrides the announcement of B");
     assert_eq!(owned.scenario.status.bad_versions[0].version, C);
+}
+
+#[test]
+fn servers_that_cannot_load_the_served_version_get_the_next_one() {
+    let mut owned = Owned::new();
+    owned.pruned = Some(A);
+    for empty in [1, 2] {
+        (owned.scenario.servers[empty].ready, owned.scenario.report(empty).serving) = (false, None);
+    }
+    assert_eq!(owned.steps(2), [A, "", B], "the canary switches although it is empty and not ready");
+    owned.scenario.servers[2].ready = true;
+    owned.steps(1);
+    owned.scenario.advance(60);
+    assert_eq!(owned.steps(1), [B, B, B]);
+    owned.scenario.servers[1].ready = true;
+    owned.steps(1);
+    assert_eq!((owned.scenario.status.serving_version.as_deref(), owned.scenario.phase()), (Some(B), None));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Goal {
     /// The version to switch to as soon as it is open.
     pub(super) serve: Option<VersionId>,
-    /// The version to open without switching to it, once `serve` is served.
+    /// The version to open without switching to it, once `serve` is served or while `serve` is failing.
     pub(super) prepare: Option<VersionId>,
     /// The version to open if there is nothing else to do, so that a rollback is immediate.
     pub(super) standby: Option<VersionId>,

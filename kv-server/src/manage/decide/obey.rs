@@ -13,7 +13,7 @@ pub(super) fn obey(observed: &Observed, local: &Local) -> Goal {
     let needs_fallback = observed.serving.is_none() && serve.is_some_and(|serve| !is_available(&serve));
     Goal {
         serve: fallback.filter(|fallback| needs_fallback && is_available(fallback)).or(serve),
-        prepare: observed.serving.and(prepare),
+        prepare: observed.serving.or(serve).and(prepare),
         // If the previous version is the newer one, the owner rolled it back, and opening it may be what failed.
         standby: observed.previous.filter(|previous| Some(*previous) < observed.serving),
         resumable: Some(serve.into_iter().chain(prepare).collect()),

@@ -21,9 +21,7 @@ struct Inputs<'a> {
 
 impl Inputs<'_> {
     fn step(&self) -> Step {
-        let Goal { serve, prepare, .. } = *self.goal;
-        let serving = self.observed.serving;
-        let next = serve.filter(|_| serve != serving).or(prepare).or(serve);
+        let (serving, next) = (self.observed.serving, self.next_version());
         if let Some(working) = self.local.working {
             let opens_standby = next.is_some() && next == serving && self.standby_to_open() == Some(working);
             return match next == Some(working) || opens_standby {
@@ -36,6 +34,28 @@ impl Inputs<'_> {
             // Free disk space before downloading.
             step @ (Step::Idle(_) | Step::Download(_)) => cleanup().unwrap_or(step),
             step => step,
+        }
+    }
+
+    /// Returns the version to work on.
+    fn next_version(&self) -> Option<VersionId> {
+        let Goal { serve, prepare, .. } = *self.goal;
+        let is_pending = |version: &VersionId| Some(*version) != self.observed.serving;
+        match (serve.filter(is_pending), prepare.filter(is_pending)) {
+            (Some(serve), Some(prepare)) if self.prepares_first(serve, prepare) => Some(prepare),
+            (pending, _) => pending.or(prepare).or(serve),
+        }
+    }
+
+    /// Returns whether to work on `prepare` because `serve` is failing. An owner that replaces a broken version waits
+    /// for the replacement to be open before it selects it.
+    fn prepares_first(&self, serve: VersionId, prepare: VersionId) -> bool {
+        let is_backing_off = matches!(self.step_towards(serve), Step::Idle(IdleReason::BackingOff { .. }));
+        // The retry of a missing or corrupt version is likely to fail again, so it does not cancel a job.
+        let is_corrupt = self.local.failures.get(&serve).is_some_and(|failure| failure.is_corrupt);
+        match self.local.working {
+            Some(working) => working == prepare && (is_backing_off || is_corrupt),
+            None => is_backing_off && !matches!(self.step_towards(prepare), Step::Idle(_)),
         }
     }
 

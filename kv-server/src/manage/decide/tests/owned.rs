@@ -82,6 +82,35 @@ fn new_selection_ends_a_backoff_once() {
     assert!(matches!(sim.next(), Step::Idle(IdleReason::BackingOff { .. })), "the clock was set back");
 }
 
+#[test]
+fn prepares_a_replacement_while_the_selected_version_is_failing() {
+    let mut sim = owned(1);
+    select(&mut sim, 2, Some(3), None);
+    assert_eq!(sim.next(), Step::Download(v(2)));
+    sim.fail(2);
+    sim.expect([Step::Download(v(3)), Step::Open(v(3))]);
+    assert!(matches!(sim.next(), Step::Idle(IdleReason::BackingOff { version, .. }) if version == v(2)));
+    assert_eq!(ready(&sim.observed, None), Some(v(3)));
+    select(&mut sim, 3, None, Some(2));
+    sim.expect([Step::Switch(v(3))]);
+}
+
+#[test]
+fn retry_interrupts_the_replacement_only_after_a_transient_failure() {
+    for (is_corrupt, expected) in [(true, Step::Idle(IdleReason::Working(v(3)))), (false, Step::Cancel(v(3)))] {
+        let mut sim = owned(1);
+        select(&mut sim, 2, Some(3), None);
+        sim.fail(2);
+        sim.local.failures.get_mut(&v(2)).unwrap().is_corrupt = is_corrupt;
+        sim.start(Step::Download(v(3)));
+        assert_eq!(sim.next(), Step::Idle(IdleReason::Working(v(3))));
+        sim.wait(1_000_000);
+        assert_eq!(sim.next(), expected);
+        sim.local.working = None;
+        assert_eq!(sim.next(), Step::Download(v(2)));
+    }
+}
+
 proptest! {
     #[test]
     fn serves_only_selected_versions_whatever_is_announced(

@@ -1,6 +1,6 @@
 //! Tests `dragnet dataset build --partitioned` and `--if-changed`.
 
-use std::{fs, process::Output};
+use std::{fs, process::Output, time::UNIX_EPOCH};
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -128,4 +128,51 @@ fn every_step_skips_an_unchanged_source() {
         assert_eq!([&skipped["version"], &skipped["rolled_back"]], [&first["version"], &second["version"]]);
         assert!(stdout(&fixture.build(&format!("{source} --if-changed"))).contains("which was rolled back"));
     }
+}
+
+#[test]
+fn uncommitted_files_fail_partitioned_and_scheduled_builds() {
+    for dir in ["rows/_temporary", "rows/.spark-staging-7", "rows/dragnet_shard=0/_temporary"] {
+        let (fixture, file) = (Fixture::new(), format!("{dir}/0/part-1.csv"));
+        fixture.write(&file, "key,value\nc,3\n");
+        for options in [PARTITIONED, "--from rows --if-changed"] {
+            fixture.assert_fails(options, 1, &format!("{dir} holds uncommitted files"));
+        }
+        assert!(!fixture.is_announced());
+        assert_eq!(fixture.json("--from rows")["keys"], 3);
+        fs::remove_file(fixture.dir.path().join(file)).unwrap();
+        assert_eq!(fixture.json(PARTITIONED)["keys"], 3, "empty directories are ignored");
+    }
+}
+
+#[test]
+fn data_that_is_newer_than_the_marker_causes_a_warning() {
+    let fixture = Fixture::new();
+    let warns = |options| {
+        let output = fixture.build(options);
+        assert!(output.status.success(), "{}", stderr(&output));
+        stderr(&output).contains("part-0.csv is newer than the _SUCCESS marker")
+    };
+    assert!(!warns(PARTITIONED));
+    fs::File::open(fixture.dir.path().join("rows/_SUCCESS")).unwrap().set_modified(UNIX_EPOCH).unwrap();
+    assert_eq!([PARTITIONED, "--from rows --if-changed", "--from rows"].map(warns), [true, true, false]);
+}
+
+#[test]
+fn scheduled_build_is_not_finished_after_its_source_has_changed() {
+    let (fixture, options) = (Fixture::new(), "--from rows --shards 3 --if-changed --build-id a");
+    fixture.parts(options);
+    fixture.write("rows/late.csv", "key,value\nc,3\n");
+    fixture.assert_fails(&format!("{options} --finish"), 1, "the source changed during build a");
+    assert!(!fixture.is_announced());
+}
+
+#[test]
+fn scheduled_build_rejects_a_reused_build_id() {
+    let (fixture, options) = (Fixture::new(), "--from rows --shards 3 --build-id a");
+    fixture.parts(&format!("{options} --if-changed"));
+    fixture.json(&format!("{options} --if-changed --finish"));
+    fixture.write("rows/new.csv", "key,value\nc,3\n");
+    fixture.assert_fails(&format!("{options} --if-changed --part 0"), 1, "build a has already produced version");
+    assert_eq!(fixture.json(&format!("{options} --part 0"))["shard"], 0);
 }

@@ -101,11 +101,14 @@ impl Build {
         if let Some(part) = read_part(repository.store(), id, shard).await? {
             return self.check_part(id, &part).map(|()| Some(part));
         }
-        // Only the listing of a partitioned source is known to be the same on all machines.
-        let Some(input) = self.input_digest().filter(|_| self.partitioned) else { return Ok(None) };
+        // Other listings may differ between machines.
+        let Some(input) = self.stable_listing().and(self.input_digest()) else { return Ok(None) };
         let Some(version) = id.version(repository).await? else { return Ok(None) };
         if input_of(repository, version).await? != Some(input) {
             return Err(Error::BuildIdReused { build: id.clone(), version });
+        }
+        if !self.partitioned {
+            return Ok(None); // the manifest does not have the number of duplicate rows in each shard
         }
         let entry = repository.manifest(&version).await?.shards.into_iter().nth(shard.into());
         Ok(entry.map(|entry| {

@@ -36,7 +36,7 @@ impl Build {
     /// Assembles the uploaded shards into a version. Repeated calls return the same version.
     ///
     /// Returns [`Error::PartMissing`] if a shard has not been built, and another error if the shards differ in their
-    /// parameters or source. If a partitioned build has a [`Build::listing`], the shards must also match that.
+    /// parameters or source. If [`Build::listing`] is of a source that must be stable, the shards must also match it.
     pub async fn finish(self, id: &BuildId, repository: &Repository) -> Result<Built, Error> {
         self.check_options()?;
         let should_announce = self.announce;

@@ -160,13 +160,18 @@ impl Build {
         Ok(())
     }
 
+    /// Returns the listing if it must be the same throughout the build, on every machine.
+    fn stable_listing(&self) -> Option<&Listing> {
+        self.listing.as_ref().filter(|listing| self.partitioned || listing.must_be_stable())
+    }
+
     /// Returns the files that are needed to build the shard `only`, or all shards, with their indexes in `sources`.
     fn sources_for(&self, only: Option<u16>) -> impl Iterator<Item = (usize, &SourceFile)> {
         let sources = self.sources.iter().enumerate();
         sources.filter(move |(_, source)| source.shard.zip(only).is_none_or(|(shard, only)| shard == only))
     }
 
-    /// Writes the shard `only`, or all shards, to the local disk. Fails if a partitioned source changed meanwhile.
+    /// Writes the shard `only`, or all shards, to the local disk. Fails if a source that must be stable has changed.
     async fn prepare(
         self: &Arc<Self>,
         only: Option<u16>,
@@ -174,7 +179,7 @@ impl Build {
         on_progress: &ProgressFn,
     ) -> Result<(shards::WrittenShards, TempDir), Error> {
         let written = self.write_shards(only, dir, on_progress).await;
-        let Some(listing) = self.listing.as_ref().filter(|_| self.partitioned) else { return written };
+        let Some(listing) = self.stable_listing() else { return written };
         match (listing.check_unchanged().await, written) {
             (Ok(()), written) => written,
             // A change is also the likely cause of any error, such as a missing or truncated file.

@@ -45,7 +45,7 @@ impl Build {
         Part { entry, rows, source_bytes_read: 0, source: None, attempt, parameters, fingerprint, partition }
     }
 
-    /// Checks that a stored part has the parameters of this step, and for a partitioned source also its listing.
+    /// Checks that a stored part has the parameters of this step, and its listing if that must be stable.
     pub(super) fn check_part(&self, id: &BuildId, part: &Part) -> Result<(), Error> {
         let (build, shard) = (id.clone(), part.entry.index);
         match &part.parameters {
@@ -57,7 +57,7 @@ impl Build {
             None if self.partitioned => return Err(Error::PartNotPartitioned { build, shard }),
             None => {}
         }
-        if self.partitioned && self.listing.is_some() && part.fingerprint != self.fingerprint() {
+        if self.stable_listing().is_some() && part.fingerprint != self.fingerprint() {
             return Err(Error::ListingsDiffer { build, shard });
         }
         Ok(())

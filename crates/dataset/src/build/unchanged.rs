@@ -17,13 +17,13 @@ pub struct Unchanged {
     /// The newest version that is not marked bad.
     pub manifest: Manifest,
     pub is_announced: bool,
-    /// The version that has the same input, if it is not the one in `manifest` but a newer one that is marked bad.
+    /// The version that has the same input, if it is not the one in `manifest` but one that is marked bad.
     pub rolled_back: Option<VersionId>,
 }
 
 impl Build {
     /// Returns the existing version if this build has the same parameters and source listing as the newest good
-    /// version, or as a newer version that was rolled back.
+    /// version, or as a rolled-back version that is newer than the announced one.
     ///
     /// Returns `None` if [`Build::announce`] is set and the matching version was never announced, since skipping the
     /// build would leave it unserved indefinitely.
@@ -34,7 +34,9 @@ impl Build {
         let Some(good) = existing.into_iter().rfind(|version| !announcement.is_bad(*version)) else { return Ok(None) };
         let manifest = repository.manifest(&good).await?;
         let is_announced = announcement.version == Some(good);
-        for (&bad, _) in announcement.bad.range(good..).rev() {
+        // A newer version that is not announced has not replaced the ones that were rolled back.
+        let oldest = announcement.version.map_or(good, |announced| announced.min(good));
+        for (&bad, _) in announcement.bad.range(oldest..).rev() {
             if input_of(repository, bad).await? == Some(input) {
                 return Ok(Some(Unchanged { manifest, is_announced, rolled_back: Some(bad) }));
             }

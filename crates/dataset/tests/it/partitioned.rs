@@ -29,7 +29,8 @@ pub(crate) fn partition(keys: u32, shards: u16, prefix: &str) -> Vec<(String, St
 
 /// Lists `from`, and returns the configuration to build it.
 pub(crate) async fn listed(from: &Path, shards: u16, partitioned: bool) -> Build {
-    let spec = SourceSpec { from: vec![from.to_owned()], format: None, partitions: partitioned.then_some(shards) };
+    let partitions = partitioned.then_some(shards);
+    let spec = SourceSpec { from: vec![from.to_owned()], format: None, partitions, require_stable: false };
     let (sources, listing) = spec.list().await.unwrap();
     Build { sources, listing: Some(listing), partitioned, shards, ..build_config(Path::new("unused.csv")) }
 }

@@ -247,8 +247,27 @@ async fn source_without_etags_is_compared_by_modification_time() {
 async fn unreadable_source_is_reported_without_the_servers_response() {
     let Some(_) = on_s3("s3::unreadable_source_is_reported_without_the_servers_response").await else { return };
     for (from, expected) in [("s3://bucket/rows", "no files found at"), ("s3://other/rows", "NoSuchBucket")] {
-        let spec = SourceSpec { from: vec![from.into()], format: None, partitions: None };
+        let spec = SourceSpec { from: vec![from.into()], format: None, partitions: None, require_stable: false };
         let error = error_chain(&spec.list().await.unwrap_err());
         assert!(error.contains(from) && error.contains(expected) && !error.contains("<Error>"), "{error}");
     }
+}
+
+#[tokio::test]
+#[ignore = "needs versitygw; run by `make e2e`"]
+async fn unfinished_source_on_s3_is_detected() {
+    let Some(_) = on_s3("s3::unfinished_source_on_s3_is_detected").await else { return };
+    let (from, store) = (Path::new("s3://bucket/rows"), Store::open("s3://bucket/rows").unwrap());
+    let spec = SourceSpec { from: vec![from.into()], format: None, partitions: Some(1), require_stable: false };
+    let name = "dragnet_shard=0/a.csv";
+    store.put(name, "key,value\na,1\n".into()).await.unwrap();
+    store.put("_SUCCESS", "".into()).await.unwrap();
+    assert_eq!(spec.find_newer_than_marker().await, None);
+    let marker = PathBuf::from(env::var_os(INNER).unwrap()).join("bucket/rows/_SUCCESS");
+    fs::File::open(marker).unwrap().set_modified(std::time::UNIX_EPOCH + Duration::from_secs(1)).unwrap();
+    assert_eq!(spec.find_newer_than_marker().await, Some(from.join(name)));
+
+    store.put("_temporary/0/b.csv", "key,value\n".into()).await.unwrap();
+    let error = spec.list().await.unwrap_err().to_string();
+    assert!(error.contains("s3://bucket/rows/_temporary holds uncommitted files"), "{error}");
 }

@@ -4,7 +4,7 @@ use std::{future::pending, time::Duration};
 
 use dataset::{
     RetentionPolicy, VersionId,
-    build::{Build, Value},
+    build::{Build, Error, SourceSpec, Value},
 };
 use types::{Name, Timestamp};
 
@@ -87,4 +87,30 @@ async fn version_is_rebuilt_only_if_it_was_never_announced() {
     fixture.repository.announce(second).await.unwrap();
     fixture.repository.announce(first).await.unwrap();
     assert_eq!(skipped(&fixture, &build).await, Some((second, None)), "the user went back to the first version");
+}
+
+#[tokio::test]
+async fn rolled_back_input_is_skipped_until_a_newer_version_is_announced() {
+    let fixture = Fixture::new();
+    version(&fixture, &source(&fixture, "a.csv", "1").await).await;
+    let wrong = source(&fixture, "b.csv", "2").await;
+    let bad = version(&fixture, &wrong).await;
+    fixture.repository.rollback("wrong", Timestamp(1)).await.unwrap();
+    let trial = version(&fixture, &Build { announce: false, ..source(&fixture, "c.csv", "3").await }).await;
+    assert_eq!(skipped(&fixture, &wrong).await, Some((trial, Some(bad))));
+    fixture.repository.announce(trial).await.unwrap();
+    assert_eq!(skipped(&fixture, &wrong).await, None);
+}
+
+#[tokio::test]
+async fn change_during_the_build_is_an_error_only_if_the_source_must_be_stable() {
+    let fixture = Fixture::new();
+    let unchecked = source(&fixture, "rows.csv", "1").await;
+    let from = vec![unchecked.sources[0].path.clone()];
+    let (_, listing) = SourceSpec { from, format: None, partitions: None, require_stable: true }.list().await.unwrap();
+    fixture.write("rows.csv", "key,value\na,1\nb,2\n");
+    let error = run(Build { listing: Some(listing), ..unchecked.clone() }, &fixture.repository).await.unwrap_err();
+    assert!(matches!(error, Error::SourceChanged { .. }), "{error}");
+    assert_eq!(fixture.repository.versions().await.unwrap(), []);
+    version(&fixture, &unchecked).await;
 }

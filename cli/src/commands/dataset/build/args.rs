@@ -50,7 +50,7 @@ pub struct Args {
     #[arg(long)]
     partitioned: bool,
     /// Do nothing if the options and the input's file names, sizes and ETags or modification times are those of the
-    /// newest good version, or of a newer one that was rolled back
+    /// newest good version, or of a newer one that was rolled back. Fail if the input is being written
     #[arg(long, requires = "from")]
     pub(super) if_changed: bool,
     /// Input format [default: detected from the file extension]
@@ -163,7 +163,7 @@ impl Args {
         });
         let is_needed = !self.from.is_empty() && (!self.finish || self.partitioned || self.if_changed);
         let partitions = self.partitioned.then_some(self.shards);
-        is_needed.then(|| SourceSpec { from: self.from.clone(), format, partitions })
+        is_needed.then(|| SourceSpec { from: self.from.clone(), format, partitions, require_stable: self.if_changed })
     }
 
     /// Returns the configuration of the build, without its source files.

@@ -140,6 +140,17 @@ async fn inspect_source(args: &Args, build: &mut Build, repository: &Repository)
     }
     (build.sources, build.listing) = (files, Some(listing));
     let unchanged = if args.if_changed { build.find_unchanged(repository).await? } else { None };
+    // Parts leave this warning to --finish, since it costs another listing.
+    if unchanged.is_none()
+        && args.part.is_none()
+        && let Some(file) = source.find_newer_than_marker().await
+    {
+        notify(format!(
+            "warning: {} is newer than the _SUCCESS marker, so the source may be incomplete; a copy must write the \
+             marker last",
+            file.display()
+        ));
+    }
     if let (Some(id), Some(_)) = (finishing, &unchanged) {
         // Some parts may have run before another build published the same input.
         id.discard_parts(repository).await;

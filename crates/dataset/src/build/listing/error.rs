@@ -29,6 +29,12 @@ pub enum ListError {
     )]
     NoSuccessMarker { dir: PathBuf },
     #[error(
+        "{} holds uncommitted files, so a job that writes the source has failed or is still running; build after \
+         the job has succeeded, and delete that directory if a failed job left it behind",
+        dir.display()
+    )]
+    Uncommitted { dir: PathBuf },
+    #[error(
         "{} is not in a top-level {SHARD_COLUMN}=I directory, where I is a shard number; remove the file, or \
          partition the source by {SHARD_COLUMN} first",
         file.display()
@@ -52,6 +58,7 @@ impl ListError {
             Self::NotFound { url } => Some(url.into()),
             Self::NoSuccessMarker { dir } => Some(dir.join(SUCCESS_MARKER)),
             Self::LinkCycle { dir: file }
+            | Self::Uncommitted { dir: file }
             | Self::UnknownFormat { file }
             | Self::NotADirectory { file }
             | Self::StrayFile { file }

@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Found, FoundFile, ListError, SUCCESS_MARKER, is_table_log, is_tool_metadata};
+use super::{Found, FoundFile, ListError, SUCCESS_MARKER, is_staging_dir, is_table_log, is_tool_metadata};
 
 pub(super) fn find(root: &Path) -> Result<Found, ListError> {
     // An anonymous pipe has no canonical path.
@@ -21,7 +21,8 @@ pub(super) fn find(root: &Path) -> Result<Found, ListError> {
         return Ok(Found { files: vec![file], local_root, ..Found::default() });
     }
     let has_success_marker = root.join(SUCCESS_MARKER).is_file();
-    let Walk { files: paths, tables_with_logs, .. } = Walk::run(root)?;
+    let Walk { files: paths, tables_with_logs, staging_dirs, .. } = Walk::run(root)?;
+    let uncommitted = staging_dirs.into_iter().find(|dir| has_files(dir));
     let mut files = Vec::new();
     for path in paths {
         let metadata = path.metadata().map_err(unreadable(&path))?;
@@ -31,7 +32,20 @@ pub(super) fn find(root: &Path) -> Result<Found, ListError> {
             files.push(FoundFile { path, name, revision: revision(&metadata), object: None });
         }
     }
-    Ok(Found { files, local_root, is_dir: true, has_success_marker, tables_with_logs })
+    Ok(Found { files, local_root, is_dir: true, has_success_marker, uncommitted, tables_with_logs })
+}
+
+/// Returns whether there is a file below `dir`. Errors are ignored, because a job may be deleting the directory.
+fn has_files(dir: &Path) -> bool {
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_type().is_ok_and(|kind| !kind.is_dir() || has_files(&entry.path())))
+}
+
+/// Returns a data file that was modified after the marker in `root`.
+pub(super) fn find_newer_than_marker(root: &Path) -> Option<PathBuf> {
+    let modified = |path: &Path| path.metadata().ok()?.modified().ok();
+    let marker = modified(&root.join(SUCCESS_MARKER))?;
+    list_files(root).ok()?.into_iter().find(|file| modified(file) > Some(marker))
 }
 
 /// Returns all files below `dir` except tool metadata, sorted by path.
@@ -51,6 +65,7 @@ struct Walk {
     /// The canonical paths of the directories being visited, to detect link cycles.
     ancestors: Vec<PathBuf>,
     files: Vec<PathBuf>,
+    staging_dirs: BTreeSet<PathBuf>,
     tables_with_logs: BTreeSet<PathBuf>,
 }
 
@@ -73,6 +88,9 @@ impl Walk {
             let (name, path) = (entry.file_name().to_string_lossy().into_owned(), entry.path());
             if is_table_log(&name) {
                 self.tables_with_logs.insert(dir.to_owned());
+            }
+            if is_staging_dir(&name) {
+                self.staging_dirs.insert(path.clone());
             }
             if is_tool_metadata(&name) {
                 continue;

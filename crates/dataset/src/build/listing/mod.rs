@@ -14,6 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use tokio::task::spawn_blocking;
 use types::Digest;
 use url::Url;
 
@@ -37,6 +38,9 @@ pub struct SourceSpec {
     pub format: Option<Format>,
     /// The number of shards, if the source is partitioned by shard.
     pub partitions: Option<u16>,
+    /// Whether an unpartitioned source gets the checks that a partitioned one always gets: no job may be writing it,
+    /// and its listing must be the same throughout the build, on every machine.
+    pub require_stable: bool,
 }
 
 /// The state of a source at the time it was listed.
@@ -60,6 +64,8 @@ struct Found {
     local_root: Option<PathBuf>,
     is_dir: bool,
     has_success_marker: bool,
+    /// A staging directory that holds files.
+    uncommitted: Option<PathBuf>,
     tables_with_logs: BTreeSet<PathBuf>,
 }
 
@@ -84,6 +90,9 @@ impl SourceSpec {
             if self.partitions.is_some() {
                 partitioned::check_complete(location, &found)?;
             }
+            if let Some(dir) = found.uncommitted.filter(|_| self.must_be_stable()) {
+                return Err(ListError::Uncommitted { dir });
+            }
             fields.extend(found.local_root.map(|root| root.into_os_string().into_encoded_bytes()));
             tables_with_logs.extend(found.tables_with_logs);
             for found in found.files {
@@ -98,6 +107,27 @@ impl SourceSpec {
         }
         let fingerprint = (!lacks_revision).then(|| Digest::of(&fields.join(&0)));
         Ok((files, Listing { spec: self.clone(), fingerprint, revisions, tables_with_logs }))
+    }
+
+    /// Returns a data file that is newer than its directory's `_SUCCESS` marker, if the source must be stable.
+    ///
+    /// Such a file may belong to an unfinished copy, but also to a complete one that wrote the marker first. The result
+    /// therefore only justifies a warning, and errors are ignored. This lists the source again.
+    pub async fn find_newer_than_marker(&self) -> Option<PathBuf> {
+        for location in self.from.iter().filter(|_| self.must_be_stable()) {
+            let newer = match Location::parse(location).ok()? {
+                Location::Remote(url) => remote::find_newer_than_marker(url).await,
+                Location::Local(path) => spawn_blocking(move || local::find_newer_than_marker(&path)).await.ok()?,
+            };
+            if newer.is_some() {
+                return newer;
+            }
+        }
+        None
+    }
+
+    fn must_be_stable(&self) -> bool {
+        self.require_stable || self.partitions.is_some()
     }
 
     fn source_file(&self, found: &FoundFile) -> Result<SourceFile, ListError> {
@@ -117,6 +147,11 @@ impl Listing {
         self.fingerprint
     }
 
+    /// Returns whether the source is partitioned or has [`SourceSpec::require_stable`].
+    pub(super) fn must_be_stable(&self) -> bool {
+        self.spec.must_be_stable()
+    }
+
     /// Lists the source again, and returns [`Error::SourceChanged`] if it differs.
     pub(super) async fn check_unchanged(&self) -> Result<(), Error> {
         let file = match self.spec.list().await {
@@ -127,17 +162,30 @@ impl Listing {
     }
 }
 
-async fn find(location: &Path) -> Result<Found, ListError> {
-    let url = location.to_str().filter(|text| text.contains("://") || text.starts_with("file:/"));
-    let path = match url.and_then(|text| Some((text, Url::parse(text).ok()?))) {
-        None => location.to_owned(),
-        Some((text, url)) if url.scheme() != "file" => return remote::find(text).await,
-        Some((text, url)) => {
-            let path = url.to_file_path().ok().filter(|_| url.query().is_none() && url.fragment().is_none());
-            path.ok_or_else(|| ListError::FileUrl { url: text.to_owned() })?
+enum Location<'a> {
+    Local(PathBuf),
+    Remote(&'a str),
+}
+
+impl<'a> Location<'a> {
+    fn parse(location: &'a Path) -> Result<Self, ListError> {
+        let url = location.to_str().filter(|text| text.contains("://") || text.starts_with("file:/"));
+        match url.and_then(|text| Some((text, Url::parse(text).ok()?))) {
+            None => Ok(Self::Local(location.to_owned())),
+            Some((text, url)) if url.scheme() != "file" => Ok(Self::Remote(text)),
+            Some((text, url)) => {
+                let path = url.to_file_path().ok().filter(|_| url.query().is_none() && url.fragment().is_none());
+                path.map(Self::Local).ok_or_else(|| ListError::FileUrl { url: text.to_owned() })
+            }
         }
+    }
+}
+
+async fn find(location: &Path) -> Result<Found, ListError> {
+    let found = match Location::parse(location)? {
+        Location::Remote(url) => return remote::find(url).await,
+        Location::Local(path) => spawn_blocking(move || local::find(&path)).await,
     };
-    let found = tokio::task::spawn_blocking(move || local::find(&path)).await;
     found.map_err(|error| ListError::Io { path: location.to_owned(), source: error.into() })?
 }
 
@@ -145,6 +193,11 @@ async fn find(location: &Path) -> Result<Found, ListError> {
 /// directories such as `_day=1/` are not tool metadata.
 pub fn is_tool_metadata(name: &str) -> bool {
     name.starts_with('.') || (name.starts_with('_') && !name.contains('='))
+}
+
+/// Returns whether a directory name is one in which Spark or Hadoop keeps files until it commits them.
+fn is_staging_dir(name: &str) -> bool {
+    name == "_temporary" || name.starts_with(".spark-staging-")
 }
 
 /// Returns whether a directory name is that of a Delta or Hudi transaction log.

@@ -10,7 +10,7 @@ use std::{
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use store::{Entry, Read, Store};
 
-use super::{Found, FoundFile, ListError, SUCCESS_MARKER, is_table_log, is_tool_metadata};
+use super::{Found, FoundFile, ListError, SUCCESS_MARKER, is_staging_dir, is_table_log, is_tool_metadata};
 use crate::build::{Build, BuildProgress, Error, ProgressFn, source_file::percent_decode};
 
 /// Prefix of the environment variables that apply only to the source, such as `DRAGNET_SOURCE_AWS_ENDPOINT`.
@@ -45,6 +45,9 @@ pub(super) async fn find(url: &str) -> Result<Found, ListError> {
             found.tables_with_logs.insert(url.into());
         }
         // Empty objects include the placeholders of directories.
+        if entry.bytes > 0 && found.uncommitted.is_none() {
+            found.uncommitted = staging_dir_of(&entry.key).map(|dir| format!("{url}/{dir}").into());
+        }
         if entry.bytes > 0 && !entry.key.split('/').any(is_tool_metadata) {
             if !has_etag(&entry) {
                 // A gateway to a file system lists no ETag for a file that was not uploaded through it. Asking for the
@@ -57,6 +60,27 @@ pub(super) async fn find(url: &str) -> Result<Found, ListError> {
     }
     found.files.sort_unstable_by(|left, right| left.name.cmp(&right.name));
     Ok(found)
+}
+
+/// Returns the staging directory that holds the object `key`, if there is one.
+pub(super) fn staging_dir_of(key: &str) -> Option<&str> {
+    let mut dirs = key.match_indices('/').map(|(end, _)| &key[..end]);
+    dirs.find(|dir| dir.rsplit('/').next().is_some_and(is_staging_dir))
+}
+
+/// Returns a data file that was written after the marker below `url`. Returns `None` for the root of a bucket, which
+/// the store cannot list with times.
+pub(super) async fn find_newer_than_marker(url: &str) -> Option<PathBuf> {
+    let url = url.trim_end_matches('/');
+    let (parent, name) = url.rsplit_once('/').filter(|(parent, _)| parent.contains("://"))?;
+    let store = Store::open_with_env_prefix(parent, ENV_PREFIX).ok()?;
+    let objects: Vec<_> = store.list_with_times(&percent_decode(name)).try_collect().await.ok()?;
+    let mut objects = objects.iter().filter_map(|object| Some((object.key.split_once('/')?.1, object)));
+    let (_, marker) = objects.clone().find(|(key, _)| *key == SUCCESS_MARKER)?;
+    let (key, _) = objects.find(|(key, object)| {
+        object.bytes > 0 && object.written_at_ms > marker.written_at_ms && !key.split('/').any(is_tool_metadata)
+    })?;
+    Some(format!("{url}/{key}").into())
 }
 
 /// Returns the object at `url`, or `None` if `url` may be a directory.

@@ -13,7 +13,7 @@ fn write(dir: &Path, files: &[(&str, &str)]) {
 }
 
 fn spec(from: impl Into<PathBuf>) -> SourceSpec {
-    SourceSpec { from: vec![from.into()], format: None, partitions: None }
+    SourceSpec { from: vec![from.into()], format: None, partitions: None, require_stable: false }
 }
 
 #[tokio::test]
@@ -82,4 +82,11 @@ async fn fingerprint_depends_on_the_data_files_only() {
     let moved = fingerprint(spec(dir.path().join("other"))).await.unwrap();
     assert_eq!(BTreeSet::from([first, touched, renamed, moved]).len(), 4);
     assert_eq!(fingerprint(SourceSpec { format: Some(Format::Csv), ..spec("/dev/null") }).await, None);
+}
+
+#[test]
+fn finds_the_staging_directory_of_an_object() {
+    assert_eq!(remote::staging_dir_of("_temporary/0/_temporary/a.csv"), Some("_temporary"));
+    assert_eq!(remote::staging_dir_of("day=1/.spark-staging-7/a.csv"), Some("day=1/.spark-staging-7"));
+    assert_eq!(remote::staging_dir_of("not_temporary/_temporary"), None);
 }

@@ -44,6 +44,7 @@ pub(crate) enum Change {
 impl Command {
     pub(crate) fn of(request: &Request) -> Self {
         let is = |index, word| request.get(index).is_some_and(|argument| is_keyword(argument, word));
+        let has_option = |word| (2..request.len()).any(|index| is(index, word));
         let is_named_user = |index| request.get(index).is_some_and(|user| user != b"default");
         match lower_case(request.name(), &mut [0; MAX_NAME]) {
             b"get" if request.len() == 2 => Self::Get,
@@ -58,6 +59,12 @@ impl Command {
             b"client" if is(1, "tracking") => Self::Change(Change::Tracking { enabled: !is(2, "off") }),
             b"client" if is(1, "reply") && !is(2, "on") => Self::Unpaired,
             b"script" if is(1, "debug") => Self::Unpaired,
+            // These are writes only with certain options.
+            b"getex" if request.len() == 2 => Self::Other,
+            b"bitfield" if !has_option("set") && !has_option("incrby") => Self::Other,
+            b"sort" | b"georadius" | b"georadiusbymember" if !has_option("store") && !has_option("storedist") => {
+                Self::Other
+            }
             name => Self::of_name(name),
         }
     }

@@ -25,7 +25,7 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
         Err(error) => return telemetry.fail(exit::USAGE, &error),
     };
     let sources = Sources { current: Some(config.current.clone()), candidate: config.candidate.clone() };
-    let options = Options { max_value: MAX_LIVE_REPLY, ..Options::default() };
+    let options = Options { max_value: MAX_LIVE_REPLY, connections: 8, ..Options::default() };
     let dark_reads = match DarkReads::new(config.dark_reads.clone(), vec![sources], options) {
         Ok(dark_reads) => dark_reads,
         Err(error) => return telemetry.fail(exit::USAGE, &error),

@@ -86,7 +86,7 @@ impl<'a> Relay<'a> {
         if is_finished || (drain.poll(cx).is_ready() && self.session.is_idle()) {
             return Poll::Ready(Ok(()));
         }
-        if self.session.is_queue_full() && !self.session.replies.ready.is_empty() {
+        if self.session.is_queue_full() && !self.session.replies.ready().is_empty() {
             let stall = self.stall.get_or_insert_with(|| Box::pin(sleep(STALL_TIMEOUT)));
             return stall.poll_unpin(cx).map(|()| Err(Error::Stalled));
         }
@@ -152,19 +152,19 @@ impl<'a> Relay<'a> {
         }
         let Some(Poll::Ready(results)) = self.lookup.as_mut().map(|lookup| lookup.poll_unpin(cx)) else { return false };
         self.lookup = None;
-        self.session.replies.complete_batch(&results, self.shared);
+        self.session.replies.complete_batch(&results);
         true
     }
 
     fn write_client(&mut self, cx: &mut Context) -> Result<bool, Error> {
-        let unsent = &mut self.session.replies.ready;
+        let unsent = self.session.replies.ready();
         if unsent.is_empty() {
             return Ok(false);
         }
-        let Poll::Ready(count) = Pin::new(&mut self.client).poll_write(cx, unsent.as_slice())? else {
+        let Poll::Ready(count) = Pin::new(&mut self.client).poll_write(cx, unsent)? else {
             return Ok(false);
         };
-        unsent.consume(count);
+        self.session.replies.consume(count);
         self.stall = None;
         Ok(true)
     }

@@ -1,12 +1,12 @@
-//! Limits the memory that all sessions together use for queued requests.
+//! Limits the memory that all sessions together use for queued requests and for unsent values from the candidate.
 //!
 //! The limit is shared and large because many clients write a whole pipeline before they read any reply. A small limit
 //! for each connection would deadlock them.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Usage above which comparisons are dropped.
-const MAX_WITH_COMPARISONS: usize = 64 << 20;
+/// Usage above which comparisons are dropped, and live reads are looked up one at a time.
+const SOFT_LIMIT: usize = 64 << 20;
 
 /// Usage above which clients with queued requests must wait. A queued `GET` takes about 300 bytes, so this is about
 /// 900,000 of them.
@@ -31,8 +31,8 @@ impl Budget {
         Reservation { budget: self, bytes }
     }
 
-    pub(super) fn allows_comparisons(&self) -> bool {
-        self.used.load(Ordering::Relaxed) < MAX_WITH_COMPARISONS
+    pub(super) fn is_low(&self) -> bool {
+        self.used.load(Ordering::Relaxed) >= SOFT_LIMIT
     }
 
     pub(super) fn is_exhausted(&self) -> bool {

@@ -29,7 +29,7 @@ use self::{
     replies::ReplyScanner,
     reply_queue::ReplyQueue,
     requests::RequestScanner,
-    state::State,
+    state::{Claim, State},
 };
 use crate::{buffer::Buffer, command::Change, metrics::Metrics};
 
@@ -84,9 +84,9 @@ enum Expected<'a> {
     Read {
         read: Read<'a>,
         sent_at: Instant,
-        epoch: u64,
+        claim: Claim,
     },
-    /// The reply to a read that was not sent to the current server, because all its keys are live.
+    /// The reply to a read that does not wait for the current server, because all its keys are live.
     Live(Read<'a>),
 }
 
@@ -97,6 +97,9 @@ pub(crate) struct Session<'a> {
     reply_scanner: ReplyScanner,
     /// The outstanding replies, oldest first. Nothing is added once the connection is unpaired.
     expected: VecDeque<Expected<'a>>,
+    /// A live read that was also sent to the current server to renew a proof. Its reply precedes all of `expected`, and
+    /// is discarded.
+    renewal: Option<Claim>,
     pub(crate) to_server: Buffer,
     pub(crate) replies: ReplyQueue<'a>,
 }
@@ -109,8 +112,9 @@ impl<'a> Session<'a> {
             request_scanner: RequestScanner::default(),
             reply_scanner: ReplyScanner::default(),
             expected: VecDeque::new(),
+            renewal: None,
             to_server: Buffer::default(),
-            replies: ReplyQueue::default(),
+            replies: ReplyQueue::new(shared),
         }
     }
 

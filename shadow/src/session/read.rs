@@ -44,7 +44,7 @@ impl<'a> Read<'a> {
         for (index, key) in request.iter().skip(1).enumerate() {
             let Some(name) = key.strip_prefix(shared.prefix.as_slice()) else { continue };
             let (is_live, mut is_compared) = (percentages.is_live(name), percentages.should_compare());
-            if is_compared && !is_live && !shared.budget.allows_comparisons() {
+            if is_compared && !is_live && shared.budget.is_low() {
                 shared.dataset.record_dropped(1);
                 is_compared = false;
             }

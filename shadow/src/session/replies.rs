@@ -6,7 +6,7 @@ use enrichment::dark::Side;
 use resp::{Framer, parse_values};
 use tokio::time::Instant;
 
-use super::{Error, Expected, MAX_LIVE_REPLY, REFUSED_WRITE, Session, read::Read};
+use super::{Error, Expected, MAX_LIVE_REPLY, REFUSED_WRITE, Session, read::Read, state::Claim};
 use crate::buffer::Buffer;
 
 /// Maximum size of a reply that is copied for comparison. Larger replies are only forwarded.
@@ -37,6 +37,8 @@ enum Handling {
     Copy,
     /// Withhold them, because the reply may be replaced.
     Withhold,
+    /// Discard them, because they answer a renewal.
+    Discard { is_accepted: bool },
 }
 
 impl ReplyScanner {
@@ -57,7 +59,7 @@ impl<'a> Session<'a> {
             }
             let end = match self.reply_scanner.framer.advance(bytes) {
                 Ok(end) => end,
-                Err(error) if !self.expected.is_empty() => return Err(error.into()),
+                Err(error) if !self.expected.is_empty() || self.renewal.is_some() => return Err(error.into()),
                 Err(_) => {
                     self.state.unpair();
                     self.reply_scanner.is_raw = true;
@@ -92,10 +94,12 @@ impl<'a> Session<'a> {
     fn choose_handling(&self, first_byte: u8) -> Handling {
         match (first_byte, self.expected.front()) {
             (b'>', _) => Handling::Forward,
+            _ if self.renewal.is_some() => Handling::Discard { is_accepted: matches!(first_byte, b'$' | b'_' | b'*') },
             (_, Some(Expected::Read { .. })) if !self.state.reads_dataset() => Handling::Forward,
             (_, Some(Expected::Read { read, .. })) if read.has_live_keys() => Handling::Withhold,
             (_, Some(Expected::Read { .. } | Expected::Change { .. })) => Handling::Copy,
             (b'-', _) if self.reply_scanner.has_refused_writes => Handling::Withhold,
+            (b'-', _) => Handling::Copy,
             (_, Some(Expected::Plain(_) | Expected::Live(_)) | None) => Handling::Forward,
         }
     }
@@ -111,6 +115,7 @@ impl<'a> Session<'a> {
             }
             Handling::Withhold | Handling::Copy => collected.push(part),
             Handling::Forward => {}
+            Handling::Discard { .. } => return Ok(()),
         }
         if *handling != Handling::Withhold {
             self.replies.push(part);
@@ -119,11 +124,20 @@ impl<'a> Session<'a> {
     }
 
     fn finish_reply(&mut self, is_push: bool, now: Instant) {
+        if let Handling::Discard { is_accepted } = self.reply_scanner.handling {
+            return match self.renewal.take() {
+                Some(claim) if is_accepted => self.state.prove(claim, now),
+                _ => self.state.start_epoch(),
+            };
+        }
         let mut collected = mem::take(&mut self.reply_scanner.collected);
         let reply = collected.as_slice();
+        if reply.starts_with(b"-NOPERM") || reply.starts_with(b"-NOAUTH") {
+            self.state.start_epoch();
+        }
         let answered = if is_push { None } else { self.pop_expected() };
         let is_replaced = match answered {
-            Some(Expected::Read { read, sent_at, epoch }) => self.finish_read(read, reply, sent_at, epoch, now),
+            Some(Expected::Read { read, sent_at, claim }) => self.finish_read(read, reply, sent_at, claim, now),
             Some(Expected::Change { change, .. }) => {
                 self.state.complete(change, reply);
                 false
@@ -154,7 +168,7 @@ impl<'a> Session<'a> {
     }
 
     /// Compares the current server's values, and returns whether the candidate replaces the reply.
-    fn finish_read(&mut self, read: Read<'a>, reply: &[u8], sent_at: Instant, epoch: u64, now: Instant) -> bool {
+    fn finish_read(&mut self, read: Read<'a>, reply: &[u8], sent_at: Instant, claim: Claim, now: Instant) -> bool {
         let shared = self.shared;
         if self.state.reads_dataset() && self.reply_scanner.handling == Handling::Forward {
             read.drop_comparisons(shared); // the reply was too large to copy
@@ -164,7 +178,7 @@ impl<'a> Session<'a> {
             shared.metrics.bypassed_reads.inc();
             return false;
         };
-        self.state.prove(epoch, now);
+        self.state.prove(claim, now);
         shared.dataset.record_latency(Side::Current, now - sent_at);
         read.compare_current(&values, shared);
         let is_live = read.has_live_keys();

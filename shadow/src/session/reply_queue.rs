@@ -5,18 +5,23 @@ use std::collections::VecDeque;
 use enrichment::Lookup;
 use resp::{Protocol, parse_values};
 
-use super::{MAX_UNSENT, Shared, read::Read};
+use super::{MAX_UNSENT, Shared, budget::Reservation, read::Read};
 use crate::buffer::Buffer;
 
-/// Number of keys in a connection's first lookup, when the size of the values is still unknown.
-const FIRST_BATCH_KEYS: usize = 8;
-const MAX_BATCH_KEYS: usize = 512;
+/// Maximum number of keys in a lookup. It is low because the size of the values is unknown until they arrive.
+pub(super) const MAX_BATCH_KEYS: usize = 16;
 /// Target size of the values in one lookup. It limits the memory that a slow client holds.
 const BATCH_BYTES: usize = 1 << 20;
 
+/// Capacity that an empty queue keeps.
+const IDLE_CAPACITY: usize = 64;
+
 pub(crate) struct ReplyQueue<'a> {
+    shared: &'a Shared,
     /// Bytes that can be sent now.
-    pub(crate) ready: Buffer,
+    ready: Buffer,
+    /// The charge for the candidate's values in `ready`.
+    ready_memory: Option<Reservation<'a>>,
     waiting: VecDeque<LiveReply<'a>>,
     /// Number of the current server's bytes in `waiting`.
     waiting_bytes: usize,
@@ -34,13 +39,25 @@ struct LiveReply<'a> {
     following: Vec<u8>,
 }
 
-impl Default for ReplyQueue<'_> {
-    fn default() -> Self {
-        Self { ready: Buffer::default(), waiting: VecDeque::new(), waiting_bytes: 0, batch_keys: FIRST_BATCH_KEYS }
-    }
-}
-
 impl<'a> ReplyQueue<'a> {
+    pub(super) fn new(shared: &'a Shared) -> Self {
+        let (ready, waiting) = (Buffer::default(), VecDeque::new());
+        Self { shared, ready, ready_memory: None, waiting, waiting_bytes: 0, batch_keys: 1 }
+    }
+
+    /// Returns the bytes that can be sent now.
+    pub(crate) fn ready(&self) -> &[u8] {
+        self.ready.as_slice()
+    }
+
+    /// Removes `count` bytes that have been sent.
+    pub(crate) fn consume(&mut self, count: usize) {
+        self.ready.consume(count);
+        if self.ready.is_empty() {
+            self.ready_memory = None;
+        }
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.ready.is_empty() && self.waiting.is_empty()
     }
@@ -76,10 +93,11 @@ impl<'a> ReplyQueue<'a> {
         if self.waiting.is_empty() || self.ready.len() >= MAX_UNSENT {
             return None;
         }
+        let batch_keys = if self.shared.budget.is_low() { 1 } else { self.batch_keys };
         let mut keys = Vec::new();
         for reply in &self.waiting {
             keys.extend(reply.read.live_keys().map(<[u8]>::to_vec));
-            if keys.len() >= self.batch_keys {
+            if keys.len() >= batch_keys {
                 break;
             }
         }
@@ -87,7 +105,8 @@ impl<'a> ReplyQueue<'a> {
     }
 
     /// Completes replies with the candidate's results for the keys from [`Self::next_batch`].
-    pub(crate) fn complete_batch(&mut self, mut results: &[Lookup], shared: &Shared) {
+    pub(crate) fn complete_batch(&mut self, mut results: &[Lookup]) {
+        let shared = self.shared;
         let sizes = results.iter().filter_map(|result| match result {
             Lookup::Found { value, .. } => Some(value.len()),
             Lookup::Missing { .. } | Lookup::Unavailable(_) => None,
@@ -111,8 +130,9 @@ impl<'a> ReplyQueue<'a> {
             self.ready.push(&following);
             self.waiting_bytes -= current.as_ref().map_or(0, Vec::len) + following.len();
         }
+        self.ready_memory = Some(shared.budget.reserve(self.ready.len()));
         if self.waiting.is_empty() {
-            self.waiting.shrink_to(MAX_BATCH_KEYS);
+            self.waiting.shrink_to(IDLE_CAPACITY);
         }
     }
 }

@@ -6,7 +6,7 @@ use enrichment::dark::Percentages;
 use resp::{Decoded, Decoder, Framer, Limits, Request, write_request};
 use tokio::time::Instant;
 
-use super::{Error, Expected, REFUSED_WRITE, Session, read::Read};
+use super::{Error, Expected, REFUSED_WRITE, Session, read::Read, state::RENEWAL_AGE};
 use crate::{
     buffer::Buffer,
     command::{Change, Command},
@@ -145,14 +145,19 @@ impl<'a> Session<'a> {
 
     fn route_read(&mut self, request: &Request, is_mget: bool, percentages: Percentages, now: Instant) -> bool {
         self.shared.metrics.reads.inc();
+        let (claim, proof_age) = (self.state.claim(is_mget), self.state.proof_age(is_mget, now));
         match Read::select(request, is_mget, percentages, self.shared) {
             None => self.expect(Expected::Plain(1)),
             Some(_) if !self.state.is_paired() => _ = self.shared.metrics.bypassed_reads.inc(),
-            Some(read) if read.is_all_live() && self.state.may_skip_current(now) => {
+            Some(read) if read.is_all_live() && proof_age.is_some() => {
+                let renews = proof_age >= Some(RENEWAL_AGE) && self.renewal.is_none() && self.expected.is_empty();
+                if renews {
+                    self.renewal = Some(claim);
+                }
                 self.expect(Expected::Live(read));
-                return false;
+                return renews;
             }
-            Some(read) => self.expect(Expected::Read { read, sent_at: now, epoch: self.state.epoch() }),
+            Some(read) => self.expect(Expected::Read { read, sent_at: now, claim }),
         }
         true
     }

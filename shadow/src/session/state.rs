@@ -1,7 +1,7 @@
 //! Tracks the state that the current server keeps for a connection, and decides when the candidate may be used.
 //!
 //! The proxy does not check credentials. It treats a value or null from the current server as proof that the client may
-//! read. Any command that could change that outcome starts a new *epoch*, which needs a new proof.
+//! use that command. Any command that could change that outcome starts a new *epoch*, which needs a new proof.
 
 use std::time::Duration;
 
@@ -10,17 +10,27 @@ use tokio::time::Instant;
 
 use crate::command::Change;
 
-/// Time after which a live read is also sent to the current server again. This applies changes of its ACLs, and stops
-/// it from closing the connection as idle.
+/// Age of a proof at which it is renewed in the background. Renewals apply changes of the current server's ACLs, and
+/// stop it from closing a busy connection as idle. Its shortest idle timeout is 1 s.
+pub(super) const RENEWAL_AGE: Duration = Duration::from_millis(500);
+
+/// Age of a proof at which live reads wait for the current server again.
 pub(super) const PROOF_LIFETIME: Duration = Duration::from_secs(10);
+
+/// The proof that a read becomes if the current server answers it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Claim {
+    is_mget: bool,
+    epoch: u64,
+}
 
 #[derive(Debug)]
 pub(super) struct State {
     dataset_database: i64,
     /// The selected database, as of the latest reply.
     database: i64,
-    /// The database that will be selected if all outstanding changes succeed.
-    requested_database: i64,
+    /// Whether an outstanding change selects the dataset's database.
+    may_select_dataset: bool,
     outstanding_changes: usize,
     protocol: Protocol,
     is_tracking: bool,
@@ -31,8 +41,8 @@ pub(super) struct State {
     /// Set for good once the client has tried to authenticate as an ACL user, which may be limited to some keys.
     is_named_user: bool,
     epoch: u64,
-    /// The time of the latest proof in this epoch.
-    proven_at: Option<Instant>,
+    /// The time of the latest proof in this epoch, for `GET` and for `MGET`.
+    proven_at: [Option<Instant>; 2],
 }
 
 impl State {
@@ -40,7 +50,7 @@ impl State {
         Self {
             dataset_database,
             database: 0,
-            requested_database: 0,
+            may_select_dataset: false,
             outstanding_changes: 0,
             protocol: Protocol::Resp2,
             is_tracking: false,
@@ -48,7 +58,7 @@ impl State {
             is_paired: true,
             is_named_user: false,
             epoch: 0,
-            proven_at: None,
+            proven_at: [None; 2],
         }
     }
 
@@ -56,8 +66,9 @@ impl State {
         self.protocol
     }
 
-    pub(super) fn epoch(&self) -> u64 {
-        self.epoch
+    /// Returns the claim of a read that is sent now.
+    pub(super) fn claim(&self, is_mget: bool) -> Claim {
+        Claim { is_mget, epoch: self.epoch }
     }
 
     pub(super) fn is_paired(&self) -> bool {
@@ -69,26 +80,27 @@ impl State {
         self.database == self.dataset_database && !self.is_tracking && !self.is_unknown
     }
 
-    /// Returns whether a request that is sent now may run in the dataset's database.
+    /// Returns whether a request that is sent now may run in the dataset's database. Outstanding changes may fail.
     pub(super) fn may_write_dataset(&self) -> bool {
-        self.requested_database == self.dataset_database || self.is_unknown
+        self.database == self.dataset_database || self.may_select_dataset || self.is_unknown
     }
 
-    /// Returns whether the candidate may answer a read that the current server does not see.
-    pub(super) fn may_skip_current(&self, now: Instant) -> bool {
-        !self.is_named_user && self.proven_at.is_some_and(|proven_at| now - proven_at < PROOF_LIFETIME)
+    /// Returns the age of the proof that lets a live read proceed without the current server, if there is one.
+    pub(super) fn proof_age(&self, is_mget: bool, now: Instant) -> Option<Duration> {
+        let age = now - self.proven_at[usize::from(is_mget)]?;
+        (!self.is_named_user && age < PROOF_LIFETIME).then_some(age)
     }
 
-    /// Records that the current server answered a read from the dataset that was sent in `epoch`.
-    pub(super) fn prove(&mut self, epoch: u64, now: Instant) {
-        if epoch == self.epoch {
-            self.proven_at = Some(now);
+    /// Records that the current server answered a read from the dataset.
+    pub(super) fn prove(&mut self, claim: Claim, now: Instant) {
+        if claim.epoch == self.epoch {
+            self.proven_at[usize::from(claim.is_mget)] = Some(now);
         }
     }
 
     pub(super) fn start_epoch(&mut self) {
         self.epoch += 1;
-        self.proven_at = None;
+        self.proven_at = [None; 2];
     }
 
     pub(super) fn authenticate(&mut self, is_named_user: bool) {
@@ -103,11 +115,11 @@ impl State {
 
     /// Records that a change was sent to the current server.
     pub(super) fn request(&mut self, change: Change) {
-        match change {
-            Change::Database(Some(database)) => self.requested_database = database,
-            Change::Reset => self.requested_database = 0,
-            Change::Database(None) | Change::Protocol | Change::Tracking { .. } => {}
-        }
+        self.may_select_dataset |= match change {
+            Change::Database(database) => database == Some(self.dataset_database),
+            Change::Reset => self.dataset_database == 0,
+            Change::Protocol | Change::Tracking { .. } => false,
+        };
         self.outstanding_changes += 1;
         self.start_epoch();
     }
@@ -128,7 +140,7 @@ impl State {
         }
         self.outstanding_changes -= 1;
         if self.outstanding_changes == 0 {
-            self.requested_database = self.database;
+            self.may_select_dataset = false;
         }
     }
 }

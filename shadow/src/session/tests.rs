@@ -8,7 +8,13 @@ use enrichment::{
 };
 use prometheus_client::{encoding::text::encode, registry::Registry};
 
-use super::{replies::MAX_COMPARED_REPLY, requests::MAX_INSPECTED, state::PROOF_LIFETIME, *};
+use super::{
+    replies::MAX_COMPARED_REPLY,
+    reply_queue::MAX_BATCH_KEYS,
+    requests::MAX_INSPECTED,
+    state::{PROOF_LIFETIME, RENEWAL_AGE},
+    *,
+};
 use crate::metrics::Metrics;
 
 /// Returns the shared state for the given percentages. Nothing connects to the sources.
@@ -38,9 +44,11 @@ fn reply(session: &mut Session, text: &str, now: Instant) -> String {
     session.receive_replies(text.as_bytes(), now).unwrap();
     while let Some(keys) = session.replies.next_batch() {
         let results = vec![Lookup::Found { value: b"new".to_vec(), version: None }; keys.len()];
-        session.replies.complete_batch(&results, session.shared);
+        session.replies.complete_batch(&results);
     }
-    take(&mut session.replies.ready)
+    let text = String::from_utf8(session.replies.ready().to_vec()).unwrap();
+    session.replies.consume(text.len());
+    text
 }
 
 /// Returns a session whose first read the current server has accepted.
@@ -55,9 +63,46 @@ fn proven(shared: &Shared, now: Instant) -> Session<'_> {
 fn live_reads_skip_the_current_server_until_the_proof_expires() {
     let ((shared, _), now) = (shared("live: 100"), Instant::now());
     let mut session = proven(&shared, now);
-    assert_eq!(request(&mut session, "GET a\n", now + PROOF_LIFETIME / 2), "");
+    assert_eq!(request(&mut session, "GET a\n", now + RENEWAL_AGE / 2), "");
     assert_eq!(request(&mut session, "GET a\n", now + PROOF_LIFETIME), "GET a\n");
     assert_eq!(reply(&mut session, "-NOPERM\r\n", now), "$3\r\nnew\r\n-NOPERM\r\n");
+}
+
+#[test]
+fn renewal_does_not_delay_live_reads() {
+    let ((shared, _), start) = (shared("live: 100"), Instant::now());
+    for (verdict, next_sent) in [("$3\r\nold\r\n", ""), ("-NOPERM\r\n", "GET a\n")] {
+        let (mut session, now) = (proven(&shared, start), start + RENEWAL_AGE);
+        assert_eq!(request(&mut session, "GET a\nGET b\nPING\n", now), "GET a\nPING\n");
+        assert_eq!(reply(&mut session, "", now), "$3\r\nnew\r\n$3\r\nnew\r\n");
+        assert_eq!(reply(&mut session, &format!("{verdict}+PONG\r\n"), now), "+PONG\r\n");
+        assert_eq!(request(&mut session, "GET a\n", now), next_sent);
+    }
+}
+
+#[test]
+fn proof_covers_one_command_and_ends_with_a_denial() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    let mut session = proven(&shared, now);
+    assert_eq!(request(&mut session, "MGET a\n", now), "MGET a\n");
+    assert_eq!(reply(&mut session, "-NOPERM\r\n", now), "-NOPERM\r\n");
+    assert_eq!(request(&mut session, "GET a\n", now), "GET a\n");
+}
+
+#[test]
+fn large_live_values_are_requested_in_small_batches_and_charged_until_sent() {
+    let ((shared, _), now) = (shared("live: 100"), Instant::now());
+    let mut session = proven(&shared, now);
+    request(&mut session, &"GET a\n".repeat(1000), now);
+    reply(&mut session, "", now);
+    request(&mut session, &"GET large\n".repeat(1000), now);
+    assert_eq!(session.replies.next_batch().unwrap().len(), MAX_BATCH_KEYS);
+
+    session.replies.complete_batch(&vec![Lookup::Found { value: vec![0; 4 << 20], version: None }; MAX_BATCH_KEYS]);
+    assert!(shared.budget.is_low() && session.replies.next_batch().is_none());
+    session.replies.consume(session.replies.ready().len());
+    assert!(!shared.budget.is_low());
+    assert_eq!(session.replies.next_batch().unwrap().len(), 1);
 }
 
 #[test]

@@ -54,6 +54,21 @@ fn live_reads_keep_their_order_and_do_not_need_the_current_server() {
 }
 
 #[test]
+fn idle_timeout_of_the_current_server_spares_a_busy_client() {
+    let (proxy, redis, _candidate) = all_live(&[]);
+    let mut client = proxy.connect();
+    client.check("GET a\n", "$3 new");
+    let mut idle = redis.connect();
+    idle.check("CONFIG SET timeout 2\n", "+OK");
+    idle.0.set_nonblocking(true).unwrap();
+    wait_for("Redis has closed the idle client", || {
+        client.check("GET a\n", "$3 new");
+        idle.0.peek(&mut [0]).is_ok()
+    });
+    client.check("PING\n", "+PONG");
+}
+
+#[test]
 fn nulls_follow_the_protocol_version() {
     let (proxy, _redis, _candidate) = all_live(&[]);
     let mut client = proxy.connect();
@@ -109,7 +124,9 @@ fn writes_are_refused_only_while_keys_are_live() {
     client.check("SET a 1\nEVAL \"return 1\" 0\nEVAL_RO \"return 1\" 0\n", "-READONLY -READONLY :1");
     client.check("MULTI\nDEL a\nEXEC\n", "+OK -READONLY -EXECABORT");
     client.check(&(encode(&["SET", "a", &"v".repeat(2 << 20)]) + "PING\n"), "-READONLY +PONG");
-    client.check("SELECT 1\nSET a 1\nMOVE a 0\nFLUSHALL\nSELECT 0\n", "+OK +OK -READONLY -READONLY +OK");
+    client.check("GETEX a\nSORT b\nBITFIELD b GET u8 0\n", "$3 old *0 *1 :0");
+    client.check("SELECT 99\nSET a 1\nSELECT 1\n", "-ERR -READONLY +OK");
+    client.check("SET a 1\nMOVE a 0\nFLUSHALL\nSELECT 0\nSET a 1\n", "+OK -READONLY -READONLY +OK -READONLY");
     redis.connect().check("GET a\n", "$3 old");
 
     proxy.set_live(0);
@@ -133,7 +150,7 @@ fn every_write_command_of_redis_is_refused() {
     let writes = table.iter().filter(|command| command[2].as_array().unwrap().contains(&"write".into()));
     let mut client = proxy.connect();
     for name in writes.map(|command| command[0].as_str().unwrap()) {
-        client.check(&format!("{name} a\n"), "-READONLY");
+        client.check(&format!("{name} a STORE SET\n"), "-READONLY");
     }
     wait_for("the writes are counted", || proxy.metric("refused_writes_total") > 90.0);
 }

@@ -44,6 +44,7 @@ pub(crate) struct Settings {
     /// The CA certificate file, which enables TLS. It is read for each connection, so it can be rotated.
     pub(crate) ca_file: Option<PathBuf>,
     pub(crate) deadline: Duration,
+    pub(crate) connections: usize,
     pub(crate) breaker: Limits,
     pub(crate) metrics: Metrics,
 }
@@ -98,14 +99,16 @@ impl Dataset {
     pub(crate) fn new(source: Source, options: Options, metrics: Metrics) -> Result<Self, Error> {
         let Source { name, served_name, servers, database, prefix, cluster, deadline, user, password_file, ca_file } =
             source;
-        let Options { deadline: default_deadline, batch, max_value, breaker, comparison_queue: _ } = options;
+        let Options { deadline: default_deadline, batch, max_value, connections, breaker, comparison_queue: _ } =
+            options;
         let password = password_file.map(|path| read_password(&name, path)).transpose()?;
         if let Some(Err(source)) = ca_file.as_deref().map(auth::tls::client_config) {
             return Err(Error::CaFile { name, source });
         }
         let deadline = deadline.unwrap_or(default_deadline);
         let served_name = served_name.unwrap_or_else(|| name.clone());
-        let settings = Settings { name, served_name, database, user, password, ca_file, deadline, breaker, metrics };
+        let settings =
+            Settings { name, served_name, database, user, password, ca_file, deadline, connections, breaker, metrics };
         Ok(Self {
             settings: Arc::new(settings),
             prefix,

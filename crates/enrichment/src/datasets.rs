@@ -28,6 +28,9 @@ pub struct Options {
     /// Maximum value size in bytes. Larger values are reported as unavailable, because a value is stored with each
     /// finding.
     pub max_value: usize,
+    /// Maximum number of connections to each server. A lookup uses the least busy one, so that it does not wait
+    /// behind a large reply.
+    pub connections: usize,
     pub breaker: Limits,
     /// Maximum size in bytes of the answers that wait to be compared with one source of a dataset.
     pub comparison_queue: usize,
@@ -42,6 +45,7 @@ impl Default for Options {
             // 512 keys of 64 bytes with 200-byte values are 132 KiB: one round trip that does not delay other clients.
             batch: 512,
             max_value: 64 << 10,
+            connections: 1,
             breaker: Limits { failures: 3, cool_down: Duration::from_secs(10) },
             // About 50,000 keys of 64 bytes with 200-byte values, or 12 full segments.
             comparison_queue: 16 << 20,

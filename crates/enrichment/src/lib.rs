@@ -32,6 +32,7 @@ mod datasets;
 mod lookup;
 mod metrics;
 mod node;
+mod pool;
 mod source;
 mod topology;
 

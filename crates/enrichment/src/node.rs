@@ -1,4 +1,4 @@
-//! The client for one server: its connection, circuit breaker and batch requests.
+//! The client for one server: its connections, circuit breaker and batch requests.
 
 use std::{
     path::Path,
@@ -18,7 +18,11 @@ use tokio::{
 };
 use tracing::{info, warn};
 
-use crate::{Breaker, Permit, Reason, Version, dataset::Settings};
+use crate::{
+    Breaker, Permit, Reason, Version,
+    dataset::Settings,
+    pool::{Connection, Pool, Slot},
+};
 
 /// Maximum number of attempts for a batch if the dataset's version changes during each attempt. Version switches are
 /// brief, so 2 retries are enough.
@@ -33,9 +37,7 @@ pub(crate) struct Node {
     breaker: Mutex<Breaker>,
     /// The origin of the circuit breaker's clock.
     created_at: Instant,
-    connection: Mutex<Option<Connection>>,
-    /// Held while connecting, so that concurrent lookups share one connection.
-    connecting: tokio::sync::Mutex<()>,
+    pool: Pool,
     connections: AtomicU64,
     /// Cleared when the server rejects `KV.VERSION` as unknown. Reset on each new connection.
     supports_version: AtomicBool,
@@ -50,14 +52,6 @@ pub(crate) enum Role {
     Owner,
     /// The server is a replica, which serves reads after `READONLY`.
     Replica,
-}
-
-#[derive(Clone)]
-struct Connection {
-    number: u64,
-    redis: MultiplexedConnection,
-    /// The task that drives a TLS connection. It is aborted when the last clone is dropped.
-    _driver: Option<Arc<JoinSet<()>>>,
 }
 
 /// A server's response to a batch of keys.
@@ -94,12 +88,11 @@ impl Node {
         Ok(Self {
             connection_info: redis,
             breaker: Mutex::new(Breaker::new(settings.breaker)),
+            pool: Pool::new(settings.connections),
             settings,
             server,
             client,
             created_at: Instant::now(),
-            connection: Mutex::default(),
-            connecting: tokio::sync::Mutex::default(),
             connections: AtomicU64::new(0),
             supports_version: AtomicBool::new(true),
             retired: AtomicBool::new(false),
@@ -262,14 +255,19 @@ impl Node {
         let permit = self.lock_breaker().try_acquire(self.created_at.elapsed());
         let Some(permit) = permit else { return Err(Reason::CircuitOpen { server: Arc::clone(&self.server) }) };
         let mut guard = PermitGuard { node: self, permit: Some(permit) };
-        let connection_number = AtomicU64::new(0);
+        let (slot, connection_number) = (self.pool.least_busy(), AtomicU64::new(0));
         let deadline = self.settings.deadline;
-        let result = match timeout(deadline, self.send(commands, &connection_number)).await {
+        let result = match timeout(deadline, self.send(&slot, commands, &connection_number)).await {
             Ok(result) => result,
             Err(_) => {
-                // The connection may be stuck, so the next request reconnects.
-                self.discard_connection(connection_number.load(Ordering::Relaxed));
-                Err(Reason::TimedOut { server: Arc::clone(&self.server), deadline })
+                let timed_out = Err(Reason::TimedOut { server: Arc::clone(&self.server), deadline });
+                // The connection may be stuck, so the next request reconnects. That is one failure, however many
+                // requests were waiting on it.
+                let number = connection_number.load(Ordering::Relaxed);
+                if number != 0 && !slot.discard(number) {
+                    return timed_out;
+                }
+                timed_out
             }
         };
         let result = result.and_then(|mut values| {
@@ -284,15 +282,21 @@ impl Node {
     }
 
     /// Sends a pipeline. Retries on a new connection if the existing connection was closed, because servers close idle
-    /// connections.
-    async fn send(&self, commands: &Pipeline, connection_number: &AtomicU64) -> Result<Vec<Value>, Reason> {
+    /// connections. `connection_number` is 0 while connecting.
+    async fn send(
+        &self,
+        slot: &Slot,
+        commands: &Pipeline,
+        connection_number: &AtomicU64,
+    ) -> Result<Vec<Value>, Reason> {
         loop {
-            let (mut connection, fresh) = self.connection().await.map_err(|error| self.disconnected(&error))?;
+            let (mut connection, fresh) = self.connection(slot).await.map_err(|error| self.disconnected(&error))?;
             connection_number.store(connection.number, Ordering::Relaxed);
             match connection.redis.send_packed_commands(commands, 0, commands.len()).await {
                 Ok(values) => return Ok(values),
                 Err(error) => {
-                    self.discard_connection(connection.number);
+                    slot.discard(connection.number);
+                    connection_number.store(0, Ordering::Relaxed);
                     if fresh || !error.is_io_error() {
                         return Err(self.disconnected(&error));
                     }
@@ -312,13 +316,13 @@ impl Node {
         }
     }
 
-    /// Returns the current connection and whether it was just opened. Connects if there is no connection.
-    async fn connection(&self) -> Result<(Connection, bool), RedisError> {
-        if let Some(connection) = &*self.lock_connection() {
+    /// Returns the slot's connection and whether it was just opened. Connects if there is no connection.
+    async fn connection(&self, slot: &Slot) -> Result<(Connection, bool), RedisError> {
+        if let Some(connection) = &*slot.lock() {
             return Ok((connection.clone(), false));
         }
-        let _connecting = self.connecting.lock().await;
-        if let Some(connection) = &*self.lock_connection() {
+        let _connecting = slot.connecting.lock().await;
+        if let Some(connection) = &*slot.lock() {
             return Ok((connection.clone(), true));
         }
         // The caller's deadline is the only timeout.
@@ -330,7 +334,7 @@ impl Node {
         let number = self.connections.fetch_add(1, Ordering::Relaxed) + 1;
         let connection = Connection { number, redis, _driver: driver };
         self.supports_version.store(true, Ordering::Relaxed);
-        *self.lock_connection() = Some(connection.clone());
+        *slot.lock() = Some(connection.clone());
         Ok((connection, true))
     }
 
@@ -345,18 +349,6 @@ impl Node {
         let mut driver = JoinSet::new();
         driver.spawn(connection_task);
         Ok((redis, Some(Arc::new(driver))))
-    }
-
-    /// Discards a connection, unless it has already been replaced.
-    fn discard_connection(&self, number: u64) {
-        let mut connection = self.lock_connection();
-        if connection.as_ref().is_some_and(|connection| connection.number == number) {
-            *connection = None;
-        }
-    }
-
-    fn lock_connection(&self) -> MutexGuard<'_, Option<Connection>> {
-        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn lock_breaker(&self) -> MutexGuard<'_, Breaker> {

@@ -62,6 +62,18 @@ impl FromStr for Source {
     type Err = SourceError;
 
     fn from_str(text: &str) -> Result<Self, SourceError> {
+        use SourceError::{CaFileWithoutTls, ClusterDatabase, MissingCaFile, SeveralServers};
+        Self::parse(text).map_err(|error| match error {
+            MissingCaFile | CaFileWithoutTls | ClusterDatabase | SeveralServers => error,
+            // The other errors quote the text, and a password with `/`, `?` or `=` can end up in any part of it.
+            _ if text.contains('@') => SourceError::Password,
+            _ => error,
+        })
+    }
+}
+
+impl Source {
+    fn parse(text: &str) -> Result<Self, SourceError> {
         let malformed = || SourceError::Malformed { text: text.chars().take(200).collect() };
         let (name, url) = text.split_once('=').ok_or_else(malformed)?;
         let (scheme, rest) = url.split_once("://").ok_or_else(malformed)?;
@@ -100,9 +112,7 @@ impl FromStr for Source {
             source => Ok(source),
         }
     }
-}
 
-impl Source {
     fn set(&mut self, option: &str) -> Result<(), SourceError> {
         let (name, value) = option.split_once('=').unwrap_or((option, ""));
         let invalid = |name| SourceError::Value { name, value: value.to_owned() };

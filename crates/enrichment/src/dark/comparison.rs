@@ -60,12 +60,23 @@ impl Outcome {
         Self::VersionSkew,
     ];
 
+    /// The ways in which two values can differ.
+    pub(super) const DIFFERENCES: [Self; 3] = [Self::DifferentValue, Self::MissingInCurrent, Self::MissingInCandidate];
+
     /// Compares two answers byte for byte.
     pub(super) fn of(current: Reply<'_>, candidate: Reply<'_>) -> Self {
         let is_skewed = || current.content().zip(candidate.content()).is_some_and(|(left, right)| left != right);
-        match (current.value, candidate.value) {
-            (left, right) if left == right => Self::Equal,
+        match Self::of_values(current.value, candidate.value) {
+            Self::Equal => Self::Equal,
             _ if is_skewed() => Self::VersionSkew,
+            difference => difference,
+        }
+    }
+
+    /// Compares two values regardless of their versions.
+    pub(super) fn of_values(current: Option<&[u8]>, candidate: Option<&[u8]>) -> Self {
+        match (current, candidate) {
+            (left, right) if left == right => Self::Equal,
             (None, _) => Self::MissingInCurrent,
             (_, None) => Self::MissingInCandidate,
             (Some(_), Some(_)) => Self::DifferentValue,

@@ -18,6 +18,7 @@ type Labels<const N: usize> = [(&'static str, String); N];
 #[derive(Clone, Debug)]
 pub struct Metrics {
     comparisons: Family<Labels<2>, Counter>,
+    skewed: Family<Labels<2>, Counter>,
     dropped: Family<Labels<1>, Counter>,
     latency: Family<Labels<2>, Histogram, Buckets>,
     percent: Family<Labels<2>, Gauge<f64, AtomicU64>>,
@@ -28,11 +29,21 @@ pub struct Metrics {
 pub(super) struct Series {
     /// Indexed by [`Outcome`].
     pub(super) comparisons: [Counter; Outcome::ALL.len()],
+    skewed: [(Outcome, Counter); Outcome::DIFFERENCES.len()],
     pub(super) dropped: Counter,
     /// Indexed by [`Side`].
     pub(super) latency: [Histogram; 2],
     pub(super) compare_percent: Gauge<f64, AtomicU64>,
     pub(super) live_percent: Gauge<f64, AtomicU64>,
+}
+
+impl Series {
+    /// Counts how a key with the outcome [`Outcome::VersionSkew`] differs.
+    pub(super) fn count_skewed(&self, difference: Outcome) {
+        if let Some((_, counter)) = self.skewed.iter().find(|(kind, _)| *kind == difference) {
+            counter.inc();
+        }
+    }
 }
 
 /// The cumulative number of sampled keys of one dataset, by result.
@@ -52,6 +63,7 @@ impl Default for Metrics {
     fn default() -> Self {
         Self {
             comparisons: Family::default(),
+            skewed: Family::default(),
             dropped: Family::default(),
             latency: Family::new_with_constructor(Buckets),
             percent: Family::default(),
@@ -63,9 +75,10 @@ impl Default for Metrics {
 impl Metrics {
     /// Registers the metrics. `registry` must already have the product's prefix.
     pub fn register(&self, registry: &mut Registry) {
-        let Self { comparisons, dropped, latency, percent, file_invalid } = self.clone();
+        let Self { comparisons, skewed, dropped, latency, percent, file_invalid } = self.clone();
         let registry = registry.sub_registry_with_prefix("dark_read");
         registry.register("comparisons", "Keys compared between the current source and the candidate", comparisons);
+        registry.register("skewed", "Keys with the result version_skew, by kind of difference", skewed);
         registry.register("dropped", "Keys that were not compared because the queue was full", dropped);
         registry.register("lookup_seconds", "Duration of one lookup of one or more keys, by source", latency);
         registry.register("percent", "The compare and live percentages in effect", percent);
@@ -91,9 +104,11 @@ impl Metrics {
         let dataset = || ("dataset", dataset.to_string());
         let labels = |label, value: &str| [dataset(), (label, value.to_owned())];
         let comparisons = |outcome: Outcome| self.comparisons.get_or_create_owned(&labels("result", outcome.label()));
+        let skewed = |kind: Outcome| (kind, self.skewed.get_or_create_owned(&labels("kind", kind.label())));
         let latency = |side: Side| self.latency.get_or_create_owned(&labels("source", side.label()));
         Series {
             comparisons: Outcome::ALL.map(comparisons),
+            skewed: Outcome::DIFFERENCES.map(skewed),
             dropped: self.dropped.get_or_create_owned(&[dataset()]),
             latency: [Side::Current, Side::Candidate].map(latency),
             compare_percent: self.percent.get_or_create_owned(&labels("setting", "compare")),

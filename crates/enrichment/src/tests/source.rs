@@ -50,3 +50,19 @@ fn reports_each_kind_of_error() {
         "a CA file without TLS is an error"
     );
 }
+
+#[test]
+fn errors_do_not_quote_passwords() {
+    for text in [
+        "d=redis://:se/cret@h:1",
+        "d=redis://u:se?cret@h:1",
+        "d=redis://u:1?secret@h:1",
+        "d=http://:secret@h:1",
+        "redis://:secret@h:1",
+        "redis://:se=cret@h:1",
+    ] {
+        assert_eq!(parse(text), Err(SourceError::Password), "{text}");
+    }
+    assert_eq!(parse("d=redis://h:1?user=a@b").unwrap().user.unwrap(), "a@b");
+    assert_eq!(parse("d=rediss://h:1?user=a@b"), Err(SourceError::MissingCaFile));
+}

@@ -13,7 +13,7 @@ use tokio::{
 };
 
 use crate::{
-    fake::Fake,
+    fake::{Fake, values},
     server::{Server, TIMEOUT, found, free_port, metrics, missing, name, options},
 };
 
@@ -158,6 +158,30 @@ async fn version_switch_counts_as_skew() {
     assert_eq!(client.counts_of(2).await, Counts { equal: 2, ..Counts::default() });
     client.lookup(&["a", "nobody"]).await;
     assert_eq!(client.counts_of(4).await, Counts { equal: 3, version_skew: 1, ..Counts::default() });
+    let text = metrics(&client.datasets);
+    for (kind, keys) in [("different_value", 1), ("missing_in_current", 0), ("missing_in_candidate", 0)] {
+        let line = format!("dragnet_dark_read_skewed_total{{dataset=\"packages\",kind=\"{kind}\"}} {keys}\n");
+        assert!(text.contains(&line), "{line} is not in\n{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_values_are_compared_in_small_batches_of_distinct_keys() {
+    let current = Server::start(&[]).await;
+    let (value, (sender, batches)) = ("v".repeat(1 << 20), std::sync::mpsc::channel());
+    let candidate = Fake::start(move |args, reply| match args {
+        ["MGET", keys @ ..] => {
+            sender.send(keys.len()).unwrap();
+            values(keys, &value, reply);
+        }
+        _ => reply.error("ERR unknown command"),
+    })
+    .await;
+    let options = Options { max_value: 512 << 20, ..options() };
+    let client = Client::start(&current.address(), &candidate.address.to_string(), COMPARE_ALL, options);
+    client.lookup(&["a", "b", "c", "d", "e", "f", "g", "h", "a", "a", "a", "a"]).await;
+    assert_eq!(client.counts_of(12).await, Counts { missing_in_current: 12, ..Counts::default() });
+    assert_eq!(Vec::from_iter(batches.try_iter()), [4, 4, 1]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

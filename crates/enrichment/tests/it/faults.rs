@@ -165,3 +165,33 @@ async fn concurrent_lookups_share_one_connection() {
     }
     assert_eq!(proxy.connections.load(Ordering::Relaxed), 1);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stalled_connection_is_one_failure() {
+    let server = Server::start(&[]).await;
+    server.set("a", "one").await;
+    let breaker = Limits { failures: 2, cool_down: Duration::from_secs(3600) };
+    let (datasets, name) = (datasets(&server.address(), Options { breaker, ..short_deadline() }), name());
+    assert_eq!(datasets.lookup(&name, &["a"]).await, [found("one")]);
+    server.signal(Signal::STOP);
+    for results in futures::future::join_all((0..5).map(|_| datasets.lookup(&name, &["a"]))).await {
+        assert!(matches!(results[..], [Lookup::Unavailable(Reason::TimedOut { .. })]), "{results:?}");
+    }
+    server.signal(Signal::CONT);
+    assert_eq!(datasets.lookup(&name, &["a"]).await, [found("one")]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_concurrent_lookups_open_more_connections() {
+    let server = Server::start(&[]).await;
+    server.set("a", "one").await;
+    let proxy = Proxy::start(server.address()).await;
+    let (datasets, name) = (datasets(&proxy.address.to_string(), Options { connections: 3, ..options() }), name());
+    for (lookups, connections) in [(1, 1), (1, 1), (50, 3)] {
+        server.signal(Signal::STOP);
+        let lookups = futures::future::join_all((0..lookups).map(|_| datasets.lookup(&name, &["a"])));
+        let (results, ()) = futures::future::join(lookups, async { server.signal(Signal::CONT) }).await;
+        assert!(results.iter().all(|results| *results == [found("one")]), "{results:?}");
+        assert_eq!(proxy.connections.load(Ordering::Relaxed), connections);
+    }
+}

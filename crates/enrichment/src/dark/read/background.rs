@@ -1,12 +1,12 @@
 //! The background task of one dataset, which reads queued keys from the other source and compares the answers.
 
-use std::{convert::Infallible, time::Duration};
+use std::{collections::HashMap, convert::Infallible, time::Duration};
 
 use futures::future::join;
 use tokio::{task::yield_now, time::sleep};
 use tracing::{Instrument as _, info_span};
 
-use super::{Comparer, DarkRead};
+use super::{BatchSize, Comparer, DarkRead};
 use crate::{
     Lookup, Variants,
     dark::{
@@ -33,27 +33,34 @@ impl DarkRead {
 
     async fn compare_with(&self, side: Side) -> Infallible {
         let Comparer { queue, client } = &self.comparers[side as usize];
+        let mut size = self.initial_batch;
         loop {
-            let chunks = queue.take(self.batch);
+            let chunks = queue.take(size.keys());
             if chunks.is_empty() {
                 queue.wait().await;
                 sleep(BATCH_DELAY).await;
                 continue;
             }
-            self.compare_chunks(side, client.as_ref(), &chunks).await;
+            self.compare_chunks(side, client.as_ref(), &chunks, &mut size).await;
             queue.release(chunks);
         }
     }
 
-    async fn compare_chunks(&self, side: Side, client: Option<&Dataset>, chunks: &[Chunk]) {
+    async fn compare_chunks(&self, side: Side, client: Option<&Dataset>, chunks: &[Chunk], size: &mut BatchSize) {
         let mut answers = Vec::new();
         for chunk in chunks {
             answers.extend(chunk.answers().map(|(key, reply)| (key, reply, chunk.variants)));
         }
         let Some(client) = client else { return self.count(Outcome::Unavailable, answers.len()) };
-        for batch in answers.chunks(self.batch) {
-            let keys: Vec<&[u8]> = batch.iter().map(|(key, ..)| *key).collect();
-            let results = self.read(side, client, &keys, |index| batch[index].2(keys[index])).await;
+        let mut rest = answers.as_slice();
+        while !rest.is_empty() {
+            let batch;
+            (batch, rest) = rest.split_at(size.keys().min(rest.len()));
+            let (distinct, positions) = deduplicate(batch);
+            let keys: Vec<&[u8]> = distinct.iter().map(|(key, ..)| *key).collect();
+            let results = self.read(side, client, &keys, |index| distinct[index].2(keys[index])).await;
+            size.update(&results);
+            let results: Vec<&Lookup> = positions.into_iter().map(|position| &results[position]).collect();
             let reread = match side {
                 Side::Candidate => self.reread_unversioned(batch, &results).await,
                 Side::Current => Vec::new(),
@@ -62,7 +69,7 @@ impl DarkRead {
             for (index, later) in &reread {
                 replies[*index] = with_version_of(replies[*index], later);
             }
-            for ((key, reply), result) in keys.iter().zip(replies).zip(&results) {
+            for (((key, ..), reply), result) in batch.iter().zip(replies).zip(results) {
                 self.record(key, reply, side, result);
             }
             // Reads do not yield while the circuit breaker is open, and lookups share this thread.
@@ -72,11 +79,11 @@ impl DarkRead {
 
     /// Reads keys from the current source again if only the version of their answers is missing to recognize skew. A
     /// proxied `GET` has no version. Returns the new results by index in `batch`.
-    async fn reread_unversioned(&self, batch: &[Queued<'_>], candidate: &[Lookup]) -> Vec<(usize, Lookup)> {
+    async fn reread_unversioned(&self, batch: &[Queued<'_>], candidate: &[&Lookup]) -> Vec<(usize, Lookup)> {
         let client = self.comparers[Side::Current as usize].client.as_ref();
         let Some(client) = client.filter(|client| client.may_report_versions()) else { return Vec::new() };
         let needs_version = |index: &usize| {
-            let (current, candidate) = (batch[*index].1, Reply::of(&candidate[*index]));
+            let (current, candidate) = (batch[*index].1, Reply::of(candidate[*index]));
             current.version.is_none()
                 && candidate.is_some_and(|other| other.version.is_some() && other.value != current.value)
         };
@@ -85,6 +92,19 @@ impl DarkRead {
         let results = self.read(Side::Current, client, &keys, |key| batch[indexes[key]].2(keys[key])).await;
         indexes.into_iter().zip(results).collect()
     }
+}
+
+/// Returns the distinct lookups of `batch`, and the position among them of each of its elements.
+fn deduplicate<'a>(batch: &[Queued<'a>]) -> (Vec<Queued<'a>>, Vec<usize>) {
+    let (mut distinct, mut seen) = (Vec::new(), HashMap::with_capacity(batch.len()));
+    let positions = batch.iter().map(|queued| {
+        *seen.entry((queued.0, queued.2)).or_insert_with(|| {
+            distinct.push(*queued);
+            distinct.len() - 1
+        })
+    });
+    let positions = positions.collect();
+    (distinct, positions)
 }
 
 /// Gives `reply` the version of a later answer from the same source. If the value has changed since, `reply` came from

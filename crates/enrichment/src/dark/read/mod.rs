@@ -1,6 +1,7 @@
 //! The dark reads of one dataset: reads live keys from the candidate, and compares answers in the background.
 
 mod background;
+mod batch_size;
 
 use std::{
     sync::{Mutex, PoisonError},
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 use tracing::{info, warn};
 use types::Name;
 
+use self::batch_size::BatchSize;
 use super::{
     Metrics, Percentages, Side, Sources,
     comparison::{Outcome, Reply, SampleLimiter, log_sample},
@@ -28,7 +30,7 @@ pub struct DarkRead {
     candidate: Dataset,
     /// Indexed by the [`Side`] that comparisons read.
     comparers: [Comparer; 2],
-    batch: usize,
+    initial_batch: BatchSize,
     series: Series,
     samples: Mutex<SampleLimiter>,
 }
@@ -55,7 +57,7 @@ impl DarkRead {
             name: candidate.name.clone(),
             percentages: Mutex::default(),
             comparers: [comparer(current)?, comparer(Some(candidate.clone()))?],
-            batch: options.batch.max(1),
+            initial_batch: BatchSize::new(options),
             series: metrics.series(&candidate.name),
             samples: Mutex::default(),
             candidate: Dataset::new(candidate, options, lookup_metrics.clone())?,
@@ -164,6 +166,9 @@ impl DarkRead {
         let outcome = Outcome::of(current, candidate);
         if outcome != Outcome::Equal && self.may_log(outcome) {
             log_sample(&self.name, outcome, key, current, candidate);
+        }
+        if outcome == Outcome::VersionSkew {
+            self.series.count_skewed(Outcome::of_values(current.value, candidate.value));
         }
         self.count(outcome, 1);
     }

@@ -1,0 +1,48 @@
+//! The connections to one server.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use redis::aio::MultiplexedConnection;
+use tokio::task::JoinSet;
+
+/// A fixed number of slots, which connect on first use.
+pub(crate) struct Pool(Vec<Arc<Slot>>);
+
+/// The place of one connection. Several requests may use it at once.
+#[derive(Default)]
+pub(crate) struct Slot {
+    connection: Mutex<Option<Connection>>,
+    /// Held while connecting, so that concurrent lookups share one connection.
+    pub(crate) connecting: tokio::sync::Mutex<()>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Connection {
+    /// Counts the server's connections, from 1.
+    pub(crate) number: u64,
+    pub(crate) redis: MultiplexedConnection,
+    /// The task that drives a TLS connection. It is aborted when the last clone is dropped.
+    pub(crate) _driver: Option<Arc<JoinSet<()>>>,
+}
+
+impl Pool {
+    pub(crate) fn new(size: usize) -> Self {
+        Self((0..size.max(1)).map(|_| Arc::default()).collect())
+    }
+
+    /// Returns the first of the slots with the fewest requests. A request counts until it drops the slot.
+    pub(crate) fn least_busy(&self) -> Arc<Slot> {
+        self.0.iter().min_by_key(|slot| Arc::strong_count(slot)).cloned().unwrap_or_default()
+    }
+}
+
+impl Slot {
+    /// Discards a connection. Returns `false` if it has already been discarded.
+    pub(crate) fn discard(&self, number: u64) -> bool {
+        self.lock().take_if(|connection| connection.number == number).is_some()
+    }
+
+    pub(crate) fn lock(&self) -> MutexGuard<'_, Option<Connection>> {
+        self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

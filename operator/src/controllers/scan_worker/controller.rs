@@ -481,14 +481,20 @@ fn is_settled(deployment: &Deployment) -> bool {
 
 async fn execute(ctx: &Context, worker: &ScanWorker, dependencies: &Dependencies, staged: bool) -> Result<(), Error> {
     apply::apply(ctx, &objects::account(worker)).await?;
-    if let Some(config_map) = dark_reads::config_map(worker, &dependencies.candidates) {
-        apply::apply(ctx, &config_map).await?;
-    }
     let mut deployment = objects::deployment(&ctx.settings, worker, dependencies);
     let namespace = worker.namespace().unwrap_or_default();
     let existing = ctx.children.deployments.get(&namespace, &objects::name(worker));
+    let keeps_template = existing.is_some() && (staged || dark_reads::has_unresolved(worker, &dependencies.candidates));
+    let template = existing.as_ref().and_then(|existing| existing.spec.as_ref()?.template.spec.as_ref());
+    let pods = ctx.children.pods.with_labels(&namespace, &labels::selector(Component::ScanWorker, &worker.name_any()));
+    let pods: Vec<_> = pods.iter().map(Arc::as_ref).collect();
+    let mut config_maps = dark_reads::mounted_config_maps(worker, template.filter(|_| keeps_template), &pods);
+    config_maps.extend(dark_reads::config_map(worker, &dependencies.candidates).filter(|_| !keeps_template));
+    for config_map in &config_maps {
+        apply::apply(ctx, config_map).await?;
+    }
     network_policies::ensure(ctx, worker, Component::ScanWorker, existing.is_none()).await?;
-    if staged && let Some(existing) = &existing {
+    if keeps_template && let Some(existing) = &existing {
         // The number of replicas may still change.
         let replicas = existing.spec.as_ref().and_then(|spec| spec.replicas);
         if replicas == Some(worker.spec.replicas) {
@@ -500,12 +506,8 @@ async fn execute(ctx: &Context, worker: &ScanWorker, dependencies: &Dependencies
     if existing.is_none() {
         ctx.event(worker, "Created", format!("Deployment with {} pods", worker.spec.replicas)).await;
     }
-    if !staged {
-        let pods =
-            ctx.children.pods.with_labels(&namespace, &labels::selector(Component::ScanWorker, &worker.name_any()));
-        let pods: Vec<_> = pods.iter().map(Arc::as_ref).collect();
-        let replaced = existing.as_ref().and_then(|existing| existing.spec.as_ref()?.template.spec.as_ref());
-        for config_map in dark_reads::unused_config_maps(worker, &dependencies.candidates, replaced, &pods) {
+    if !keeps_template {
+        for config_map in dark_reads::unused_config_maps(worker, &dependencies.candidates, template, &pods) {
             apply::delete(ctx, &config_map, false).await?;
         }
     }

@@ -24,7 +24,7 @@ fn answering_source_round_trips_and_may_be_empty() {
 
 #[test]
 fn decodes_enrichment_without_a_source() {
-    let file = Bytes::from_static(include_bytes!("../../testdata/findings-before-dark-reads.parquet"));
+    let file = Bytes::from_static(include_bytes!("../../testdata/findings-d835f32.parquet"));
     let entries = decode(file).unwrap().into_iter().flat_map(|finding| finding.enrichment);
     let entries: Vec<_> = entries.map(|entry| [entry.summary(), entry.source]).collect();
     assert_eq!(entries, [["coreutils 9.1-1", ""], ["-", ""]]);

@@ -237,6 +237,40 @@ tests:
           - exp_labels: {severity: warning, namespace: red, pod: known-kv-0, dataset: known, kind: storage}
             exp_annotations: {summary: "red/known-kv-0 cannot load a version of dataset known (storage)"}
 
+  - name: one dataset goes stale
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_operator_resource_condition{kind="BatchDataset",namespace="red",name="known",type="Fresh"}', values: 1x4 0x30}
+      - {series: 'dragnet_operator_resource_condition{kind="BatchDataset",namespace="red",name="senders",type="Fresh"}', values: 1x35}
+    alert_rule_test:
+      - {alertname: DragnetDatasetStale, eval_time: 19m, exp_alerts: []}
+      - alertname: DragnetDatasetStale
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, name: known}
+            exp_annotations: {summary: "Dataset red/known is stale; see its Fresh condition"}
+
+  - name: dark reads find one difference, lasting skew, and skew during an update
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_dark_read_comparisons_total{namespace="red",pod="scan-1",dataset="known",result="equal"}', values: 0+100x90}
+      - {series: 'dragnet_dark_read_comparisons_total{namespace="red",pod="scan-1",dataset="known",result="missing_in_candidate"}', values: 0x10 1x80}
+      - {series: 'dragnet_dark_read_comparisons_total{namespace="red",pod="scan-1",dataset="known",result="version_skew"}', values: 0+5x10 50x80}
+      - {series: 'dragnet_dark_read_comparisons_total{namespace="red",pod="scan-1",dataset="senders",result="version_skew"}', values: 0+5x90}
+    alert_rule_test:
+      - {alertname: DragnetDarkReadsDiffer, eval_time: 9m, exp_alerts: []}
+      - alertname: DragnetDarkReadsDiffer
+        eval_time: 12m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, dataset: known}
+            exp_annotations: {summary: "The candidate of dataset red/known differs from its current source"}
+      - {alertname: DragnetDarkReadsSkewed, eval_time: 55m, exp_alerts: []}
+      - alertname: DragnetDarkReadsSkewed
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, dataset: senders}
+            exp_annotations: {summary: "The two sources of dataset red/senders have served different versions for an hour"}
+
   - name: the self-check finds a prefilter false negative
     interval: 1m
     input_series:

@@ -125,6 +125,25 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.namespace }}/{{ $labels.pod }} cannot load a version of dataset {{ $labels.dataset }} ({{ $labels.kind }})"
+      - alert: DragnetDatasetStale
+        expr: max by (namespace, name) (dragnet_operator_resource_condition{kind="BatchDataset",type="Fresh"}) == 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Dataset {{ $labels.namespace }}/{{ $labels.name }} is stale; see its Fresh condition"
+      - alert: DragnetDarkReadsDiffer
+        expr: >-
+          sum by (namespace, dataset) (increase(dragnet_dark_read_comparisons_total
+          {result=~"different_value|missing_in_current|missing_in_candidate"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The candidate of dataset {{ $labels.namespace }}/{{ $labels.dataset }} differs from its current source"
+      - alert: DragnetDarkReadsSkewed
+        expr: sum by (namespace, dataset) (rate(dragnet_dark_read_comparisons_total{result="version_skew"}[15m])) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The two sources of dataset {{ $labels.namespace }}/{{ $labels.dataset }} have served different versions for an hour"
   - name: dragnet-operator
     rules:
       - alert: DragnetOperatorDown

@@ -50,6 +50,32 @@ DragnetBackupsFailing: |
 
      kubectl -n {{ $labels.namespace }} exec NAME-orchestrator-0 -- /dragnet cluster backup \
        --to "$(kubectl -n {{ $labels.namespace }} get orchestrator NAME -o jsonpath='{.spec.backup.url}')"
+DragnetDarkReadsDiffer: |
+  What to look at
+
+  The panel *Comparisons* shows the kinds of differences. The logs of the workers or the proxy have samples, with the hash
+  of each key and the lengths of the values.
+
+  What to do
+
+  1. Do not raise the live percentage. If it is above 0 and the candidate is wrong, set it to 0, and run `dragnet hunt rescan`
+     for the rulesets that ran meanwhile.
+  2. If nearly all keys are missing in one source, compare the key prefixes and the case of the keys.
+  3. If values differ, compare the options of the two builds. The comparison is byte for byte, so the order of JSON fields
+     matters.
+  4. If the current source is Redis and is still written to, build the candidate again from current data.
+DragnetDarkReadsSkewed: |
+  What to look at
+
+  The panel *Versions served*, or:
+
+  kubectl -n {{ $labels.namespace }} get batchdatasets
+
+  What to do
+
+  1. If one source is behind, check its build and rollout, and whether a version is pinned.
+  2. If both are current, build them from the same source with the same key and value options. The versions of equal data
+     end in the same digest.
 DragnetDatasetNotServed: |
   What to look at
 
@@ -61,6 +87,21 @@ DragnetDatasetNotServed: |
   1. If there is no version yet, `status.build` shows whether one is being built, or why the build failed.
   2. If the server cannot download the version, check the credentials, the endpoint and the free space on its volume.
   3. If the version fails verification, it stays rejected. Build it again, or pin the previous one with `spec.version`.
+DragnetDatasetStale: |
+  What to look at
+
+  The message of the `Fresh` condition names the cause:
+
+  kubectl -n {{ $labels.namespace }} describe batchdataset {{ $labels.name }}
+
+  What to do
+
+  1. If the source has not changed, check the job that writes it. If it changes less often than it is checked, set a
+     longer `spec.maxAge`.
+  2. If the build failed, fix the cause in `status.build.error`. It is retried at `status.nextBuildTime`, or at once if you
+     change `spec.source.revision`.
+  3. If the newest version is in `status.badVersions`, correct the data and build again.
+  4. If the dataset is paused or a version is pinned, remove `spec.paused`, `spec.version` or the pin in storage.
 DragnetDatasetVersionFails: |
   What to look at
 

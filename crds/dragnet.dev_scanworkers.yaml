@@ -140,6 +140,47 @@ spec:
                 x-kubernetes-validations:
                 - message: cores must be between 1 and 256
                   rule: self >= 1 && self <= 256
+              darkReads:
+                description: Candidates that may replace some of `datasets`. Changing a percentage restarts no pod, and takes about a minute.
+                items:
+                  description: A candidate source for a dataset, and the share of lookups that use it.
+                  properties:
+                    candidate:
+                      description: 'The candidate source: another BatchDataset in this namespace.'
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    compare:
+                      default: 0.0
+                      description: Percentage of looked-up keys that are also read from the other source and compared in the background.
+                      format: double
+                      maximum: 100.0
+                      minimum: 0.0
+                      type: number
+                    dataset:
+                      description: 'The current source: a BatchDataset that is listed in `datasets`. Corpora keep using this name.'
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    live:
+                      default: 0.0
+                      description: Percentage of keys that the candidate answers. Its values reach rules and stay in findings.
+                      format: double
+                      maximum: 100.0
+                      minimum: 0.0
+                      type: number
+                  required:
+                  - candidate
+                  - dataset
+                  type: object
+                  x-kubernetes-validations:
+                  - message: a candidate in darkReads must be another BatchDataset than its dataset
+                    rule: self.candidate != self.dataset
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - dataset
+                x-kubernetes-list-type: map
               datasets:
                 description: BatchDatasets in this namespace in which files can be looked up.
                 items:
@@ -457,6 +498,9 @@ spec:
                 - message: 'endpoint is unencrypted (http://); use https://, or set allowHttp: true'
                   rule: '!has(self.endpoint) || !self.endpoint.startsWith(''http://'') || (has(self.allowHttp) && self.allowHttp)'
             type: object
+            x-kubernetes-validations:
+            - message: each dataset in darkReads must also be listed in datasets
+              rule: '!has(self.darkReads) || self.darkReads.all(entry, has(self.datasets) && entry.dataset in self.datasets)'
           status:
             nullable: true
             properties:

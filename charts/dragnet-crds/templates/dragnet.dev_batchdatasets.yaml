@@ -188,8 +188,21 @@ spec:
                     x-kubernetes-validations:
                     - message: build.retries must be between 0 and 20
                       rule: self >= 0 && self <= 20
+                  schedule:
+                    description: |-
+                      Times at which to build again: a cron expression in UTC such as `30 2 * * *`, `@hourly`, `@daily`, `@weekly`,
+                      `@monthly`, or an interval such as `@every 6h`. A scheduled build is skipped if the source's files have not
+                      changed. Default: build only when `source` changes.
+                    maxLength: 256
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: build.schedule must be a cron expression with 5 fields such as '30 2 * * *', @hourly, @daily, @weekly, @monthly, or an interval such as '@every 6h'
+                      rule: self.matches('^(@(hourly|daily|weekly|monthly)|@every ([0-9]{1,6}[hms]){1,3}|[-0-9A-Za-z*/,]+( +[-0-9A-Za-z*/,]+){4})$')
                   scratch:
-                    description: 'Ephemeral volume for each build pod. It must hold all input rows and one shard. Default: the node''s disk.'
+                    description: |-
+                      Ephemeral volume for each build pod. It must hold one shard and all input rows, or only that shard's
+                      rows if the source is partitioned. Default: the node's disk.
                     nullable: true
                     properties:
                       size:
@@ -225,6 +238,20 @@ spec:
                 x-kubernetes-validations:
                 - message: 'keep must be between 2 and 100: the previous version is needed for going back to it'
                   rule: self >= 2 && self <= 100
+              maxAge:
+                description: |-
+                  Maximum age of the served version, after which the `Fresh` condition is false. Default: with `build.schedule`,
+                  the dataset is stale once 2 scheduled builds in a row have not led to a new served version. Without a schedule,
+                  it is never stale.
+                maxLength: 16
+                minLength: 2
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration such as 30s, 5m or 1h30m
+                  rule: self.matches('^([0-9]{1,6}h)?([0-9]{1,6}m)?([0-9]{1,6}s)?$')
+                - message: maxAge must be at least 10s
+                  rule: duration(self) >= duration('10s')
               paused:
                 default: false
                 description: Suspends reconciliation. The servers keep running.
@@ -535,6 +562,12 @@ spec:
                     - first
                     - last
                     type: string
+                  partitioned:
+                    description: |-
+                      Whether the source is a directory with a `_SUCCESS` marker and a `dragnet_shard=I` subdirectory per shard. Each
+                      build pod then reads only its own subdirectory. The source must be partitioned for the same `shards` and
+                      `prefix`.
+                    type: boolean
                   prefix:
                     description: Prefix that clients add to a key in lookups.
                     maxLength: 256
@@ -624,9 +657,11 @@ spec:
                 x-kubernetes-validations:
                 - message: a source may set either value (one column) or columns (combined into one JSON object), but not both
                   rule: '!has(self.value) || !has(self.columns)'
+                - message: a partitioned source has no row order, so onDuplicate must be error; remove duplicates in the job that writes the source
+                  rule: '!has(self.partitioned) || !self.partitioned || !has(self.onDuplicate) || self.onDuplicate == ''error'''
               version:
                 default: latest
-                description: 'Version to serve: `latest`, or a version name, which pins that version.'
+                description: 'Version to serve: `latest`, or a version name, which pins that version and overrides a pin in storage.'
                 maxLength: 128
                 minLength: 1
                 type: string
@@ -813,6 +848,9 @@ spec:
                   id:
                     description: Unique ID of this build, which distinguishes builds with the same input.
                     type: string
+                  ifChanged:
+                    description: Whether this is a scheduled build that does nothing if the source's files have not changed.
+                    type: boolean
                   input:
                     description: 'Digest of the build''s input: the source and the number of shards.'
                     type: string
@@ -823,13 +861,28 @@ spec:
                     description: '`Running`, `Succeeded` or `Failed`.'
                     type: string
                   progress:
-                    description: 'Human-readable progress: `3/4`, `finishing`, `done` or `failed`.'
+                    description: 'Human-readable progress: `3/4`, `finishing`, `done`, `unchanged` or `failed`.'
+                    type: string
+                  rolledBack:
+                    description: |-
+                      Version that was built from the same files and then rolled back. The build was skipped so that this version's
+                      data does not return.
+                    nullable: true
                     type: string
                   shardsDone:
                     default: 0
                     description: Number of completed shards.
                     format: int32
                     type: integer
+                  startTime:
+                    description: Time at which the build started.
+                    nullable: true
+                    type: string
+                  unchanged:
+                    description: |-
+                      Whether the build was skipped because the source's files had not changed. `version` is then the existing
+                      version.
+                    type: boolean
                   version:
                     description: Version that the build produced.
                     nullable: true
@@ -839,6 +892,10 @@ spec:
                 - job
                 - phase
                 type: object
+              builtTime:
+                description: Time at which the served version was built.
+                nullable: true
+                type: string
               bytes:
                 description: Size of the served version, in bytes.
                 format: int64
@@ -888,6 +945,10 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              nextBuildTime:
+                description: Time at which the next scheduled build is due.
+                nullable: true
+                type: string
               observedGeneration:
                 description: Generation of the spec that this status describes.
                 format: int64
@@ -1017,6 +1078,10 @@ spec:
                 type: string
               servingVersion:
                 description: Version that all servers should serve. During a rollout, this is the old version.
+                nullable: true
+                type: string
+              staleTime:
+                description: Time from which the served version is stale. See `spec.maxAge`.
                 nullable: true
                 type: string
               targetVersion:

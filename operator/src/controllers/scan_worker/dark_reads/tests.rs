@@ -1,4 +1,3 @@
-
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 
 use super::{

@@ -25,6 +25,11 @@ use crate::{cluster, machine};
 const MAX_SCAN_SLOWDOWN: f64 = 1.2;
 /// Maximum number of differing findings that are printed for each program and input.
 const MAX_DIFFERENCES_SHOWN: usize = 10;
+/// Rules that match many ordinary files. Malware rules match none, which would leave no findings to compare.
+const CONTROL_RULES: &str = r#"
+rule control_text { strings: $a = "opyright" condition: $a }
+rule control_size { condition: filesize > 0 and filesize % 16 == 0 }
+"#;
 
 /// The (rule, file) pairs that a command reported.
 pub(super) type Findings = BTreeSet<(String, String)>;
@@ -52,9 +57,11 @@ pub(super) struct Rounds {
     pub(super) findings: Vec<Findings>,
 }
 
+#[derive(Clone)]
 pub(super) struct WholeCommand {
     dragnet: PathBuf,
     rules: PathBuf,
+    control_rules: PathBuf,
     /// The parent of the cache directories.
     caches: PathBuf,
     rounds: u32,
@@ -84,7 +91,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
             continue;
         };
         println!("\nwhole command, {}", input.label);
-        let results = bench.measure(&sides, |side| bench.run_once(side, &input.path))?;
+        let results = bench.measure(&sides, |commands, side| commands.run_once(side, &input.path))?;
         let report = Report(compare(&input.label, kind, &results));
         print!("{report}");
         rows.extend(report.0);
@@ -103,28 +110,34 @@ impl WholeCommand {
         let count = concatenate::rules(options.rules.unwrap_or(&generated), dir, peers, &rules)?;
         println!("whole commands with {count} rules in one file, {}", format_cores(options.cores));
         let dragnet = cluster::binary_dir()?.join("dragnet");
-        Ok(Self { dragnet, rules, caches: dir.join("caches"), rounds: options.rounds, cores: options.cores })
+        let (control_rules, caches) = (dir.join("control.yar"), dir.join("caches"));
+        fs::write(&control_rules, CONTROL_RULES).context("failed to write the control rules")?;
+        Ok(Self { dragnet, rules, control_rules, caches, rounds: options.rounds, cores: options.cores })
     }
 
-    /// Runs the commands in turn until each has had its rounds or has used its time budget.
+    /// Runs the commands in turn until each has had its rounds or has used its time budget. The findings of a round
+    /// also include those of one untimed run with the control rules.
     ///
     /// In `sides`, an empty cache must precede the warm cache that it turns into.
     pub(super) fn measure(
         &self,
         sides: &[Side],
-        mut run_once: impl FnMut(Side) -> Result<(f64, Findings)>,
+        mut run_once: impl FnMut(&Self, Side) -> Result<(f64, Findings)>,
     ) -> Result<Vec<Rounds>> {
         let start = |side: &Side| Rounds { side: *side, seconds: Vec::new(), findings: Vec::new() };
         let mut results: Vec<_> = sides.iter().map(start).collect();
         for _ in 0..self.rounds {
             for rounds in results.iter_mut().filter(|rounds| rounds.seconds.iter().sum::<f64>() < TIME_BUDGET_SECONDS) {
-                let (seconds, findings) = self.pinned(|| run_once(rounds.side))?;
+                let (seconds, findings) = self.pinned(|| run_once(self, rounds.side))?;
                 rounds.seconds.push(seconds);
                 rounds.findings.push(findings);
             }
         }
-        for Rounds { side, seconds, .. } in &results {
+        let control = Self { rules: self.control_rules.clone(), ..self.clone() };
+        for Rounds { side, seconds, findings } in &mut results {
             println!("  {side}: {seconds:.2?} s");
+            let (_, controls) = run_once(&control, *side)?;
+            findings.iter_mut().for_each(|found| found.extend(controls.iter().cloned()));
         }
         Ok(results)
     }

@@ -50,11 +50,10 @@ pub(super) fn run(
         }
         let label = format!("archives, {kind} ({} MB)", bytes.div_ceil(1_000_000));
         println!("\n{label}");
-        let peer = Extractor { commands, input: &input, tmpfs, threads: options.cores };
         let mut extracted = BTreeSet::new();
-        let results = commands.measure(&SIDES, |side| {
+        let results = commands.measure(&SIDES, |commands, side| {
             if side == Side::Yara {
-                return peer.run_once(&mut extracted);
+                return Extractor { commands, input: &input, tmpfs, threads: options.cores }.run_once(&mut extracted);
             }
             let (seconds, printed) = run_timed(&mut commands.command(side, &input)?)?;
             Ok((seconds, parse_json(&printed, "/member/sha256")?))

@@ -13,7 +13,7 @@ use crate::{
     commands, first_steps,
     kubectl::plugin,
     render::Out,
-    report, yara,
+    report, signals, yara,
 };
 
 /// The exit code for a missing command, the same as for other usage errors.
@@ -56,7 +56,8 @@ pub fn run(bundle: &Bundle) -> ExitCode {
     };
     // One thread is enough, since the program mostly waits. The parent-death signal is also tied to the thread that
     // spawned a child, so that must be the main thread.
-    let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    let runtime = match builder.on_thread_start(signals::leave_to_main_thread).enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
             return report::print_error(&anyhow::Error::new(error).context("failed to start the async runtime"));

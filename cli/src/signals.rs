@@ -29,6 +29,15 @@ pub fn is_ignored(signal: Signal) -> bool {
     ignored.and_then(|ignored| u64::from_str_radix(ignored.trim(), 16).ok()).is_some_and(|ignored| ignored & bit != 0)
 }
 
+/// Blocks the termination signals in a background thread, so that only the main thread receives them.
+///
+/// Otherwise a thread that predates an [`Interrupt`], such as one that resolved a host name, would take the signal and
+/// end the process.
+pub(crate) fn leave_to_main_thread() {
+    // This cannot fail for valid signals.
+    let _ = SigSet::from_iter(TERMINATION_SIGNALS).thread_block();
+}
+
 /// A listener for SIGINT, SIGTERM and SIGHUP. It does not listen for SIGHUP if the process ignores that signal, as
 /// under `nohup`.
 pub struct StopSignals {
@@ -61,7 +70,7 @@ pub struct Interrupt {
 }
 
 impl Interrupt {
-    /// Blocks the signals. Must be called while the process has only one thread.
+    /// Blocks the signals. Any other thread must have called `leave_to_main_thread`.
     pub fn listen() -> Result<Self> {
         let signals: SigSet = TERMINATION_SIGNALS.into_iter().filter(|signal| !is_ignored(*signal)).collect();
         let listen = || {

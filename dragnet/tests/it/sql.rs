@@ -153,6 +153,7 @@ fn dot_commands_work_through_a_pipe() {
 fn ctrl_c_ends_the_query_and_not_the_shell() {
     let cluster = Cluster::start();
     let sql = cluster.command(&[]);
+    let addresses = sql.get_envs().find_map(|(name, value)| value.filter(|_| name == "DRAGNET_CLUSTER")).unwrap();
     let screen = tempfile::NamedTempFile::new().unwrap();
     // `script` gives the shell a terminal. Tests that run in the background inherit an ignored SIGINT.
     let mut terminal = Command::new("script")
@@ -160,6 +161,8 @@ fn ctrl_c_ends_the_query_and_not_the_shell() {
         .envs(sql.get_envs().filter_map(|(name, value)| Some((name, value?))))
         .envs([("SHELL", "/bin/sh"), ("TERM", "dumb")])
         .env("PROGRAM", sql.get_program())
+        // Resolving a host name starts a thread, which must not take the signal.
+        .env("DRAGNET_CLUSTER", addresses.to_string_lossy().replace("127.0.0.1", "localhost"))
         .stdin(Stdio::piped())
         .stdout(screen.reopen().unwrap())
         .spawn()

@@ -139,6 +139,7 @@ impl Command {
     /// Returns whether the command connects to a cluster.
     pub fn needs_cluster(&self) -> bool {
         match self {
+            Self::Rules(rules::Command::Explain(explain)) => !explain.is_local(),
             Self::Rules(command) => !matches!(command, rules::Command::Check { .. } | rules::Command::Examples { .. }),
             Self::Scan(scan) => scan.on_cluster,
             Self::Approval(_)
@@ -224,6 +225,13 @@ mod tests {
         };
         assert!(["1h", "1", "825", "825d"].into_iter().all(parses));
         assert!(!["0", "59m", "826", "826d", "70000", "soon"].into_iter().any(parses));
+    }
+
+    #[test]
+    fn explaining_local_rules_needs_no_cluster() {
+        let needs_cluster = |line: &str| Args::parse_from(line.split(' ')).command.needs_cluster();
+        assert!(!needs_cluster("dragnet rules explain --rules web.yar"));
+        assert!(needs_cluster("dragnet rules explain web"));
     }
 
     #[test]

@@ -39,6 +39,13 @@ pub struct Explain {
     options: Options,
 }
 
+impl Explain {
+    /// Returns whether the rules come from local files instead of a cluster.
+    pub(crate) fn is_local(&self) -> bool {
+        self.rules.is_some()
+    }
+}
+
 /// Rules and their measured costs.
 struct Explanation {
     units: Units,

@@ -290,7 +290,7 @@ impl<'a> Walker<'a> {
     fn open(&mut self, format: Format, bytes: &[u8]) -> Result {
         let (depth, limit) = (self.path.len(), self.options.limits.max_depth);
         if depth >= limit as usize {
-            self.problem(Fault::new(ArchiveProblem::DepthLimit, format!("more than {limit} levels")));
+            self.problem(Fault::new(ArchiveProblem::DepthLimit, format!("the maximum is {limit}")));
             return Ok(());
         }
         let result = panic::catch_unwind(AssertUnwindSafe(|| format.unpack(bytes, self)));

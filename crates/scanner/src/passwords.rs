@@ -31,7 +31,8 @@ pub enum PasswordsError {
 impl Passwords {
     /// Reads a file with one password per line, in UTF-8 or in UTF-16 with a byte order mark.
     ///
-    /// Empty lines are ignored. All other characters are part of a password, including spaces and `#`.
+    /// Empty lines are ignored. All other characters are part of a password, including spaces and `#`. A password
+    /// with whitespace around it is also tried without, because that is usually a typing mistake.
     pub fn read(path: &Path) -> Result<Self, PasswordsError> {
         let mut bytes = Vec::new();
         let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
@@ -40,7 +41,17 @@ impl Passwords {
         if bytes.len() as u64 > MAX_FILE_BYTES || passwords.0.len() > 1 + MAX_PASSWORDS {
             return Err(PasswordsError::TooMany { path: path.to_owned() });
         }
-        Ok(passwords)
+        Ok(passwords.with_trimmed())
+    }
+
+    fn with_trimmed(self) -> Self {
+        let listed = self.0.iter().map(Vec::as_slice);
+        Self::distinct(listed.clone().chain(listed.map(<[u8]>::trim_ascii)))
+    }
+
+    fn distinct<'a>(passwords: impl Iterator<Item = &'a [u8]>) -> Self {
+        let mut seen = BTreeSet::new();
+        Self(passwords.filter(|password| !password.is_empty() && seen.insert(*password)).map(<[u8]>::to_vec).collect())
     }
 
     fn parse(bytes: &[u8]) -> Self {
@@ -52,9 +63,7 @@ impl Passwords {
             [0xfe, 0xff, text @ ..] => from_utf16(text, u16::from_be_bytes),
             [0xef, 0xbb, 0xbf, text @ ..] | text => text.to_vec(),
         };
-        let lines = [DEFAULT_PASSWORD].into_iter().chain(text.split(|byte| matches!(byte, b'\r' | b'\n')));
-        let mut seen = BTreeSet::new();
-        Self(lines.filter(|line| !line.is_empty() && seen.insert(*line)).map(<[u8]>::to_vec).collect())
+        Self::distinct([DEFAULT_PASSWORD].into_iter().chain(text.split(|byte| matches!(byte, b'\r' | b'\n'))))
     }
 
     /// Returns the distinct passwords in the order in which they are tried.
@@ -87,6 +96,14 @@ mod tests {
         for saved in [text.into(), marked.clone().into_bytes(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             assert_eq!(Passwords::parse(&saved).as_slice(), ["infected", "päss word ", "#2"].map(str::as_bytes));
         }
+    }
+
+    #[test]
+    fn also_tries_passwords_without_surrounding_whitespace() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, "a b \n\tinfected\n").unwrap();
+        let expected = ["infected", "a b ", "\tinfected", "a b"].map(str::as_bytes);
+        assert_eq!(Passwords::read(file.path()).unwrap().as_slice(), expected);
     }
 
     #[test]

@@ -1,9 +1,22 @@
 //! Compiles the `.proto` files in pure Rust, so that the build does not need `protoc`.
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let services =
-        ["worker", "scan", "cluster", "raft", "tables", "on_demand", "retention", "receipts", "storage", "approvals"]
-            .map(|name| format!("proto/dragnet/v1/{name}.proto"));
+    let services = [
+        "worker",
+        "scan",
+        "cluster",
+        "raft",
+        "tables",
+        "on_demand",
+        "retention",
+        "receipts",
+        "storage",
+        "approvals",
+        "batch",
+        "cell",
+        "site",
+    ]
+    .map(|name| format!("proto/dragnet/v1/{name}.proto"));
     let descriptors = protox::compile(services, ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".dragnet.v1.RaftRequest")

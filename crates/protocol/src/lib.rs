@@ -34,6 +34,19 @@ pub const DOMAIN_METADATA: &str = "dragnet-domain";
 pub const CLUSTER_ID_METADATA: &str = "dragnet-cluster-id";
 pub const NODE_ID_METADATA: &str = "dragnet-node-id";
 
+/// Metadata key in the status of a cell that does not serve the tenant. Its value is the name of the cell that the tenant
+/// moved to, or [`MOVING`]. The call had no effect.
+pub const MOVED_METADATA: &str = "dragnet-moved";
+
+/// Value of [`MOVED_METADATA`] while no cell is known to serve the tenant. The caller should retry.
+pub const MOVING: &str = "-";
+
+/// Request metadata key for the caller on whose behalf a router makes a call.
+pub const CALLER_METADATA: &str = "dragnet-caller";
+
+/// Response metadata key for the comma-separated names of the cells whose tenants a merged result lacks.
+pub const MISSING_CELLS_METADATA: &str = "dragnet-missing-cells";
+
 /// Maximum message size in bytes. Fits a ruleset with sources of the maximum size, plus its units.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 

@@ -68,6 +68,11 @@ impl Queue {
         offered - answers.len()
     }
 
+    /// Returns whether no answer is queued or being compared.
+    pub(super) fn is_idle(&self) -> bool {
+        self.lock().bytes == 0
+    }
+
     /// Waits until the queue has a chunk.
     pub(super) async fn wait(&self) {
         while self.lock().chunks.is_empty() {
@@ -116,6 +121,10 @@ impl Chunk {
             entries.push(Entry { key_len: key.len(), value_len: value.map(<[u8]>::len), version: version.clone() });
         }
         Self { variants, data, entries }
+    }
+
+    pub(super) fn keys(&self) -> usize {
+        self.entries.len()
     }
 
     /// Returns each key with its answer.

@@ -141,6 +141,27 @@ async fn hung_candidate_fills_the_queue_without_delaying_lookups() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn candidate_that_is_down_is_only_probed_until_it_recovers() {
+    let (current, candidate) = (server_with(&["a", "1"]).await, server_with(&["a", "1"]).await);
+    candidate.signal(Signal::STOP);
+    let options = Options { deadline: Duration::from_secs(1), ..options() };
+    let client = Client::start(&current.address(), &candidate.address(), COMPARE_ALL, options);
+    client.lookup(&["a"]).await;
+    assert_eq!(client.counts_of(1).await, Counts { unavailable: 1, ..Counts::default() });
+
+    // All keys but the probe are counted at once, without being queued.
+    client.lookup(&["a"; 100]).await;
+    assert!(client.counts().unavailable >= 69, "{:?}", client.counts());
+    candidate.signal(Signal::CONT);
+    let before = client.counts_of(101).await;
+    client.lookup(&["a"]).await;
+    let before_recovery = client.counts_of(102).await;
+    assert!(before_recovery.equal > before.equal, "{before_recovery:?}");
+    client.lookup(&["a"; 100]).await;
+    assert_eq!(client.counts_of(202).await, Counts { equal: before_recovery.equal + 100, ..before_recovery });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn live_keys_do_not_fall_back_to_the_current_source() {
     let current = server_with(&["a", "1"]).await;
     let dead = format!("127.0.0.1:{}", free_port());

@@ -1,6 +1,6 @@
 //! The background task of one dataset, which reads queued keys from the other source and compares the answers.
 
-use std::{collections::HashMap, convert::Infallible, time::Duration};
+use std::{collections::HashMap, convert::Infallible, sync::atomic::Ordering, time::Duration};
 
 use futures::future::join;
 use tokio::{task::yield_now, time::sleep};
@@ -8,7 +8,7 @@ use tracing::{Instrument as _, info_span};
 
 use super::{BatchSize, Comparer, DarkRead};
 use crate::{
-    Lookup, Variants,
+    Lookup, Reason, Variants,
     dark::{
         Side,
         comparison::{Outcome, Reply},
@@ -32,7 +32,7 @@ impl DarkRead {
     }
 
     async fn compare_with(&self, side: Side) -> Infallible {
-        let Comparer { queue, client } = &self.comparers[side as usize];
+        let Comparer { queue, client, is_down } = &self.comparers[side as usize];
         let mut size = self.initial_batch;
         loop {
             let chunks = queue.take(size.keys());
@@ -43,6 +43,11 @@ impl DarkRead {
             }
             self.compare_chunks(side, client.as_ref(), &chunks, &mut size).await;
             queue.release(chunks);
+            if is_down.load(Ordering::Relaxed) {
+                let waiting = queue.take(usize::MAX);
+                self.count(Outcome::Unavailable, waiting.iter().map(Chunk::keys).sum());
+                queue.release(waiting);
+            }
         }
     }
 
@@ -60,6 +65,7 @@ impl DarkRead {
             let keys: Vec<&[u8]> = distinct.iter().map(|(key, ..)| *key).collect();
             let results = self.read(side, client, &keys, |index| distinct[index].2(keys[index])).await;
             size.update(&results);
+            self.comparers[side as usize].is_down.store(results.iter().all(is_server_failure), Ordering::Relaxed);
             let results: Vec<&Lookup> = positions.into_iter().map(|position| &results[position]).collect();
             let reread = match side {
                 Side::Candidate => self.reread_unversioned(batch, &results).await,
@@ -92,6 +98,13 @@ impl DarkRead {
         let results = self.read(Side::Current, client, &keys, |key| batch[indexes[key]].2(keys[key])).await;
         indexes.into_iter().zip(results).collect()
     }
+}
+
+fn is_server_failure(result: &Lookup) -> bool {
+    matches!(
+        result,
+        Lookup::Unavailable(Reason::CircuitOpen { .. } | Reason::TimedOut { .. } | Reason::Disconnected { .. })
+    )
 }
 
 /// Returns the distinct lookups of `batch`, and the position among them of each of its elements.

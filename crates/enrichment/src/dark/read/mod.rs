@@ -4,7 +4,10 @@ mod background;
 mod batch_size;
 
 use std::{
-    sync::{Mutex, PoisonError},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -21,6 +24,9 @@ use super::{
     queue::Queue,
 };
 use crate::{Answer, Error, Lookup, Options, Reason, Variants, dataset::Dataset, datasets::no_variants};
+
+/// Number of keys at a time with which comparisons probe a source that is down.
+const PROBE_KEYS: usize = 32;
 
 /// The dark reads of one dataset. Keys do not include a source's prefix.
 pub struct DarkRead {
@@ -39,6 +45,8 @@ pub struct DarkRead {
 struct Comparer {
     queue: Queue,
     client: Option<Dataset>,
+    /// Whether the source answered no key of the last batch. Lookups then skip the cost of queueing their answers.
+    is_down: AtomicBool,
 }
 
 impl DarkRead {
@@ -51,7 +59,7 @@ impl DarkRead {
         let comparer = |source: Option<_>| -> Result<_, Error> {
             // The state of these circuit breakers is not exported, because it does not affect lookups.
             let client = source.map(|source| Dataset::new(source, options, crate::Metrics::default())).transpose()?;
-            Ok(Comparer { queue: Queue::new(options.comparison_queue), client })
+            Ok(Comparer { queue: Queue::new(options.comparison_queue), client, is_down: AtomicBool::new(false) })
         };
         Ok(Self {
             name: candidate.name.clone(),
@@ -151,8 +159,12 @@ impl DarkRead {
         sample.extend(answers);
         let sampled = sample.len();
         sample.retain(|(_, lookup)| !matches!(lookup, Lookup::Unavailable(_)));
+        let Comparer { queue, is_down, .. } = &self.comparers[answered_by.other() as usize];
+        if is_down.load(Ordering::Relaxed) {
+            sample.truncate(if queue.is_idle() { PROBE_KEYS } else { 0 });
+        }
         self.count(Outcome::Unavailable, sampled - sample.len());
-        let dropped = self.comparers[answered_by.other() as usize].queue.push(sample, variants);
+        let dropped = queue.push(sample, variants);
         self.record_dropped(dropped as u64);
     }
 

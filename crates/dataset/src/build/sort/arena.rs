@@ -2,6 +2,9 @@
 
 use std::cmp::Ordering;
 
+/// Number of key bytes that sorting compares 8 at a time. Keys that are equal that far are compared whole.
+const MAX_RADIX_BYTES: usize = 128;
+
 /// A buffer of rows: one allocation for keys and values, and a separate array of entries to sort.
 #[derive(Debug, Default)]
 pub(super) struct Arena {
@@ -12,8 +15,8 @@ pub(super) struct Arena {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// The first 8 bytes of the key, which decide most comparisons without reading the key.
-    prefix: u64,
+    /// While sorting, the 8 bytes of the key that are being compared. Reading the key instead would miss the CPU's cache.
+    word: u64,
     offset: usize,
     row: u64,
     key_bytes: u32,
@@ -55,19 +58,12 @@ impl Arena {
         self.bytes.extend_from_slice(value);
         let length = |bytes: &[u8]| u32::try_from(bytes.len()).expect("values are at most 512 MiB");
         let (key_bytes, value_bytes) = (length(key), length(value));
-        self.entries.push(Entry { prefix: prefix(key), offset, row, key_bytes, value_bytes, shard });
+        self.entries.push(Entry { word: 0, offset, row, key_bytes, value_bytes, shard });
     }
 
     /// Sorts by shard, key and row number.
     pub(super) fn sort(&mut self) {
-        let bytes = &self.bytes;
-        self.entries.sort_unstable_by(|left, right| {
-            left.shard
-                .cmp(&right.shard)
-                .then(left.prefix.cmp(&right.prefix))
-                .then_with(|| left.key(bytes).cmp(right.key(bytes)))
-                .then(left.row.cmp(&right.row))
-        });
+        sort_from(&mut self.entries, &self.bytes, 0);
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = ArenaRow<'_>> {
@@ -84,6 +80,24 @@ impl Arena {
     pub(super) fn clear(&mut self) {
         self.bytes.clear();
         self.entries.clear();
+    }
+}
+
+/// Sorts entries whose keys are equal in their first `start` bytes, if padded with zeros.
+///
+/// Keys often share a long prefix, so this is a radix sort by words: each key is read once for each word that it needs.
+fn sort_from(entries: &mut [Entry], bytes: &[u8], start: usize) {
+    let has_more = entries.iter().any(|entry| entry.key_bytes as usize > start);
+    if start >= MAX_RADIX_BYTES || !has_more {
+        return entries.sort_unstable_by_key(|entry| (entry.shard, entry.key(bytes), entry.row));
+    }
+    for entry in entries.iter_mut() {
+        entry.word = prefix(entry.key(bytes).get(start..).unwrap_or_default());
+    }
+    entries.sort_unstable_by_key(|entry| (entry.shard, entry.word));
+    let ties = entries.chunk_by_mut(|left, right| (left.shard, left.word) == (right.shard, right.word));
+    for tied in ties.filter(|tied| tied.len() > 1) {
+        sort_from(tied, bytes, start + size_of::<u64>());
     }
 }
 
@@ -105,4 +119,26 @@ pub(super) fn prefix(key: &[u8]) -> u64 {
     let length = key.len().min(8);
     bytes[..length].copy_from_slice(&key[..length]);
     u64::from_be_bytes(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use testkit::Rng;
+
+    use super::*;
+
+    #[test]
+    fn sorts_keys_with_shared_prefixes_zeros_and_duplicates() {
+        let (mut rng, mut arena, mut expected) = (Rng::new(32), Arena::new(1 << 20), Vec::new());
+        for row in 0..5_000 {
+            let mut key = vec![b'k'; rng.pick(&[0, 7, 8, 20, MAX_RADIX_BYTES + 5])];
+            key.extend((0..rng.index(12)).map(|_| rng.pick(&[0, 0, 1, 255])));
+            let shard = rng.pick(&[0, 3]);
+            arena.push(shard, &key, b"value", row);
+            expected.push((shard, key, row));
+        }
+        arena.sort();
+        expected.sort();
+        assert_eq!(Vec::from_iter(arena.rows().map(|row| (row.shard, row.key.to_vec(), row.row))), expected);
+    }
 }

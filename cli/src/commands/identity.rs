@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail};
 use auth::{
     authority::{Authority, RotationStep},
     credentials::Credentials,
@@ -53,15 +53,15 @@ Rotating the CA takes two rounds, so that no peer sees a certificate that it doe
     /// Issue a certificate and write tls.crt, tls.key and ca.crt to a directory
     #[command(after_help = "\
 Roles: viewer (progress and receipts), analyst (also rules and findings), curator (also approves locations), admin \
-(also members and backups), worker, and member (an orchestrator). User certificates are for one tenant: --tenant, or \
-default. Other certificates are for all tenants unless there is a --tenant. Programs reload a new certificate from \
-the same directory without a restart.
+(also members and backups), worker, member (an orchestrator), and router (may act for any user). User certificates \
+are for one tenant: --tenant, or default. Other certificates are for all tenants unless there is a --tenant. Programs \
+reload a new certificate from the same directory without a restart.
 
 Examples:
   dragnet identity issue analyst ada --tenant red --ca ca --out ada
   dragnet identity issue member orchestrator-1 --ca ca --out /etc/dragnet/identity --valid-for 30d")]
     Issue {
-        /// Role: viewer, analyst, curator, admin, worker or member
+        /// Role: viewer, analyst, curator, admin, worker, member or router
         role: Role,
         /// Name of the user or program
         name: Name,
@@ -93,8 +93,11 @@ pub fn run(command: Command, tenant: Option<Tenant>, identity: Option<PathBuf>, 
         }
         Command::Ca { dir, domain: _, rotate: true } => rotate(&dir, out),
         Command::Issue { role, name, ca, out: dir, valid_for } => {
+            if role == Role::Router && tenant.is_some() {
+                bail!(UsageError("a router serves all tenants; remove --tenant and unset DRAGNET_TENANT".to_owned()));
+            }
             let authority = Authority::open(&ca)?;
-            let is_cluster_wide = matches!(role, Role::Admin | Role::Worker | Role::Member);
+            let is_cluster_wide = role == Role::Admin || role.is_program();
             let tenant = tenant.or_else(|| (!is_cluster_wide).then(Tenant::default));
             let identity = Identity { domain: authority.domain().clone(), tenant, role, name };
             authority.issue(&identity, Timestamp::now(), valid_for)?.write(&dir)?;

@@ -234,12 +234,13 @@ impl Authority {
         now: Timestamp,
         lifetime: SignedDuration,
     ) -> Result<String, Error> {
-        // Clients verify this name, so no other role can impersonate a member.
-        let names = if identity.role == Role::Member { vec![MEMBER_NAME.to_owned()] } else { Vec::new() };
+        // Clients verify this name, so users and workers cannot impersonate a server.
+        let is_server = matches!(identity.role, Role::Member | Role::Router);
+        let names = if is_server { vec![MEMBER_NAME.to_owned()] } else { Vec::new() };
         let mut params = params(names, identity.name.as_str(), now, lifetime)?;
         params.subject_alt_names.push(SanType::URI(identity.to_string().try_into()?));
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if identity.role == Role::Member {
+        if is_server {
             params.extended_key_usages.push(ExtendedKeyUsagePurpose::ServerAuth);
         }
         self.sign_params(key, params)

@@ -20,10 +20,13 @@ pub enum Role {
     Worker,
     /// An orchestrator.
     Member,
+    /// A router, which forwards the calls of users to a cell.
+    Router,
 }
 
 impl Role {
-    pub const ALL: [Self; 6] = [Self::Viewer, Self::Analyst, Self::Curator, Self::Admin, Self::Worker, Self::Member];
+    pub const ALL: [Self; 7] =
+        [Self::Viewer, Self::Analyst, Self::Curator, Self::Admin, Self::Worker, Self::Member, Self::Router];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -33,12 +36,13 @@ impl Role {
             Self::Admin => "admin",
             Self::Worker => "worker",
             Self::Member => "member",
+            Self::Router => "router",
         }
     }
 
     /// Returns whether this is the role of a Dragnet program and not of a person.
     pub fn is_program(self) -> bool {
-        matches!(self, Self::Worker | Self::Member)
+        matches!(self, Self::Worker | Self::Member | Self::Router)
     }
 }
 
@@ -68,7 +72,7 @@ pub struct Identity {
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Error {
-    #[error("unknown role {role:?}; expected viewer, analyst, curator, admin, worker or member")]
+    #[error("unknown role {role:?}; expected viewer, analyst, curator, admin, worker, member or router")]
     Role { role: String },
     #[error("invalid identity {uri:?}; expected spiffe://DOMAIN/ns/TENANT/ROLE/NAME or spiffe://DOMAIN/ROLE/NAME")]
     Malformed { uri: String },

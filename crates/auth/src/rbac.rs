@@ -3,15 +3,16 @@
 
 use crate::identity::{Identity, Role};
 
-use Role::{Admin, Analyst, Curator, Member, Viewer, Worker};
+use Role::{Admin, Analyst, Curator, Member, Router, Viewer, Worker};
 
-/// The access rule for one orchestrator RPC.
+/// The access rule for one RPC.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct RpcRule {
     /// The gRPC request path without the package, such as `Scan/ListHunts`.
     pub name: &'static str,
     pub roles: &'static [Role],
-    /// Whether the call affects all tenants. Users scoped to one tenant are denied, whatever their role.
+    /// Whether the call affects all tenants. Users scoped to one tenant are denied, whatever their role, and so
+    /// are calls that a router forwards.
     pub cluster_scoped: bool,
 }
 
@@ -69,6 +70,24 @@ pub const RPC_RULES: &[RpcRule] = &[
     cluster_scoped("Cluster/ListBackups", &[Admin]),
     cluster_scoped("Cluster/SetShare", &[Admin]),
     cluster_scoped("Cluster/ListShares", &[Admin]),
+    tenant_scoped("Batch/Write", ANALYST_ROLES),
+    tenant_scoped("Site/ListTenants", USER_ROLES),
+    cluster_scoped("Site/MoveTenant", &[Admin]),
+    cluster_scoped("Site/AbortMove", &[Admin]),
+    cluster_scoped("Site/PinTenant", &[Admin]),
+    cluster_scoped("Tenancies/ListTenancies", &[Admin, Router]),
+    cluster_scoped("Tenancies/ClaimTenant", &[Admin, Router]),
+    cluster_scoped("Tenancies/JoinSite", &[Admin]),
+    cluster_scoped("Tenancies/SetAllowedPrefixes", &[Admin]),
+    cluster_scoped("Tenancies/Advance", &[Admin]),
+    cluster_scoped("Tenancies/ExportState", &[Admin]),
+    cluster_scoped("Tenancies/ImportState", &[Admin]),
+    cluster_scoped("Tenancies/StatObjects", &[Admin]),
+    cluster_scoped("Tenancies/ListUnnamedObjects", &[Admin]),
+    cluster_scoped("Tenancies/ReadObjects", &[Admin]),
+    cluster_scoped("Tenancies/WriteObjects", &[Admin]),
+    cluster_scoped("Tenancies/MergePrefilterMisses", &[Admin]),
+    cluster_scoped("Tenancies/VerifyImport", &[Admin]),
     cluster_scoped("Worker/Work", &[Worker]),
     cluster_scoped("Raft/Append", &[Member]),
     cluster_scoped("Raft/StreamAppend", &[Member]),
@@ -88,21 +107,34 @@ pub enum Denied {
     Role { caller: Identity, call: &'static str, roles: String },
     #[error("{caller} belongs to one tenant, but {call} affects all tenants")]
     ClusterScoped { caller: Identity, call: &'static str },
+    #[error("{call} administers one cell, so a router cannot forward it; connect to the cell")]
+    Forwarded { call: &'static str },
 }
 
 /// Checks that `caller` may make the call at a gRPC `path`, such as `/dragnet.v1.Scan/ListHunts`.
 pub fn check(caller: &Identity, path: &str) -> Result<&'static RpcRule, Denied> {
-    let name = path.strip_prefix("/dragnet.v1.").unwrap_or(path);
-    let call = RPC_RULES.iter().find(|call| call.name == name);
-    let call = call.ok_or_else(|| Denied::UnknownRpc { name: name.chars().take(100).collect() })?;
+    let call = rule(path)?;
     if !call.roles.contains(&caller.role) {
         let roles: Vec<_> = call.roles.iter().map(|role| role.as_str()).collect();
         return Err(Denied::Role { caller: caller.clone(), call: call.name, roles: roles.join(" or ") });
     }
-    if call.cluster_scoped && caller.tenant.is_some() && !caller.role.is_program() {
+    if call.cluster_scoped && caller.tenant.is_some() && !matches!(caller.role, Worker | Member) {
         return Err(Denied::ClusterScoped { caller: caller.clone(), call: call.name });
     }
     Ok(call)
+}
+
+/// Checks that a router may forward the call at a gRPC `path`.
+pub fn check_forwarded(path: &str) -> Result<(), Denied> {
+    let call = rule(path)?;
+    if call.cluster_scoped { Err(Denied::Forwarded { call: call.name }) } else { Ok(()) }
+}
+
+/// Returns the rule for the call at a gRPC `path`.
+pub fn rule(path: &str) -> Result<&'static RpcRule, Denied> {
+    let name = path.strip_prefix("/dragnet.v1.").unwrap_or(path);
+    let call = RPC_RULES.iter().find(|call| call.name == name);
+    call.ok_or_else(|| Denied::UnknownRpc { name: name.chars().take(100).collect() })
 }
 
 #[cfg(test)]
@@ -115,12 +147,15 @@ mod tests {
     fn table_lists_every_rpc_exactly_once() {
         let protos = [
             include_str!("../../protocol/proto/dragnet/v1/approvals.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/batch.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/cell.proto"),
             include_str!("../../protocol/proto/dragnet/v1/cluster.proto"),
             include_str!("../../protocol/proto/dragnet/v1/on_demand.proto"),
             include_str!("../../protocol/proto/dragnet/v1/raft.proto"),
             include_str!("../../protocol/proto/dragnet/v1/receipts.proto"),
             include_str!("../../protocol/proto/dragnet/v1/retention.proto"),
             include_str!("../../protocol/proto/dragnet/v1/scan.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/site.proto"),
             include_str!("../../protocol/proto/dragnet/v1/storage.proto"),
             include_str!("../../protocol/proto/dragnet/v1/tables.proto"),
             include_str!("../../protocol/proto/dragnet/v1/worker.proto"),

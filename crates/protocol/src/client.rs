@@ -11,6 +11,7 @@ use tokio::{
 };
 use tonic::{Code, Status, metadata::MetadataValue, transport::Channel};
 
+pub use crate::cells::{Moved, missing_cells, moved, moved_hint, moving, set_missing_cells};
 use crate::{
     CLUSTER_ID_METADATA, FAILING_METADATA, FAILING_PERSISTENT, LEADER_METADATA, NODE_ID_METADATA, dialer::Dialer,
 };

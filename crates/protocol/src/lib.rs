@@ -3,6 +3,7 @@
 //! Packages are versioned, fields are never renumbered, and unknown fields are ignored. A missing message field causes
 //! an error that names the field.
 
+mod cells;
 pub mod client;
 mod codec;
 mod convert;

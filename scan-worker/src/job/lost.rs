@@ -33,7 +33,7 @@ impl Runner {
         }
         let verify = |channel| async move {
             let request =
-                v1::VerifySegmentRequest { tenant: String::new(), corpus_id: job.corpus.id.0, segment: job.ordinal.0 };
+                v1::VerifySegmentRequest { corpus_id: job.corpus.id.0, segment: job.ordinal.0, ..Default::default() };
             StorageClient::new(channel).verify_segment(request).await
         };
         if let Err(error) = self.leader.call(REPORT_TIMEOUT, verify).await {

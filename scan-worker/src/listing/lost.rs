@@ -44,7 +44,7 @@ impl Lister {
             return false; // a leader of an earlier release
         }
         let list = |channel| async move {
-            let request = v1::ListDamageRequest { tenant: String::new(), manifests_of_corpus: corpus.id.0 };
+            let request = v1::ListDamageRequest { manifests_of_corpus: corpus.id.0, ..Default::default() };
             let mut client = StorageClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
             Ok(client.list_damage(request).await?.into_inner().total)
         };

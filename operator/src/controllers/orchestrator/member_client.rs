@@ -80,8 +80,11 @@ impl MemberClient {
     /// Fails if another member responds: Kubernetes may keep listing a pod on a failed node for minutes, even after the
     /// pod's IP address has been reassigned.
     pub(crate) async fn status(&mut self, address: &str, brief: bool) -> Result<MemberReport, Status> {
-        let response =
-            self.client.status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief })).await?.into_inner();
+        let response = self
+            .client
+            .status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief, tenant: String::new() }))
+            .await?
+            .into_inner();
         if response.advertised_address != address {
             return Err(Status::not_found(format!("{} responded instead", response.advertised_address)));
         }
@@ -90,8 +93,11 @@ impl MemberClient {
 
     /// Fetches sessions and pending work from the leader.
     pub(crate) async fn load(&mut self) -> Result<Load, Status> {
-        let response =
-            self.client.status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief: false })).await?.into_inner();
+        let response = self
+            .client
+            .status(with_timeout(STATUS_TIMEOUT, v1::StatusRequest { brief: false, tenant: String::new() }))
+            .await?
+            .into_inner();
         let sessions = response.open_sessions.iter().map(|session| Session {
             worker: pod_name(&session.worker).to_owned(),
             leases: session.leases,

@@ -48,7 +48,7 @@ pub(crate) fn secrets(orchestrator: &crd::Orchestrator) -> Result<Vec<(&'static 
             Role::Admin => "dragnet-admin",
             Role::Curator => "dragnet-curator",
             Role::Analyst => "dragnet-analyst",
-            Role::Viewer | Role::Worker | Role::Member => "dragnet-viewer",
+            Role::Viewer | Role::Worker | Role::Member | Role::Router => "dragnet-viewer",
         };
         let identity = identity(&namespace, &orchestrator_name, role, name("shared"))?;
         Ok((secret, SecretEntry { key: orchestrator_name.clone(), subject: Subject::Identity(identity) }))

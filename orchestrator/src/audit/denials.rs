@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use auth::rbac::RPC_RULES;
+use auth::rbac;
 use axum::{
     extract::{Request, State},
     middleware::{self, Next},
@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use tonic::{Code, Status, service::Routes};
 
 use super::AuditLog;
-use crate::auth::{Caller, RequestContext};
+use crate::auth::Caller;
 
 /// Wraps `routes` so that denied calls are recorded.
 pub(crate) fn record_denials(audit: Arc<AuditLog>, routes: Routes) -> Routes {
@@ -21,17 +21,24 @@ pub(crate) fn record_denials(audit: Arc<AuditLog>, routes: Routes) -> Routes {
 }
 
 async fn observe(State(audit): State<Arc<AuditLog>>, request: Request, next: Next) -> Response {
-    let caller = request.extensions().get::<RequestContext>().map(|context| context.caller.clone());
     let uri = request.uri().clone();
     let response = next.run(request).await;
     // A call that fails before its first response message has its status in the headers.
-    if let Some((caller, status)) = caller.zip(Status::from_header_map(response.headers()))
-        && let Some(action) = denial(&caller, uri.path(), &status)
-        && audit.backlog().add_denial(action, Instant::now())
-    {
-        audit.has_backlog.notify_one();
+    if let Some((caller, status)) = response.extensions().get().zip(Status::from_header_map(response.headers())) {
+        audit.record_if_denied(caller, uri.path(), &status);
     }
     response
+}
+
+impl AuditLog {
+    /// Records the call at `path` if `status` reports that it was denied.
+    pub(crate) fn record_if_denied(&self, caller: &Caller, path: &str, status: &Status) {
+        if let Some(action) = denial(caller, path, status)
+            && self.backlog().add_denial(action, Instant::now())
+        {
+            self.has_backlog.notify_one();
+        }
+    }
 }
 
 fn denial(caller: &Caller, path: &str, status: &Status) -> Option<AuditAction> {
@@ -41,8 +48,7 @@ fn denial(caller: &Caller, path: &str, status: &Status) -> Option<AuditAction> {
         _ => return None,
     };
     // The caller chooses the path, so only known names are recorded.
-    let name = path.strip_prefix("/dragnet.v1.").unwrap_or(path);
-    let call = RPC_RULES.iter().find(|call| call.name == name).map_or("unknown", |call| call.name);
+    let call = rbac::rule(path).map_or("unknown", |call| call.name);
     // The record counts against the caller's own tenant, not against the one that it asked for.
     Some(AuditAction { tenant: caller.tenant().cloned(), ..caller.audit_action(call).with_denial(reason) })
 }

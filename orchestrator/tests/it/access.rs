@@ -66,14 +66,19 @@ impl TestCa {
 
 /// Calls an RPC with an empty message. An authorized caller gets a response or a validation error.
 async fn call(channel: Channel, name: &str) -> Result<(), Status> {
+    call_with(channel, name, Request::new(())).await
+}
+
+/// Like `call`, with the metadata of `request`.
+pub(crate) async fn call_with(channel: Channel, name: &str, request: Request<()>) -> Result<(), Status> {
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let path = PathAndQuery::try_from(format!("/dragnet.v1.{name}")).unwrap();
-    let result = client.server_streaming(Request::new(()), path, ProstCodec::<(), ()>::default()).await?;
+    let result = client.server_streaming(request, path, ProstCodec::<(), ()>::default()).await?;
     result.into_inner().message().await.map(|_| ())
 }
 
-fn is_authorized(result: &Result<(), Status>) -> bool {
+pub(crate) fn is_authorized(result: &Result<(), Status>) -> bool {
     !matches!(result, Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated))
 }
 
@@ -354,7 +359,7 @@ async fn cluster_migrates_from_open_to_strict_one_member_at_a_time() {
     }
     assert_eq!(cluster.corpora().await.len(), 3);
     let mut plaintext = ClusterClient::new(Dialer::default().channel(cluster.address(0)).unwrap());
-    let status = plaintext.status(v1::StatusRequest { brief: true }).await.unwrap_err();
+    let status = plaintext.status(v1::StatusRequest { brief: true, tenant: String::new() }).await.unwrap_err();
     assert_eq!(status.code(), Code::Unauthenticated);
 }
 

@@ -18,7 +18,8 @@ const UPGRADE: &str = "upgrade";
 /// If the audit log still records the creation of a corpus, that record determines the author. Otherwise a corpus is
 /// attributed to an analyst if its location is inside the location of an older corpus.
 pub(super) fn plan(state: &State) -> Option<Command> {
-    let unrecorded: Vec<_> = state.corpora().filter(|(id, _)| state.clearance(*id).is_none()).collect();
+    let unrecorded: Vec<_> =
+        state.corpora().filter(|(id, _)| state.clearance(*id).is_none() && state.is_corpus_writable(*id)).collect();
     if unrecorded.is_empty() {
         return None;
     }
@@ -55,9 +56,9 @@ fn audited_authors(state: &State) -> BTreeMap<CorpusId, Author> {
         let (Some(tenant), Ok(name)) = (action.tenant.clone(), action.about.parse()) else { continue };
         let id = state.corpus_id(&types::CorpusKey { tenant, name });
         let Some(id) = id.filter(|id| state.corpus(*id).is_some_and(|it| it.created_at == record.at)) else { continue };
-        authors.entry(id).or_insert_with(|| match action.caller.parse::<Identity>() {
-            Ok(Identity { role: Role::Analyst, .. }) => Author::Analyst,
-            Ok(_) | Err(_) => Author::Curator { name: action.caller.clone() },
+        authors.entry(id).or_insert_with(|| match admission::audited_identity(&action.caller) {
+            Some(Identity { role: Role::Analyst, .. }) => Author::Analyst,
+            Some(_) | None => Author::Curator { name: action.caller.clone() },
         });
     }
     authors

@@ -79,7 +79,9 @@ impl Approvals {
                 return Err(rejection_status(rejection));
             }
         }
-        let is_written = self.uses_approvals() && self.log_versions.is_readable(APPROVALS_FORMAT).await;
+        // A router can forward callers with roles to a cell that has no certificates itself.
+        let uses_approvals = caller.role().is_some() || self.uses_approvals();
+        let is_written = uses_approvals && self.log_versions.is_readable(APPROVALS_FORMAT).await;
         if is_written {
             self.adopt_corpora().await?;
             return Ok(Command::Approvals(command));

@@ -3,11 +3,10 @@
 use std::{
     fmt, io,
     pin::Pin,
-    sync::Arc,
     task::{Context, Poll},
 };
 
-use auth::{certificate::CertificateInfo, credentials::Stream};
+use auth::credentials::Stream;
 use futures::{
     FutureExt as _,
     future::{BoxFuture, Fuse},
@@ -18,54 +17,37 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     time::sleep,
 };
-use tonic::transport::server::Connected;
-use types::Name;
+use tonic::{Extensions, Status, transport::server::Connected};
 
-/// The result of authenticating a connection.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Caller {
-    /// Anonymous, with full access, because authentication is not required.
-    Anonymous,
-    /// An allowed local user, by name.
-    LocalUser(Arc<str>),
-    /// The identity in a valid client certificate.
-    Certified(Arc<CertificateInfo>),
-    /// Presented no certificate although one is required. Holds the cluster's trust domain.
-    MissingCertificate(Name),
-    /// Identified but rejected. Holds the error message.
-    Rejected(Arc<str>),
-}
+use crate::Caller;
 
 /// An open connection and its caller.
-pub(crate) struct Connection {
+pub struct Connection {
     stream: Stream,
-    caller: Caller,
-    permit: ConnectionPermit,
+    context: RequestContext,
     /// Resolves to a reason when the server must close the connection.
     closed: Fuse<BoxFuture<'static, &'static str>>,
 }
 
 /// Connection context attached to each request.
 #[derive(Clone, Debug)]
-pub(crate) struct RequestContext {
-    pub(crate) caller: Caller,
+pub struct RequestContext {
+    pub caller: Caller,
     pub(crate) permit: ConnectionPermit,
+    /// Whether the server accepts callers that it cannot identify.
+    pub(crate) allows_anonymous: bool,
 }
 
-impl Connection {
-    pub(super) fn new(stream: Stream, caller: Caller, permit: ConnectionPermit) -> Self {
-        let closed = close_reason(caller.expires_at(), permit.evicted()).boxed().fuse();
-        Self { stream, caller, permit, closed }
+impl RequestContext {
+    pub(crate) fn of(extensions: &Extensions) -> Result<&Self, Status> {
+        extensions.get().ok_or_else(|| Status::internal("the request has no connection context"))
     }
 }
 
-impl Caller {
-    /// Returns the expiry time of the caller's certificate, if any.
-    fn expires_at(&self) -> Option<Timestamp> {
-        match self {
-            Self::Certified(caller) => Some(caller.expires_at),
-            Self::Anonymous | Self::LocalUser(_) | Self::MissingCertificate(_) | Self::Rejected(_) => None,
-        }
+impl Connection {
+    pub(crate) fn new(stream: Stream, context: RequestContext) -> Self {
+        let closed = close_reason(context.caller.expires_at(), context.permit.evicted()).boxed().fuse();
+        Self { stream, context, closed }
     }
 }
 
@@ -87,7 +69,7 @@ async fn close_reason(expires_at: Option<Timestamp>, evicted: impl Future<Output
 
 impl fmt::Debug for Connection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("Connection").field("caller", &self.caller).finish_non_exhaustive()
+        formatter.debug_struct("Connection").field("caller", &self.context.caller).finish_non_exhaustive()
     }
 }
 
@@ -95,7 +77,7 @@ impl Connected for Connection {
     type ConnectInfo = RequestContext;
 
     fn connect_info(&self) -> RequestContext {
-        RequestContext { caller: self.caller.clone(), permit: self.permit.clone() }
+        self.context.clone()
     }
 }
 

@@ -1,0 +1,144 @@
+//! Middleware that authorizes every call before it reaches a service.
+
+use std::{
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+};
+
+use auth::rbac::{self, Denied};
+use axum::{
+    body::Body,
+    extract::{Request, State},
+    http::HeaderMap,
+    middleware::{self, Next},
+    response::Response,
+};
+use hyper::body::{Bytes, Frame, SizeHint};
+use protocol::{CALLER_METADATA, DOMAIN_METADATA};
+use service::RequestGuard;
+use tonic::{Status, service::Routes};
+use types::Name;
+
+use crate::{Caller, Forwarding, RequestContext, limits::Limits};
+
+/// Error message for a caller without a certificate.
+const NO_CERTIFICATE: &str = "this cluster requires a client certificate: set DRAGNET_IDENTITY or --identity to its \
+ directory; on Kubernetes, get one with `dragnet login`, and elsewhere ask an administrator \
+ to run `dragnet identity issue`";
+
+/// Wraps `routes` with authorization and request limits. The extensions of each response hold the request's [`Caller`].
+pub fn authorize(routes: Routes, forwarding: Forwarding) -> Routes {
+    let layer = middleware::from_fn_with_state((forwarding, Arc::new(Limits::new())), middleware);
+    Routes::from(routes.into_axum_router().layer(layer))
+}
+
+async fn middleware(
+    State((forwarding, limits)): State<(Forwarding, Arc<Limits>)>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let mut context = match RequestContext::of(request.extensions()) {
+        Ok(context) => context.clone(),
+        Err(status) => return status.into_http(),
+    };
+    let response = match resolve_caller(&context, request.headers(), forwarding) {
+        Ok(caller) => {
+            context.caller = caller;
+            run(&context, &limits, request, next).await
+        }
+        Err(status) => Err(status),
+    };
+    let mut response = response.unwrap_or_else(Status::into_http);
+    response.extensions_mut().insert(context.caller);
+    response
+}
+
+async fn run(context: &RequestContext, limits: &Limits, mut request: Request, next: Next) -> Result<Response, Status> {
+    check_permission(&context.caller, request.uri().path())?;
+    let guard = context.permit.start_request();
+    request.extensions_mut().insert(context.clone());
+    let (request, _body_permit) = limits.buffer_request(request).await?;
+    Ok(next.run(request).await.map(|body| Body::new(GuardedBody { body, _guard: guard })))
+}
+
+/// Returns the user on whose behalf the request is made, or else the connection's own caller.
+fn resolve_caller(context: &RequestContext, headers: &HeaderMap, forwarding: Forwarding) -> Result<Caller, Status> {
+    let mut values = headers.get_all(CALLER_METADATA).iter();
+    let Some(value) = values.next() else { return Ok(context.caller.clone()) };
+    check_authenticated(&context.caller)?;
+    if forwarding == Forwarding::Refused {
+        return Err(Status::permission_denied(format!(
+            "only cells accept {CALLER_METADATA}; send the call without it"
+        )));
+    }
+    if values.next().is_some() {
+        return Err(Status::permission_denied(format!("the request has more than one {CALLER_METADATA}")));
+    }
+    context.caller.on_behalf_of(value.as_bytes(), context.allows_anonymous)
+}
+
+fn check_authenticated(caller: &Caller) -> Result<(), Status> {
+    match caller {
+        Caller::Anonymous | Caller::LocalUser(_) | Caller::Certified(_) | Caller::Forwarded(_) => Ok(()),
+        Caller::MissingCertificate(domain) => Err(no_certificate(domain)),
+        Caller::Rejected(reason) => Err(Status::permission_denied(&**reason)),
+    }
+}
+
+/// Checks that `caller` may make the call at `path`.
+pub(crate) fn check_permission(caller: &Caller, path: &str) -> Result<(), Status> {
+    check_authenticated(caller)?;
+    if let Some(identity) = caller.identity() {
+        rbac::check(identity, path).map_err(|denied| denial_status(&denied))?;
+    }
+    if matches!(caller, Caller::Forwarded(_)) {
+        rbac::check_forwarded(path).map_err(|denied| denial_status(&denied))?;
+    }
+    Ok(())
+}
+
+fn denial_status(denied: &Denied) -> Status {
+    match denied {
+        // A newer client may call a method that this member does not have.
+        Denied::UnknownRpc { .. } => Status::unimplemented(denied.to_string()),
+        Denied::Role { .. } | Denied::ClusterScoped { .. } | Denied::Forwarded { .. } => {
+            Status::permission_denied(denied.to_string())
+        }
+    }
+}
+
+/// Returns the status for a missing certificate. Its metadata tells the client the required trust domain.
+fn no_certificate(domain: &Name) -> Status {
+    let mut status = Status::unauthenticated(NO_CERTIFICATE);
+    if let Ok(domain) = domain.as_str().parse() {
+        status.metadata_mut().insert(DOMAIN_METADATA, domain);
+    }
+    status
+}
+
+/// A response body that keeps its connection marked as busy until it is dropped. A stream may last for days.
+struct GuardedBody {
+    body: Body,
+    _guard: RequestGuard,
+}
+
+impl hyper::body::Body for GuardedBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        Pin::new(&mut self.body).poll_frame(context)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}

@@ -1,0 +1,130 @@
+//! Enforces size and time limits on request bodies before they reach a service.
+
+use std::time::Duration;
+
+use axum::{
+    body::{Body, to_bytes},
+    extract::Request,
+};
+use bytes::{Bytes, BytesMut};
+use futures::TryStreamExt as _;
+use protocol::MAX_MESSAGE_BYTES;
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time::timeout,
+};
+use tonic::Status;
+
+/// Maximum size of an ordinary request. A corpus with the maximum number of patterns takes about 40 KiB.
+const MAX_REQUEST_BYTES: usize = 1 << 20;
+/// Maximum size of a request that is buffered without a permit.
+const UNMETERED_BYTES: usize = 64 << 10;
+/// Limits concurrent requests that are larger than that, which bounds their total size at 256 MiB.
+const MAX_LARGE_REQUESTS: usize = 256;
+/// Maximum size of a ruleset push, including gRPC's 5-byte message header.
+const MAX_PUSH_BYTES: usize = MAX_MESSAGE_BYTES + 5;
+/// Limits concurrent ruleset pushes, which bounds their memory at 4 x 64 MiB.
+const MAX_PUSHES: usize = 4;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// Timeout for receiving a ruleset push. Allows 64 MiB at 10 Mbit/s.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Prefixes of the calls that are not buffered. They are streams or carry a tenant's state, and have their own
+/// per-message limits.
+const UNBUFFERED: [&str; 4] =
+    ["/dragnet.v1.Raft/", "/dragnet.v1.Worker/", "/dragnet.v1.OnDemand/", "/dragnet.v1.Tenancies/"];
+/// The calls that can carry rulesets.
+const PUSHES: [&str; 2] = ["/dragnet.v1.Scan/PutRuleset", "/dragnet.v1.Batch/Write"];
+
+/// The memory budget for the request bodies of one server.
+pub(crate) struct Limits {
+    large_requests: Semaphore,
+    pushes: Semaphore,
+}
+
+impl Limits {
+    pub(crate) fn new() -> Self {
+        Self { large_requests: Semaphore::new(MAX_LARGE_REQUESTS), pushes: Semaphore::new(MAX_PUSHES) }
+    }
+
+    /// Buffers the whole request. The permit must be held for as long as the body is in memory.
+    pub(crate) async fn buffer_request(
+        &self,
+        request: Request,
+    ) -> Result<(Request, Option<SemaphorePermit<'_>>), Status> {
+        let path = request.uri().path();
+        if UNBUFFERED.iter().any(|service| path.starts_with(service)) {
+            return Ok((request, None));
+        }
+        let is_push = PUSHES.contains(&path);
+        let (head, body) = request.into_parts();
+        let (body, permit) = if is_push {
+            let permit = acquire(&self.pushes).await?;
+            let read = with_timeout(PUSH_TIMEOUT, async {
+                to_bytes(body, MAX_PUSH_BYTES).await.map_err(|_| too_large(MAX_PUSH_BYTES))
+            });
+            (read.await?, Some(permit))
+        } else {
+            with_timeout(REQUEST_TIMEOUT, self.read_ordinary(body)).await?
+        };
+        Ok((Request::from_parts(head, Body::from(body)), permit))
+    }
+
+    async fn read_ordinary(&self, body: Body) -> Result<(Bytes, Option<SemaphorePermit<'_>>), Status> {
+        let (mut buffer, mut permit, mut chunks) = (BytesMut::new(), None, body.into_data_stream());
+        while let Some(chunk) = chunks.try_next().await.map_err(|error| Status::cancelled(error.to_string()))? {
+            let bytes = buffer.len() + chunk.len();
+            if bytes > MAX_REQUEST_BYTES {
+                return Err(too_large(MAX_REQUEST_BYTES));
+            }
+            if bytes > UNMETERED_BYTES && permit.is_none() {
+                permit = Some(acquire(&self.large_requests).await?);
+            }
+            buffer.extend_from_slice(&chunk);
+        }
+        Ok((buffer.freeze(), permit))
+    }
+}
+
+async fn acquire(permits: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {
+    permits.acquire().await.map_err(|closed| Status::internal(closed.to_string()))
+}
+
+async fn with_timeout<T>(time_limit: Duration, reading: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+    let timed_out = |_| Status::deadline_exceeded(format!("timed out receiving the request after {time_limit:?}"));
+    timeout(time_limit, reading).await.map_err(timed_out)?
+}
+
+fn too_large(limit: usize) -> Status {
+    Status::out_of_range(format!("the request exceeds the limit of {limit} bytes for this call"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    async fn size_of(path: &str, bytes: usize) -> Result<usize, Status> {
+        let request = Request::builder().uri(path).body(Body::from(vec![0; bytes])).unwrap();
+        let (request, _) = Limits::new().buffer_request(request).await?;
+        Ok(to_bytes(request.into_body(), usize::MAX).await.unwrap().len())
+    }
+
+    #[tokio::test]
+    async fn only_pushes_and_streams_may_exceed_the_size_limit() {
+        let refused = size_of("/dragnet.v1.Scan/ListHunts", MAX_REQUEST_BYTES + 1).await.unwrap_err();
+        assert_eq!(refused.code(), tonic::Code::OutOfRange);
+        for path in ["/dragnet.v1.Scan/PutRuleset", "/dragnet.v1.Batch/Write", "/dragnet.v1.Raft/Append"] {
+            assert_eq!(size_of(path, MAX_REQUEST_BYTES + 1).await.unwrap(), MAX_REQUEST_BYTES + 1, "{path}");
+        }
+        assert!(size_of("/dragnet.v1.Scan/PutRuleset", MAX_PUSH_BYTES + 1).await.is_err());
+    }
+
+    #[tokio::test]
+    async fn stalled_request_times_out() {
+        let body = Body::from_stream(futures::stream::pending::<Result<Vec<u8>, std::io::Error>>());
+        assert_eq!(
+            with_timeout(Duration::from_millis(1), Limits::new().read_ordinary(body)).await.unwrap_err().code(),
+            tonic::Code::DeadlineExceeded
+        );
+    }
+}

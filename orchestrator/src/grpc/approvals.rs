@@ -7,7 +7,7 @@ use scheduling::{ApprovalCommand, AuditAction, Clearance, Command, State};
 use tonic::{Request, Response, Status};
 use types::Tenant;
 
-use super::scan::{check_url, matches_tenant};
+use super::{gate, scan::check_url};
 use crate::{auth::admit, node::Node};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -18,6 +18,7 @@ impl approvals_server::Approvals for Service {
         let (caller, v1::ApproveRequest { tenant, url }) = admit(request)?;
         let tenant = parse_tenant(&tenant)?;
         check_url(&self.0, &url)?;
+        gate::ensure_writable(&self.0, &tenant).await?;
         self.0.approvals.adopt_corpora().await?;
         let action = about_location(caller.audit_action("Approvals/Approve"), &tenant, &url);
         let command = ApprovalCommand::Approve { tenant, url, by: action.caller.clone() };
@@ -28,6 +29,7 @@ impl approvals_server::Approvals for Service {
     async fn revoke(&self, request: Request<v1::RevokeRequest>) -> Result<Response<v1::RevokeResponse>, Status> {
         let (caller, v1::RevokeRequest { tenant, url }) = admit(request)?;
         let tenant = parse_tenant(&tenant)?;
+        gate::ensure_writable(&self.0, &tenant).await?;
         self.0.approvals.adopt_corpora().await?;
         let action = about_location(caller.audit_action("Approvals/Revoke"), &tenant, &url);
         let command = ApprovalCommand::Revoke { tenant: tenant.clone(), url: url.clone() };
@@ -42,9 +44,9 @@ impl approvals_server::Approvals for Service {
     ) -> Result<Response<v1::ListApprovalsResponse>, Status> {
         let (_, v1::ListApprovalsRequest { tenant }) = admit(request)?;
         self.0.replica.ensure_leader().await?;
-        Ok(Response::new(v1::ListApprovalsResponse {
-            approvals: approvals(&self.0.approvals.state_with_authors(), &tenant),
-        }))
+        let state = self.0.approvals.state_with_authors();
+        gate::check_read(&state, &tenant)?;
+        Ok(Response::new(v1::ListApprovalsResponse { approvals: approvals(&state, &tenant) }))
     }
 }
 
@@ -63,7 +65,7 @@ fn approvals(state: &State, tenant: &str) -> Vec<v1::Approval> {
             used_by.entry((&corpus.key.tenant, url)).or_default().push(corpus.key.name.to_string());
         }
     }
-    let wanted = state.approvals().filter(|(key, _)| matches_tenant(tenant, &key.tenant.0));
+    let wanted = state.approvals().filter(|(key, _)| gate::is_listed(state, tenant, &key.tenant));
     let messages = wanted.map(|(key, approval)| v1::Approval {
         tenant: key.tenant.to_string(),
         url: key.url.clone(),

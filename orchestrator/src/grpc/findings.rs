@@ -13,7 +13,9 @@ use scheduling::State;
 use store::Store;
 use tokio::{sync::Semaphore, time::timeout};
 use tonic::Status;
-use types::{CorpusId, LeaseId, RulesetId, RulesetVersion, SegmentOrdinal};
+use types::{LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal};
+
+use super::{gate, lookup};
 
 /// Chunk size. Far below the message limit, but large enough to amortize the round trip to storage.
 const CHUNK_BYTES: u64 = 256 << 10;
@@ -23,21 +25,33 @@ static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// Timeout for one storage request. Healthy storage needs a fraction of it.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Returns the storage key of a findings object, if the object is current.
-pub(super) fn key(state: &State, request: v1::ReadFindingsRequest) -> Result<String, Status> {
-    let v1::ReadFindingsRequest { tenant, corpus_id, ruleset_id, segment, object } = request;
+/// A current findings object.
+pub(super) struct Object {
+    /// Its key in the storage.
+    pub(super) key: String,
+    pub(super) ruleset: RulesetKey,
+    pub(super) corpus: Name,
+}
+
+/// Returns the findings object that `request` identifies, if the object is current.
+pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Object, Status> {
+    let v1::ReadFindingsRequest { tenant, corpus, ruleset, corpus_id, ruleset_id, segment, object } = request;
+    gate::check_read(state, &tenant)?;
     let object = object.ok_or_else(ConvertError::missing("object"))?;
     let lease: LeaseId = object.lease.ok_or_else(ConvertError::missing("lease"))?.into();
     let (version, segment) = (RulesetVersion(object.version), SegmentOrdinal(segment));
-    let (corpus_id, ruleset_id) = (CorpusId(corpus_id), RulesetId(ruleset_id));
-    let lookup = || {
+    let corpus_id = lookup::corpus(state, &tenant, &corpus, corpus_id)?;
+    let ruleset_id = lookup::ruleset(state, &tenant, &ruleset, ruleset_id)?;
+    let current = corpus_id.zip(ruleset_id).and_then(|(corpus_id, ruleset_id)| {
         let (corpus, ruleset) = (&state.corpus(corpus_id)?.key, &state.ruleset(ruleset_id)?.key);
         let found = state.coverage(corpus_id, ruleset_id)?.findings_of(segment)?;
-        let is_current = (found.version, found.lease) == (version, lease);
-        let is_visible = corpus.tenant == ruleset.tenant && (tenant.is_empty() || tenant == corpus.tenant.0.as_str());
-        (is_current && is_visible).then(|| store::keys::findings(ruleset, version, corpus, segment, lease))
-    };
-    lookup()
+        ((found.version, found.lease) == (version, lease) && corpus.tenant == ruleset.tenant).then(|| Object {
+            key: store::keys::findings(ruleset, version, corpus, segment, lease),
+            ruleset: ruleset.clone(),
+            corpus: corpus.name.clone(),
+        })
+    });
+    current
         .ok_or_else(|| Status::not_found("these findings do not exist or have been replaced; list the findings again"))
 }
 

@@ -2,17 +2,22 @@
 
 mod approvals;
 mod archive_setting;
+mod batch;
 mod cluster;
 mod findings;
+mod gate;
+mod lookup;
 mod on_demand;
 mod raft;
 mod receipts;
 mod retention;
 mod ruleset;
 mod scan;
+mod segments;
 mod server;
 mod storage;
 mod tables;
+mod tenancies;
 mod views;
 mod worker;
 

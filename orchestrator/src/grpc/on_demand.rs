@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use types::{ArchiveLimits, Digest, Name, Tenant};
 
-use super::{first_message, worker::identify};
+use super::{first_message, gate, worker::identify};
 use crate::{
     auth::admit,
     leader::{
@@ -57,12 +57,15 @@ impl on_demand_server::OnDemand for Service {
         if header.tenant.is_empty() {
             header.tenant = Tenant::default().to_string();
         }
+        let (_, state) = self.0.replica.view.freeze();
+        gate::check_read(&state, &header.tenant)?;
         if !matches!(header.file, Some(scan_file_wish::File::Sent(_))) {
             self.0.read_audit.record_read(caller.audit_action("OnDemand/ScanFile"), &header.tenant, "", "").await?;
         }
         let tenant = header.tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
         let requests_archives = header.archives.is_some_and(|setting| setting.enabled);
-        let order = self.0.replica.view.read(|state| build_order(state, &tenant, header, &self.0.storage.store))?;
+        let order = build_order(&state, &tenant, header, &self.0.storage.store)?;
+        drop(state); // the scan may take minutes
         let with_archives = order.corpora.iter().filter(|corpus| corpus.archives.is_some());
         let with_archives: Vec<_> =
             with_archives.filter_map(|corpus| Some(corpus.key.as_ref()?.name.clone())).collect();

@@ -21,7 +21,10 @@ use tokio::{sync::Semaphore, time::timeout};
 use tonic::{Request, Response, Status};
 use types::LeaseId;
 
-use super::views::{self, HuntFilter, ResultId};
+use super::{
+    gate,
+    views::{self, HuntFilter, ResultId},
+};
 use crate::{auth::admit, node::Node};
 
 /// Maximum size of one segment's list of rule failures (gaps), about 150,000 entries. A longer list is truncated and
@@ -45,7 +48,7 @@ impl receipts_server::Receipts for Service {
         request: Request<v1::ReadExceptionsRequest>,
     ) -> Result<Response<Self::ReadExceptionsStream>, Status> {
         let (caller, v1::ReadExceptionsRequest { tenant, ruleset, corpus, with_gaps }) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let gaps_withheld = with_gaps && caller.role() == Some(Role::Viewer);
         let with_gaps = with_gaps && !gaps_withheld;
         if with_gaps {
@@ -54,7 +57,6 @@ impl receipts_server::Receipts for Service {
                 .record_read(caller.audit_action("Receipts/ReadExceptions"), &tenant, &ruleset, &corpus)
                 .await?;
         }
-        let (_, state) = self.0.replica.view.freeze();
         let filter = HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus };
         let mut results = filter.with_exceptions(&state);
         if with_gaps {

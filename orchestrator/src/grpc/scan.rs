@@ -12,9 +12,9 @@ use protocol::{
 use scheduling::{Command, Event, Priority, RescanScope, RulesetState, location};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
-use types::{CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetId, RulesetKey, SegmentOrdinal, Timestamp};
+use types::{CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, Timestamp};
 
-use super::{archive_setting, findings, ruleset, views};
+use super::{archive_setting, findings, gate, ruleset, segments, views};
 use crate::{audit, auth::admit, maintenance::rescan, node::Node, storage::artifacts};
 
 /// Default size limit of a corpus. Larger files get the outcome `too_large`.
@@ -27,8 +27,6 @@ const DEFAULT_LISTING_INTERVAL_MS: u64 = 5_000;
 const MIN_LISTING_INTERVAL_MS: u64 = 100;
 const DEFAULT_WATCH_INTERVAL: Duration = Duration::from_millis(250);
 const DAY_MS: u64 = 86_400_000;
-/// Maximum number of segments per stream message.
-const SEGMENTS_PER_MESSAGE: usize = 1_000;
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
 
@@ -70,7 +68,10 @@ impl scan_server::Scan for Service {
         }
         // The setting that a corpus keeps must not be read from an outdated state.
         self.0.replica.ensure_leader().await?;
-        let before = self.0.replica.view.read(|state| Some(state.corpus(state.corpus_id(&key)?)?.spec.clone()));
+        let before = self.0.replica.view.read(|state| {
+            let spec = || Some(state.corpus(state.corpus_id(&key)?)?.spec.clone());
+            gate::check_write(state, &key.tenant).map(|()| spec())
+        })?;
         let archives = archive_setting::resolve(&self.0.log_versions, archives, before.as_ref()).await?;
         let or = |value: u64, default: u64| if value == 0 { default } else { value };
         let spec = CorpusSpec {
@@ -108,6 +109,7 @@ impl scan_server::Scan for Service {
     ) -> Result<Response<v1::DeleteCorpusResponse>, Status> {
         let (caller, request) = admit(request)?;
         let key = CorpusKey::try_from(request.key.ok_or_else(ConvertError::missing("key"))?)?;
+        gate::ensure_writable(&self.0, &key.tenant).await?;
         let action = caller.audit_action("Scan/DeleteCorpus").about(&key.tenant, &key.name);
         let command = self.0.approvals.delete_corpus_command(&caller, key).await?;
         let events = self.0.proposer.propose(command, Some(action)).await?;
@@ -120,11 +122,9 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListCorporaRequest>,
     ) -> Result<Response<v1::ListCorporaResponse>, Status> {
         let (_, v1::ListCorporaRequest { tenant }) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
-        let corpora = self.0.replica.view.read(|state| {
-            let corpora = state.corpora().filter(|(_, corpus)| matches_tenant(&tenant, &corpus.key.tenant.0));
-            corpora.map(|(id, corpus)| views::corpus(id, corpus, &self.0.dataset_warnings)).collect()
-        });
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let corpora = state.corpora().filter(|(_, corpus)| gate::is_listed(&state, &tenant, &corpus.key.tenant));
+        let corpora = corpora.map(|(id, corpus)| views::corpus(id, corpus, &self.0.dataset_warnings)).collect();
         Ok(Response::new(v1::ListCorporaResponse { corpora }))
     }
 
@@ -132,46 +132,14 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ListSegmentsRequest>,
     ) -> Result<Response<Self::ListSegmentsStream>, Status> {
-        let (caller, v1::ListSegmentsRequest { corpus_id, from_ordinal, omit_gone, mut scanned_of }) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
-        let (_, state) = self.0.replica.view.freeze();
-        let corpus = state.corpus(CorpusId(corpus_id));
-        // Report another tenant's corpus as not found, so that its existence does not leak.
-        let corpus = corpus.filter(|corpus| caller.check_tenant(corpus.key.tenant.0.as_str()).is_ok());
-        let corpus = corpus.ok_or_else(|| Status::not_found("there is no such corpus"))?;
-        let segments: Vec<_> = (from_ordinal..corpus.next_ordinal().0)
-            .filter_map(|ordinal| {
-                let ordinal = SegmentOrdinal(ordinal);
-                Some(v1::Segment::new(ordinal, corpus.segment(ordinal)?))
-            })
-            .collect();
-        let gone: Vec<_> = corpus
-            .gone()
-            .take_while(|_| !omit_gone)
-            .map(|(ordinal, files)| v1::SegmentFiles { ordinal: ordinal.0, files: files.iter().collect() })
-            .collect();
-        let segments = segments
-            .chunks(SEGMENTS_PER_MESSAGE)
-            .map(|chunk| v1::ListSegmentsResponse { segments: chunk.to_vec(), ..Default::default() })
-            .collect::<Vec<_>>();
-        let gone = gone
-            .chunks(SEGMENTS_PER_MESSAGE)
-            .map(|chunk| v1::ListSegmentsResponse { gone: chunk.to_vec(), ..Default::default() })
-            .collect::<Vec<_>>();
-        scanned_of.sort_unstable();
-        scanned_of.dedup();
-        let scanned = scanned_of.into_iter().take_while(|ordinal| *ordinal < corpus.next_ordinal().0);
-        let scanned: Vec<_> = scanned
-            .filter_map(|ordinal| {
-                let files = state.files_without_result(CorpusId(corpus_id), SegmentOrdinal(ordinal))?;
-                Some(v1::SegmentFiles { ordinal, files: files.into_iter().map(|file| file.0).collect() })
-            })
-            .collect();
-        let scanned = scanned
-            .chunks(SEGMENTS_PER_MESSAGE)
-            .map(|chunk| v1::ListSegmentsResponse { scanned: chunk.to_vec(), ..Default::default() })
-            .collect::<Vec<_>>();
-        Ok(Response::new(stream::iter(segments.into_iter().chain(gone).chain(scanned).map(Ok)).boxed()))
+        let (caller, request) = admit(request)?;
+        if let Some(probed) = self.0.cell.probed_segments.list(&request) {
+            return Ok(Response::new(stream::iter([Ok(probed)]).boxed()));
+        }
+        // Workers belong to this cell and do not follow a tenant, so for them its corpora no longer exist.
+        let followed = if caller.role() == Some(Role::Worker) { "" } else { &request.tenant };
+        let (_, state) = gate::read_snapshot(&self.0, followed).await?;
+        Ok(Response::new(stream::iter(segments::list(&state, request)?.into_iter().map(Ok)).boxed()))
     }
 
     async fn put_ruleset(
@@ -189,6 +157,7 @@ impl scan_server::Scan for Service {
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
         let corpora = selection(corpora)?;
         self.0.replica.ensure_leader().await?;
+        self.0.replica.view.read(|state| gate::check_write(state, &key.tenant))?;
         let sent = artifacts::parse_and_recompute(Bytes::from(artifact)).await?;
         let digest = sent.digest();
         // Store the sources before the log references them.
@@ -196,6 +165,7 @@ impl scan_server::Scan for Service {
         let source_bytes = artifact.source_bytes() as u64;
         let units = artifact.unit_digests();
         let action = caller.audit_action("Scan/PutRuleset").about(&key.tenant, &key.name).with_digest(digest);
+        let tenant = key.tenant.clone();
         let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority };
         let events = self.0.proposer.propose(command, Some(action)).await?;
         let put = events.iter().find_map(|event| match event {
@@ -204,8 +174,11 @@ impl scan_server::Scan for Service {
         });
         let (id, number, created) =
             put.ok_or_else(|| Status::internal("the command did not create or update the ruleset"))?;
-        let version =
-            self.0.replica.view.read(|state| state.ruleset(id).and_then(|ruleset| ruleset.version(number)).cloned());
+        // If the tenant has left since the commit, a retry at its new cell finds the same version.
+        let version = self.0.replica.view.read(|state| {
+            let version = || state.ruleset(id)?.version(number).cloned();
+            gate::check_read(state, tenant.0.as_str()).map(|()| version())
+        })?;
         let version = version.ok_or_else(|| Status::internal("the new ruleset version is missing from the state"))?;
         Ok(Response::new(v1::PutRulesetResponse {
             id: id.0,
@@ -223,11 +196,9 @@ impl scan_server::Scan for Service {
         let (caller, v1::ListRulesetsRequest { tenant, with_left_out }) = admit(request)?;
         // Compile errors reveal rule contents, which viewers may not read.
         let with_left_out = if caller.role() == Some(Role::Viewer) { String::new() } else { with_left_out };
-        self.0.replica.ensure_leader().await?;
-        let mut rulesets: Vec<_> = self.0.replica.view.read(|state| {
-            let rulesets = state.rulesets().filter(|(_, ruleset)| matches_tenant(&tenant, &ruleset.key.tenant.0));
-            rulesets.map(|(id, ruleset)| views::ruleset(id, ruleset)).collect()
-        });
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let rulesets = state.rulesets().filter(|(_, ruleset)| gate::is_listed(&state, &tenant, &ruleset.key.tenant));
+        let mut rulesets: Vec<_> = rulesets.map(|(id, ruleset)| views::ruleset(id, ruleset)).collect();
         for ruleset in &mut rulesets {
             if ruleset.key.as_ref().is_some_and(|key| key.name == with_left_out) {
                 ruleset.left_out = artifacts::skipped_sources(&self.0.storage.store, ruleset).await?;
@@ -250,6 +221,7 @@ impl scan_server::Scan for Service {
             }
         };
         let key = RulesetKey::try_from(request.key.ok_or_else(ConvertError::missing("key"))?)?;
+        gate::ensure_writable(&self.0, &key.tenant).await?;
         let action = caller.audit_action("Scan/SetRulesetState").about(&key.tenant, &key.name);
         self.0.proposer.propose(Command::SetRulesetState { key, state }, Some(action)).await?;
         Ok(Response::new(v1::SetRulesetStateResponse {}))
@@ -267,7 +239,10 @@ impl scan_server::Scan for Service {
         let corpus = corpus.map(|name| CorpusKey { tenant: ruleset.tenant.clone(), name });
         self.0.replica.ensure_leader().await?;
         let action = caller.audit_action("Scan/HuntAgain").about(&ruleset.tenant, &ruleset.name);
-        let hunts = self.0.replica.view.read(|state| rescan::select_hunts(state, &ruleset, corpus))?;
+        let hunts = self.0.replica.view.read(|state| {
+            gate::check_write(state, &ruleset.tenant)?;
+            rescan::select_hunts(state, &ruleset, corpus)
+        })?;
         let scope = match (exceptions_only, answered_before_ms) {
             (true, _) => self.0.rescans.widest_exception_scope().await,
             (false, 0) => RescanScope::Everything { before: Timestamp(u64::MAX) },
@@ -287,7 +262,9 @@ impl scan_server::Scan for Service {
         let (_, v1::ReadRulesetRequest { key }) = admit(request)?;
         self.0.replica.ensure_leader().await?;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
-        let current = self.0.replica.view.read(|state| ruleset::CurrentVersion::find(state, &key));
+        let current = self.0.replica.view.read(|state| {
+            gate::check_read(state, key.tenant.0.as_str()).map(|()| ruleset::CurrentVersion::find(state, &key))
+        })?;
         let current = current.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
         let messages = ruleset::read(&self.0.storage.store, current).await?;
         Ok(Response::new(messages.take_until(self.0.stop.clone().cancelled_owned()).boxed()))
@@ -298,8 +275,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListHuntsRequest>,
     ) -> Result<Response<v1::ListHuntsResponse>, Status> {
         let (_, v1::ListHuntsRequest { tenant, include_superseded }) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
-        let (index, state) = self.0.replica.view.freeze();
+        let (index, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let mut response = views::hunts(index, &state, &tenant, include_superseded);
         views::explain_waits(&state, self.0.replica.view.time(), &mut response.hunts);
         views::flag_outdated_workers(&state, &self.0.metrics.sessions, &mut response.hunts);
@@ -311,7 +287,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::WatchHuntsRequest>,
     ) -> Result<Response<Self::WatchHuntsStream>, Status> {
         let (_, v1::WatchHuntsRequest { tenant, interval_ms, include_superseded }) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
+        gate::read_snapshot(&self.0, &tenant).await?;
         let interval = match interval_ms {
             0 => DEFAULT_WATCH_INTERVAL,
             ms => Duration::from_millis(ms.clamp(20, 3_600_000)),
@@ -327,10 +303,10 @@ impl scan_server::Scan for Service {
                     applied.changed().await.ok()?;
                 }
                 applied.borrow_and_update();
-                if let Err(status) = node.replica.ensure_leader().await {
-                    return Some((Err(status), (node, applied, false)));
-                }
-                let (index, state) = node.replica.view.freeze();
+                let (index, state) = match gate::read_snapshot(&node, &tenant).await {
+                    Ok(snapshot) => snapshot,
+                    Err(status) => return Some((Err(status), (node, applied, false))),
+                };
                 let mut hunts = views::hunts(index, &state, &tenant, include_superseded);
                 views::flag_outdated_workers(&state, &node.metrics.sessions, &mut hunts.hunts);
                 Some((Ok(hunts), (node, applied, false)))
@@ -344,9 +320,9 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListFindingsRequest>,
     ) -> Result<Response<Self::ListFindingsStream>, Status> {
         let (caller, v1::ListFindingsRequest { tenant, ruleset, corpus }) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         self.0.read_audit.record_read(caller.audit_action("Scan/ListFindings"), &tenant, &ruleset, &corpus).await?;
-        let ((_, state), store) = (self.0.replica.view.freeze(), self.0.storage.store.clone());
+        let store = self.0.storage.store.clone();
         let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_findings(&state);
         let objects = ids.into_iter().filter_map(move |id| views::findings(&state, store.url(), id));
         Ok(Response::new(stream::iter(objects.map(Ok)).boxed()))
@@ -358,16 +334,10 @@ impl scan_server::Scan for Service {
     ) -> Result<Response<Self::ReadFindingsStream>, Status> {
         let (caller, request) = admit(request)?;
         self.0.replica.ensure_leader().await?;
-        let (corpus, ruleset) = (CorpusId(request.corpus_id), RulesetId(request.ruleset_id));
-        let (key, names) = self.0.replica.view.read(|state| {
-            let names = state.corpus(corpus).zip(state.ruleset(ruleset));
-            let names = names.map(|(corpus, ruleset)| (ruleset.key.clone(), corpus.key.name.clone()));
-            findings::key(state, request).map(|key| (key, names))
-        })?;
-        if let Some((RulesetKey { tenant, name }, corpus)) = names {
-            let action = caller.audit_action("Scan/ReadFindings");
-            self.0.read_audit.record_object_read(action, tenant.0.as_str(), name.as_str(), corpus.as_str()).await?;
-        }
+        let findings::Object { key, ruleset: RulesetKey { tenant, name }, corpus } =
+            self.0.replica.view.read(|state| findings::find(state, request))?;
+        let action = caller.audit_action("Scan/ReadFindings");
+        self.0.read_audit.record_object_read(action, tenant.0.as_str(), name.as_str(), corpus.as_str()).await?;
         let chunks = findings::read(self.0.storage.store.clone(), key).await?;
         Ok(Response::new(chunks.take_until(self.0.stop.clone().cancelled_owned()).boxed()))
     }
@@ -377,8 +347,8 @@ impl scan_server::Scan for Service {
         request: Request<v1::ListExceptionsRequest>,
     ) -> Result<Response<Self::ListExceptionsStream>, Status> {
         let (_, v1::ListExceptionsRequest { tenant, ruleset, corpus }) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
-        let ((_, state), store) = (self.0.replica.view.freeze(), self.0.storage.store.clone());
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let store = self.0.storage.store.clone();
         let ids = views::HuntFilter { tenant: &tenant, ruleset: &ruleset, corpus: &corpus }.with_exceptions(&state);
         let segments = ids.into_iter().filter_map(move |id| views::exceptions(&state, store.url(), id, false));
         Ok(Response::new(stream::iter(segments.map(Ok)).boxed()))
@@ -452,10 +422,6 @@ fn is_bucket(url: &str) -> bool {
         _ => false,
     };
     is_valid && !rest.contains(['?', '#'])
-}
-
-pub(super) fn matches_tenant(filter: &str, tenant: &Name) -> bool {
-    filter.is_empty() || filter == tenant.as_str()
 }
 
 fn selection(corpora: Vec<String>) -> Result<CorpusSelection, Status> {

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use protocol::{
     ADDRESSEE_METADATA, MAX_MESSAGE_BYTES,
     v1::{
-        approvals_server::ApprovalsServer, cluster_server::ClusterServer, on_demand_server::OnDemandServer,
-        raft_server::RaftServer, receipts_server::ReceiptsServer, retention_server::RetentionServer,
-        scan_server::ScanServer, storage_server::StorageServer, tables_server::TablesServer,
-        worker_server::WorkerServer,
+        approvals_server::ApprovalsServer, batch_server::BatchServer, cluster_server::ClusterServer,
+        on_demand_server::OnDemandServer, raft_server::RaftServer, receipts_server::ReceiptsServer,
+        retention_server::RetentionServer, scan_server::ScanServer, storage_server::StorageServer,
+        tables_server::TablesServer, tenancies_server::TenanciesServer, worker_server::WorkerServer,
     },
 };
 use tokio::net::TcpListener;
@@ -42,6 +42,7 @@ fn routes(node: &Arc<Node>) -> Routes {
                 .max_encoding_message_size(MAX_MESSAGE_BYTES)
         };
     }
+    let tenancies = service!(TenanciesServer, tenancies).max_decoding_message_size(super::tenancies::MAX_REQUEST_BYTES);
     let addressee = || check_addressee(node.replica.advertise.clone());
     Routes::new(service!(RaftServer, raft))
         .add_service(service!(ClusterServer, cluster))
@@ -52,6 +53,8 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(InterceptedService::new(service!(OnDemandServer, on_demand), addressee()))
         .add_service(InterceptedService::new(service!(StorageServer, storage), addressee()))
         .add_service(InterceptedService::new(service!(ApprovalsServer, approvals), addressee()))
+        .add_service(InterceptedService::new(service!(BatchServer, batch), addressee()))
+        .add_service(InterceptedService::new(tenancies, addressee()))
         .add_service(service!(WorkerServer, worker))
 }
 

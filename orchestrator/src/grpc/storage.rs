@@ -5,9 +5,9 @@ use std::sync::Arc;
 use protocol::v1::{self, storage_server};
 use scheduling::State;
 use tonic::{Request, Response, Status};
-use types::{CorpusId, SegmentOrdinal, Tenant};
+use types::{SegmentOrdinal, Tenant};
 
-use super::scan::matches_tenant;
+use super::{gate, lookup};
 use crate::{auth::admit, node::Node};
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -18,26 +18,32 @@ impl storage_server::Storage for Service {
         &self,
         request: Request<v1::ListDamageRequest>,
     ) -> Result<Response<v1::ListDamageResponse>, Status> {
-        let (_, request) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
-        let (_, state) = self.0.replica.view.freeze();
-        Ok(Response::new(self.0.storage.damage.list(&state, &request)))
+        let (_, mut request) = admit(request)?;
+        let (_, state) = gate::read_snapshot(&self.0, &request.tenant).await?;
+        if !request.manifests_of.is_empty() {
+            let corpus = lookup::corpus(&state, &request.tenant, &request.manifests_of, 0)?;
+            request.manifests_of_corpus = corpus.ok_or_else(|| Status::not_found("there is no such corpus"))?.0;
+        }
+        let mut damage = self.0.storage.damage.list(&state, &request);
+        let listed = damage.objects.len();
+        damage.objects.retain(|object| {
+            let owner = object.corpus.as_ref().or(object.ruleset.as_ref());
+            owner.is_none_or(|owner| gate::check_read(&state, &owner.tenant).is_ok())
+        });
+        damage.total -= (listed - damage.objects.len()) as u64;
+        Ok(Response::new(damage))
     }
 
     async fn verify_segment(
         &self,
         request: Request<v1::VerifySegmentRequest>,
     ) -> Result<Response<v1::VerifySegmentResponse>, Status> {
-        let (_, v1::VerifySegmentRequest { tenant, corpus_id, segment }) = admit(request)?;
-        self.0.replica.ensure_leader().await?;
-        let (id, segment) = (CorpusId(corpus_id), SegmentOrdinal(segment));
-        let exists = self.0.replica.view.read(|state| {
-            let corpus = state.corpus(id).filter(|corpus| matches_tenant(&tenant, &corpus.key.tenant.0));
-            corpus.is_some_and(|corpus| corpus.segment(segment).is_some())
-        });
-        if !exists {
-            return Err(Status::not_found("there is no such segment"));
-        }
+        let (_, v1::VerifySegmentRequest { tenant, corpus, corpus_id, segment }) = admit(request)?;
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let segment = SegmentOrdinal(segment);
+        let id = lookup::corpus(&state, &tenant, &corpus, corpus_id)?;
+        let id = id.filter(|id| state.corpus(*id).is_some_and(|corpus| corpus.segment(segment).is_some()));
+        let id = id.ok_or_else(|| Status::not_found("there is no such segment"))?;
         self.0.storage.damage.suspect(id, segment);
         Ok(Response::new(v1::VerifySegmentResponse {}))
     }
@@ -61,7 +67,7 @@ impl storage_server::Storage for Service {
 /// set, only that tenant's data is considered.
 pub(super) fn add_to_status(node: &Node, state: &State, tenant: Option<&Tenant>, status: &mut v1::StatusResponse) {
     let tenant = tenant.map(ToString::to_string).unwrap_or_default();
-    let corpora = state.corpora().filter(|(_, corpus)| matches_tenant(&tenant, &corpus.key.tenant.0));
+    let corpora = state.corpora().filter(|(_, corpus)| gate::is_listed(state, &tenant, &corpus.key.tenant));
     let mut errors = corpora.flat_map(|(id, corpus)| {
         let active = state.coverage_of(id).filter(move |(ruleset, _)| !state.has_ended((id, *ruleset)));
         let scan_errors = active.filter_map(move |(ruleset, _)| Some(state.retries(id, ruleset)?.last_error));
@@ -70,6 +76,6 @@ pub(super) fn add_to_status(node: &Node, state: &State, tenant: Option<&Tenant>,
     // Only `store::Error::MarkerMissing` and a failed read of the marker mention its key.
     let mentions_marker = |error: &String| node.storage.store.marker().is_some_and(|marker| error.contains(marker));
     status.worker_storage_trouble = errors.find(mentions_marker).unwrap_or_default();
-    let request = v1::ListDamageRequest { tenant: tenant.clone(), manifests_of_corpus: 0 };
+    let request = v1::ListDamageRequest { tenant: tenant.clone(), ..Default::default() };
     status.damaged_objects = node.storage.damage.list(state, &request).total;
 }

@@ -13,6 +13,7 @@ use scheduling::{
 use tonic::Status;
 use types::{CorpusId, CorpusSelection, RuleFailures, RulesetId, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
+use super::gate::is_listed;
 use crate::{
     cluster::Member,
     leader::{dataset_warnings::DatasetWarnings, job},
@@ -61,6 +62,7 @@ pub(crate) async fn status(node: Arc<Node>, brief: bool, tenant: Option<Tenant>)
         log_format: scheduling::NEWEST_FORMAT,
         storage_trouble: node.storage.health.last_error(),
         access: node.auth_mode.to_owned(),
+        cell: state.site().map(|site| site.cell.to_string()).unwrap_or_default(),
         ..v1::StatusResponse::default()
     };
     if !brief {
@@ -197,8 +199,7 @@ pub(crate) fn version(version: &Version) -> v1::RulesetVersion {
 
 pub(crate) fn hunts(index: u64, state: &State, tenant: &str, include_superseded: bool) -> v1::ListHuntsResponse {
     let wanted = |hunt: &HuntView| {
-        (tenant.is_empty() || hunt.ruleset.tenant.0.as_str() == tenant)
-            && (include_superseded || hunt.state != HuntState::Superseded)
+        is_listed(state, tenant, &hunt.ruleset.tenant) && (include_superseded || hunt.state != HuntState::Superseded)
     };
     v1::ListHuntsResponse { hunts: state.hunts().filter(wanted).map(hunt).collect(), applied_index: index }
 }
@@ -286,7 +287,7 @@ impl HuntFilter<'_> {
     fn coverage<'s>(&'s self, state: &'s State) -> impl Iterator<Item = (CorpusId, RulesetId, &'s Coverage)> {
         let is_match = |wanted: &str, name: &types::Name| wanted.is_empty() || wanted == name.as_str();
         let corpora = state.corpora().filter(move |(_, corpus)| {
-            is_match(self.tenant, &corpus.key.tenant.0) && is_match(self.corpus, &corpus.key.name)
+            is_listed(state, self.tenant, &corpus.key.tenant) && is_match(self.corpus, &corpus.key.name)
         });
         let all = corpora.flat_map(move |(corpus, _)| state.coverage_of(corpus).map(move |(id, it)| (corpus, id, it)));
         all.filter(move |(_, id, _)| {

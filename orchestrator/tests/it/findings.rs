@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// Starts a cluster whose state references findings in 2 segments. The fake worker writes no objects.
-async fn with_findings() -> (Cluster, FakeWorker, Vec<v1::FindingsObject>) {
+pub(crate) async fn with_findings() -> (Cluster, FakeWorker, Vec<v1::FindingsObject>) {
     let cluster = Cluster::start(1).await;
     cluster.put_corpus("files").await;
     cluster.put_ruleset("one", "rule one {condition: true}").await;
@@ -47,9 +47,11 @@ async fn listed(cluster: &Cluster) -> Vec<v1::FindingsObject> {
     objects
 }
 
-fn request_for(object: &v1::FindingsObject) -> v1::ReadFindingsRequest {
+pub(crate) fn request_for(object: &v1::FindingsObject) -> v1::ReadFindingsRequest {
     v1::ReadFindingsRequest {
         tenant: "default".to_owned(),
+        corpus: String::new(),
+        ruleset: String::new(),
         corpus_id: object.corpus_id,
         ruleset_id: object.ruleset_id,
         segment: object.segment.as_ref().unwrap().ordinal,
@@ -58,7 +60,7 @@ fn request_for(object: &v1::FindingsObject) -> v1::ReadFindingsRequest {
 }
 
 /// Returns the chunk sizes and the concatenated content.
-async fn read(cluster: &Cluster, request: v1::ReadFindingsRequest) -> Result<(Vec<usize>, Vec<u8>), Status> {
+pub(crate) async fn read(cluster: &Cluster, request: v1::ReadFindingsRequest) -> Result<(Vec<usize>, Vec<u8>), Status> {
     let mut client = ScanClient::new(protocol::client::channel(cluster.address(0)).unwrap());
     let mut stream = client.read_findings(request).await?.into_inner();
     let (mut sizes, mut bytes, mut total) = (Vec::new(), Vec::new(), 0);
@@ -82,7 +84,7 @@ fn path(cluster: &Cluster, object: &v1::FindingsObject) -> PathBuf {
     cluster.dir.path().join("objects").join(key)
 }
 
-fn write(cluster: &Cluster, object: &v1::FindingsObject, bytes: &[u8]) {
+pub(crate) fn write(cluster: &Cluster, object: &v1::FindingsObject, bytes: &[u8]) {
     let path = path(cluster, object);
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, bytes).unwrap();

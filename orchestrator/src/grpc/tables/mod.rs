@@ -16,7 +16,10 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::views::{self, HuntFilter};
+use super::{
+    gate,
+    views::{self, HuntFilter},
+};
 use crate::{auth::admit, node::Node};
 use rows::{Frozen, TABLES};
 
@@ -52,7 +55,7 @@ impl tables_server::Tables for Service {
                 return Err(Status::permission_denied("reading findings requires the analyst role"));
             }
             // Reads of findings are audited, and only the leader can write to the log.
-            self.0.replica.ensure_leader().await?;
+            gate::read_snapshot(&self.0, &tenant).await?;
             self.0.read_audit.record_read(caller.audit_action("Tables/ReadTables"), &tenant, "", "").await?;
         }
         let node = Arc::clone(&self.0);
@@ -64,12 +67,13 @@ impl tables_server::Tables for Service {
                 "this member has applied the log up to {index}, but the request requires index {from_index}"
             )));
         }
+        let (log_index, state) = node.replica.view.freeze();
+        gate::check_read(&state, &tenant)?;
         let busy = || Status::resource_exhausted("too many concurrent table reads on this member; try again");
         let permit = READ_PERMITS.try_acquire().map_err(|_| busy())?;
         let (sender, messages) = mpsc::channel(QUEUE_CAPACITY);
         self.0.tasks.spawn_blocking(move || {
             let _permit = permit;
-            let (log_index, state) = node.replica.view.freeze();
             let mut writer = ResponseWriter { sender, runtime: Handle::current() };
             let head = v1::FrozenTables {
                 log_index,

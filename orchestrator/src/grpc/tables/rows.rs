@@ -10,7 +10,7 @@ use scheduling::{Corpus, HuntState, Priority, State, Work};
 use serde_json::json;
 use types::{CorpusId, CorpusSelection, Name, SegmentOrdinal};
 
-use super::super::scan::matches_tenant;
+use super::super::gate::is_listed;
 use crate::cluster::Member;
 
 /// The snapshot from which rows are generated.
@@ -203,7 +203,7 @@ impl Table {
 
 impl<'a> Frozen<'a> {
     fn corpora(&self) -> impl Iterator<Item = (CorpusId, &'a Corpus)> {
-        self.state.corpora().filter(|(_, corpus)| matches_tenant(self.tenant, &corpus.key.tenant.0))
+        self.state.corpora().filter(|(_, corpus)| is_listed(self.state, self.tenant, &corpus.key.tenant))
     }
 }
 
@@ -227,7 +227,7 @@ fn tenants(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
         (*corpora, *files, *bytes) = (*corpora + 1, *files + corpus.files, bytes.saturating_add(corpus.bytes));
     }
     for (_, ruleset) in
-        frozen.state.rulesets().filter(|(_, ruleset)| matches_tenant(frozen.tenant, &ruleset.key.tenant.0))
+        frozen.state.rulesets().filter(|(_, ruleset)| is_listed(frozen.state, frozen.tenant, &ruleset.key.tenant))
     {
         tenants.entry(&ruleset.key.tenant.0).or_default()[1] += 1;
     }
@@ -291,7 +291,7 @@ fn segments(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 
 fn rulesets(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     for (id, ruleset) in
-        frozen.state.rulesets().filter(|(_, ruleset)| matches_tenant(frozen.tenant, &ruleset.key.tenant.0))
+        frozen.state.rulesets().filter(|(_, ruleset)| is_listed(frozen.state, frozen.tenant, &ruleset.key.tenant))
     {
         let priority = match ruleset.priority {
             Priority::Urgent => "urgent",
@@ -318,7 +318,7 @@ fn rulesets(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 
 fn versions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     for (id, ruleset) in
-        frozen.state.rulesets().filter(|(_, ruleset)| matches_tenant(frozen.tenant, &ruleset.key.tenant.0))
+        frozen.state.rulesets().filter(|(_, ruleset)| is_listed(frozen.state, frozen.tenant, &ruleset.key.tenant))
     {
         for version in &ruleset.versions {
             emit(vec![
@@ -339,7 +339,7 @@ fn versions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 }
 
 fn hunts(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for hunt in frozen.state.hunts().filter(|hunt| matches_tenant(frozen.tenant, &hunt.ruleset.tenant.0)) {
+    for hunt in frozen.state.hunts().filter(|hunt| is_listed(frozen.state, frozen.tenant, &hunt.ruleset.tenant)) {
         let state = match hunt.state {
             HuntState::Running => "running",
             HuntState::CaughtUp => "caught_up",
@@ -388,7 +388,7 @@ fn leases(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             Work::List { corpus } => ("list", corpus, None, None),
         };
         let Some(corpus) =
-            frozen.state.corpus(*corpus).filter(|corpus| matches_tenant(frozen.tenant, &corpus.key.tenant.0))
+            frozen.state.corpus(*corpus).filter(|corpus| is_listed(frozen.state, frozen.tenant, &corpus.key.tenant))
         else {
             continue;
         };

@@ -1,0 +1,46 @@
+//! Keeps a cell from answering for tenants that it does not serve. In a standalone cluster, every check passes.
+//!
+//! A read must be checked against the same state that it then reads. Otherwise a tenant that left in between would look
+//! empty.
+
+use scheduling::State;
+use tonic::Status;
+use types::Tenant;
+
+use crate::{leader::rejection_status, node::Node};
+
+/// Returns the leader's current state and its log index, if this cell serves reads of `tenant`.
+pub(super) async fn read_snapshot(node: &Node, tenant: &str) -> Result<(u64, State), Status> {
+    node.replica.ensure_leader().await?;
+    let (index, state) = node.replica.view.freeze();
+    check_read(&state, tenant)?;
+    Ok((index, state))
+}
+
+/// Checks that this cell serves reads of `tenant`. An empty name means every tenant and passes; such a read filters its
+/// rows with [`is_listed`].
+pub(super) fn check_read(state: &State, tenant: &str) -> Result<(), Status> {
+    let Ok(tenant) = tenant.parse() else { return Ok(()) };
+    state.check_read(&tenant).map_err(|rejection| rejection_status(&rejection))
+}
+
+/// Checks that this cell accepts writes of `tenant`. The state machine checks that again; this check comes before the
+/// request is validated against a state that may lack the tenant, and keeps retries out of the log.
+pub(super) fn check_write(state: &State, tenant: &Tenant) -> Result<(), Status> {
+    state.check_write(tenant).map_err(|rejection| rejection_status(&rejection))
+}
+
+/// Like [`check_write`], on the leader's current state.
+pub(super) async fn ensure_writable(node: &Node, tenant: &Tenant) -> Result<(), Status> {
+    // Only a cell can refuse, and only the leader knows that its state is current.
+    if node.replica.view.read(|state| state.site().is_some()) {
+        node.replica.ensure_leader().await?;
+        node.replica.view.read(|state| check_write(state, tenant))?;
+    }
+    Ok(())
+}
+
+/// Returns whether a read of the tenant `filter`, or of every tenant if that is empty, includes the rows of `owner`.
+pub(super) fn is_listed(state: &State, filter: &str, owner: &Tenant) -> bool {
+    (filter.is_empty() || filter == owner.0.as_str()) && state.check_read(owner).is_ok()
+}

@@ -11,6 +11,9 @@ pub const APPROVALS_FORMAT: u32 = 6;
 /// The listing error of a suspended corpus. Like [`RESUMED`], it is replicated state, so its text must not change.
 pub(crate) const SUSPENDED: &str =
     "suspended because its location is no longer approved; a curator can approve it with `dragnet approval add`";
+/// The listing error of a corpus outside its tenant's allowed prefixes.
+pub(crate) const OUTSIDE_PREFIXES: &str = "suspended because its location is outside the tenant's allowed prefixes; an \
+                                           administrator can change them with `dragnet tenant restrict`";
 /// The listing error of a resumed corpus. This error keeps the corpus's hunts from counting as caught up until the
 /// corpus is listed again.
 pub(crate) const RESUMED: &str = "approved again, and not listed since";

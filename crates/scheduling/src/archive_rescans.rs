@@ -92,6 +92,10 @@ impl ArchiveRescans {
             self.is_current = false;
         } else if let Event::CorpusPut { .. } | Event::CorpusDeleted { .. } = event {
             self.is_current = false;
+        } else if let Event::TenancyChanged { tenant } = event {
+            // Start over, because the gate may have rejected requests.
+            self.corpora.retain(|id, _| state.corpus(*id).is_some_and(|corpus| corpus.key.tenant != *tenant));
+            self.is_current = false;
         }
     }
 
@@ -141,7 +145,10 @@ impl Watch {
     fn take_due(&mut self, state: &State, corpus: CorpusId) -> Vec<Command> {
         let mut commands = Vec::new();
         let mut unchecked = std::mem::take(&mut self.unchecked);
-        let Some(stored) = state.corpus(corpus).filter(|_| !unchecked.is_empty()) else { return commands };
+        let Some(stored) = state.corpus(corpus).filter(|_| !unchecked.is_empty() && state.is_corpus_writable(corpus))
+        else {
+            return commands;
+        };
         for (ruleset, version, coverage) in state.active_hunts(corpus) {
             let mut due = Vec::new();
             // A pending segment is checked when it is done.

@@ -7,14 +7,14 @@ use types::{
     Timestamp,
 };
 
-use crate::{APPROVALS_FORMAT, ApprovalCommand, Priority, Reasons, RulesetState, Share};
+use crate::{APPROVALS_FORMAT, ApprovalCommand, CELLS_FORMAT, CellCommand, Priority, Reasons, RulesetState, Share};
 
 /// Maximum number of grants per command. The limit keeps the ID slots that are used within one log entry from
 /// colliding.
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 7;
+pub const NEWEST_FORMAT: u32 = 8;
 
 /// The log format that introduced corpora with archives on, their results and their rescans.
 pub const ARCHIVES_FORMAT: u32 = 7;
@@ -140,6 +140,8 @@ pub enum Command {
         /// Segments that are already pending, and files that are not incomplete archives, are ignored.
         segments: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     },
+    /// Changes which tenants the cluster serves, or where their corpora may be. Format 8.
+    Cell(CellCommand),
 }
 
 /// The scope of a rescan.
@@ -175,6 +177,7 @@ impl Command {
     /// support its format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::Cell(_) => CELLS_FORMAT,
             Self::RescanArchives { .. } => ARCHIVES_FORMAT,
             Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
                 if spec.archives.is_some() =>
@@ -234,6 +237,7 @@ impl Command {
             | Self::SettleListing { .. }
             | Self::AllocateNode
             | Self::Approvals(_)
+            | Self::Cell(_)
             | Self::Rescan { .. }
             | Self::Repair { .. }
             | Self::RescanArchives { .. }
@@ -262,6 +266,7 @@ impl Command {
                 BASE_BYTES + units.len() * 34 + names
             }
             Self::Approvals(command) => BASE_BYTES + command.estimated_size(),
+            Self::Cell(command) => BASE_BYTES + command.estimated_size(),
             Self::OpenSession { worker } => BASE_BYTES + worker.len(),
             Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,
             Self::GrantLeases { grants } => {
@@ -366,6 +371,13 @@ pub enum Work {
     },
     /// Lists a corpus to find new, changed and deleted files.
     List { corpus: CorpusId },
+}
+
+impl Work {
+    pub fn corpus(&self) -> CorpusId {
+        let (Self::Scan { corpus, .. } | Self::List { corpus }) = self;
+        *corpus
+    }
 }
 
 /// One ruleset of a job. The worker runs the units that are in version `to` but not in version `from`.

@@ -8,7 +8,8 @@ use std::{
 use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use types::{
-    CorpusKey, CorpusSpec, Digest, FileOrdinal, LeaseId, Mount, SegmentDescriptor, SegmentOrdinal, Skipped, Timestamp,
+    CorpusKey, CorpusSpec, Digest, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, Mount, SegmentDescriptor, SegmentOrdinal,
+    Skipped, Timestamp,
 };
 
 /// A corpus: its segments and listing status.
@@ -109,6 +110,11 @@ impl Corpus {
         gone.is_some_and(|(gone, descriptor)| gone.len() == u64::from(descriptor.files))
     }
 
+    /// Returns whether one of the segments has this manifest.
+    pub fn has_manifest(&self, manifest: &Digest) -> bool {
+        self.manifests.contains(manifest)
+    }
+
     /// Appends a segment unless one with the same manifest exists, which makes repeated proposals idempotent.
     pub(crate) fn append(&mut self, segment: SegmentDescriptor) -> bool {
         let has_capacity = self.segments.len() < u32::MAX as usize;
@@ -127,5 +133,42 @@ impl Corpus {
         if exists && self.gone.entry(segment).or_default().insert(file.0) {
             self.gone_files += 1;
         }
+    }
+}
+
+/// Conversions for a move to another cell.
+impl Corpus {
+    /// Returns a copy without leases, and without the set of manifests. That set is derived, and every new segment
+    /// would change a different chunk of it.
+    pub(crate) fn exported(&self) -> Self {
+        let listing = Listing { lease: None, ..self.listing.clone() };
+        Self { manifests: Arc::default(), leased: RoaringBitmap::new(), listing, ..self.clone() }
+    }
+
+    /// Reverses [`Self::exported`].
+    pub(crate) fn imported(&self) -> Self {
+        Self { manifests: Arc::new(self.segments.iter().map(|segment| segment.manifest).collect()), ..self.clone() }
+    }
+
+    /// Checks that an exported corpus is consistent.
+    pub(crate) fn check_exported(&self) -> Result<(), &'static str> {
+        if !self.manifests.is_empty() || !self.leased.is_empty() || self.listing.lease.is_some() {
+            return Err("it has leases or derived data");
+        }
+        let sizes = || self.segments.iter().map(|segment| segment.files as usize);
+        if !sizes().all(|files| (1..=MAX_SEGMENT_FILES).contains(&files))
+            || sizes().sum::<usize>() as u64 != self.files
+            || self.segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add) != self.bytes
+            || self.imported().manifests.len() != self.segments.len()
+        {
+            return Err("its segments are repeated or do not add up");
+        }
+        let exist = |(segment, files): (_, &RoaringBitmap)| {
+            self.segment(segment).zip(files.max()).is_some_and(|(segment, last)| last < segment.files)
+        };
+        if !self.gone().all(exist) || self.gone.values().map(RoaringBitmap::len).sum::<u64>() != self.gone_files {
+            return Err("its deleted files do not add up");
+        }
+        Ok(())
     }
 }

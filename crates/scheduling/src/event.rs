@@ -13,7 +13,7 @@ pub enum Event {
     CorpusDeleted {
         corpus: CorpusId,
     },
-    /// An analyst's corpus is no longer in an approved location.
+    /// A corpus is no longer in an approved location, or no longer within its tenant's allowed prefixes.
     CorpusSuspended {
         corpus: CorpusId,
     },
@@ -96,6 +96,9 @@ pub enum Event {
         ruleset: RulesetId,
         version: RulesetVersion,
     },
+    TenancyChanged {
+        tenant: Tenant,
+    },
     #[serde(rename = "Refused")]
     Rejected {
         #[serde(rename = "refusal")]
@@ -137,4 +140,25 @@ pub enum Rejection {
     UnknownApproval { url: String },
     #[error("malformed command: {what}")]
     Malformed { what: String },
+    /// The cell does not serve the tenant. Without `moved_to`, the tenant is frozen, suspended, not yet active or
+    /// unclaimed.
+    #[error("tenant {tenant} {}", whereabouts(.moved_to.as_ref()))]
+    NotHere { tenant: Tenant, moved_to: Option<Name> },
+    /// The request does not fit the tenancy's epoch or phase.
+    #[error("{what}")]
+    TenancyConflict { what: String },
+    #[error("this cluster is not a cell of a site")]
+    NotACell,
+    #[error(
+        "{url:?} is outside the tenant's allowed prefixes; an administrator can change them with `dragnet tenant \
+         restrict`"
+    )]
+    OutsideAllowedPrefixes { url: String },
+}
+
+fn whereabouts(moved_to: Option<&Name>) -> String {
+    match moved_to {
+        Some(cell) => format!("has moved to cell {cell}; send the request through the site's router"),
+        None => "is not served by this cell at the moment; retry through the site's router".to_owned(),
+    }
 }

@@ -21,6 +21,7 @@ mod approval;
 mod archive_rescans;
 mod attempts;
 mod audit;
+mod cell;
 mod command;
 mod compact;
 mod corpus;
@@ -36,6 +37,7 @@ mod recheck;
 mod ruleset;
 mod share;
 mod state;
+mod transfer;
 mod view;
 
 #[cfg(test)]
@@ -46,6 +48,9 @@ pub use archive_rescans::ArchiveRescans;
 pub use attempts::Attempts;
 pub use audit::{
     AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditPosition, AuditRecord,
+};
+pub use cell::{
+    CELLS_FORMAT, CellCommand, DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS, MoveStep, Phase, Redirect, Site, Tenancy,
 };
 pub use command::{
     ARCHIVES_FORMAT, AttemptResult, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RescanScope,
@@ -61,4 +66,8 @@ pub use recheck::{DueRechecks, Rechecks};
 pub use ruleset::{Priority, Ruleset, RulesetState, Version};
 pub use share::Share;
 pub use state::{FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, State};
+pub use transfer::{
+    Chunk, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_BYTES, MAX_STAGED_BYTES, ScanAttempt, Staging,
+    StateManifest, TenantObject, TenantState,
+};
 pub use view::{Backlog, HuntState, HuntView, PendingWork, Retries, WorkClass, WorkerShare};

@@ -2,6 +2,11 @@
 //!
 //! Symbolic links are not visible here. Workers deal with them when they open a directory.
 
+/// Maximum length of a URL.
+pub(crate) const MAX_URL_BYTES: usize = 2048;
+/// Maximum number of allowed prefixes per tenant.
+const MAX_PREFIXES: usize = 256;
+
 /// Returns the canonical spelling of a URL.
 ///
 /// It has no trailing slash. In a `file://` URL, `a//b` and `a%2Fb` become `a/b`, as they do on disk.
@@ -23,6 +28,28 @@ pub fn enclosing(url: &str) -> Vec<&str> {
     locations.push(url);
     locations.dedup();
     locations
+}
+
+/// Returns allowed prefixes in their canonical spelling, sorted and without duplicates.
+pub fn normalize_prefixes(prefixes: &[String]) -> Result<Vec<String>, String> {
+    let mut prefixes: Vec<_> = prefixes.iter().map(|url| normalize(url)).collect();
+    if prefixes.len() > MAX_PREFIXES
+        || prefixes.iter().any(|url| url.len() > MAX_URL_BYTES || enclosing(url).is_empty())
+    {
+        return Err(format!(
+            "a tenant has at most {MAX_PREFIXES} allowed prefixes, each a URL of at most {MAX_URL_BYTES} bytes without . \
+             or .., such as s3://bucket/path"
+        ));
+    }
+    prefixes.sort();
+    prefixes.dedup();
+    Ok(prefixes)
+}
+
+/// Returns the outermost of the normalized `prefixes` that contains `url`.
+pub(crate) fn outermost<'a>(prefixes: &'a [String], url: &str) -> Option<&'a str> {
+    let url = normalize(url);
+    enclosing(&url).into_iter().find_map(|location| prefixes.iter().map(String::as_str).find(|it| *it == location))
 }
 
 /// Returns whether a URL parser could resolve `url` to another location. Parsers drop control characters and trailing

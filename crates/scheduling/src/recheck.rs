@@ -80,7 +80,7 @@ impl Rechecks {
     pub fn take_due(&mut self, state: &State, now: Timestamp) -> DueRechecks {
         self.corpora.retain(|corpus, _| is_unfinished(state, *corpus));
         let mut due = DueRechecks::default();
-        for (id, corpus) in state.corpora() {
+        for (id, corpus) in state.corpora().filter(|(id, _)| state.is_corpus_active(*id)) {
             if let Some(recheck) = self.corpora.get_mut(&id).filter(|recheck| recheck.is_retry_due) {
                 if now >= recheck.retry_at {
                     recheck.record_retry(now);

@@ -195,7 +195,7 @@ impl State {
     /// Counts the listings that are due at `now` and not running.
     pub fn listings_due(&self, now: Timestamp) -> u64 {
         let due = |corpus: &Corpus| corpus.listing.lease.is_none() && corpus.listing.due_at <= now;
-        self.corpora().filter(|(id, corpus)| due(corpus) && !self.is_suspended(*id)).count() as u64
+        self.corpora().filter(|(id, corpus)| due(corpus) && self.is_schedulable(*id)).count() as u64
     }
 
     /// Returns the pending work by tenant and class, including segments in backoff. Empty entries are omitted.
@@ -315,11 +315,15 @@ impl State {
         corpora.map(|(_, corpus)| corpus.leased.len()).sum()
     }
 
+    /// Counts running jobs, and the pending segments of the tenants whose jobs may start.
     pub fn backlog(&self) -> Backlog {
         let mut backlog = Backlog::default();
         for (id, corpus) in self.corpora() {
             backlog.leased_segments += corpus.leased.len();
             backlog.listings += u64::from(corpus.listing.lease.is_some());
+            if !self.is_corpus_active(id) {
+                continue;
+            }
             let mut pending = roaring::RoaringBitmap::new();
             for (ruleset, coverage) in self.coverage_of(id) {
                 if let Some(ruleset) = self.ruleset(ruleset)

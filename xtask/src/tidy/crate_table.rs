@@ -8,7 +8,7 @@ use crate::workspace::{Dependency, Package, Workspace};
 /// Allowed `[dependencies]` of the pure cores: data types and formats, but nothing that uses a clock, disk or socket.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("types", &["hex", "serde", "sha2", "thiserror"]),
-    ("scheduling", &["roaring", "serde", "thiserror", "types"]),
+    ("scheduling", &["rmp-serde", "roaring", "serde", "thiserror", "types"]),
     ("supervision", &["types"]),
 ];
 

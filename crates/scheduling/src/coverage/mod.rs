@@ -5,6 +5,8 @@
 
 mod archives;
 mod missing;
+mod slice;
+mod transfer;
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -3,6 +3,7 @@
 
 mod consistent_receipts;
 mod exclusive_leases;
+mod fenced_tenants;
 mod monotonic_attempts;
 mod monotonic_lease_ids;
 mod no_repeated_grants;
@@ -39,6 +40,7 @@ impl Invariants {
     /// Panics if an invariant is violated.
     pub fn check(&mut self, step: &Step<'_>) {
         exclusive_leases::check(step);
+        fenced_tenants::check(step);
         no_repeated_grants::check(step);
         consistent_receipts::check(step);
         monotonic_attempts::check(step);

@@ -15,7 +15,7 @@ impl LeaseIds {
         for event in step.events {
             let Event::LeaseGranted { lease, .. } = event else { continue };
             assert!(Some(*lease) > self.last, "{lease} came after {:?}", self.last);
-            assert_eq!(lease.index, step.stamp.index);
+            assert_eq!(lease.index, step.after.lease_index(step.stamp.index));
             self.last = Some(*lease);
         }
     }

@@ -5,7 +5,7 @@ use types::{CorpusId, CorpusKey, CorpusSpec, Tenant};
 use super::Model;
 use crate::{
     Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Rejection, Work,
-    approval::{RESUMED, SUSPENDED},
+    approval::{OUTSIDE_PREFIXES, RESUMED, SUSPENDED},
     location::{enclosing, normalize},
 };
 
@@ -86,8 +86,9 @@ impl Model {
 
     fn resume(&mut self, corpus: CorpusId) -> Option<Event> {
         self.suspended.take(&corpus)?;
+        let error = if self.is_outside(corpus) { OUTSIDE_PREFIXES } else { RESUMED };
         let row = self.corpora.get_mut(&corpus)?;
-        (row.due_at, row.last_error) = (self.now, Some(RESUMED.to_owned()));
+        (row.due_at, row.last_error) = (self.now, Some(error.to_owned()));
         Some(Event::CorpusResumed { corpus })
     }
 

@@ -18,11 +18,16 @@ type Result<T> = std::result::Result<T, Rejection>;
 
 impl Model {
     /// Applies one committed command and returns its events, which must equal those of [`crate::State::apply`].
-    pub fn apply(&mut self, stamp: Stamp, command: Command) -> Vec<Event> {
+    pub fn apply(&mut self, stamp: Stamp, mut command: Command) -> Vec<Event> {
         if stamp.at > self.now {
             self.now = stamp.at;
         }
+        let fenced = match self.gate(&mut command) {
+            Ok(fenced) => fenced.map(|rejection| Event::Rejected { rejection }),
+            Err(rejection) => return vec![Event::Rejected { rejection }],
+        };
         let events = match command {
+            Command::Cell(command) => self.apply_cell(stamp, command),
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec),
             Command::DeleteCorpus { key } => Ok(self.delete_corpus(&key)),
             Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _ } => {
@@ -78,12 +83,15 @@ impl Model {
         self.open_hunts();
         let events = events.map(|events| [events, self.restart_switched_hunts()].concat());
         self.update_caught_up();
-        events.unwrap_or_else(|rejection| vec![Event::Rejected { rejection }])
+        fenced.into_iter().chain(events.unwrap_or_else(|rejection| vec![Event::Rejected { rejection }])).collect()
     }
 
     pub(super) fn put_corpus(&mut self, key: CorpusKey, spec: CorpusSpec) -> Result<Vec<Event>> {
         if spec.url.is_empty() || spec.url.len() > 2048 {
             return Err(malformed("a corpus url has 1 to 2048 bytes"));
+        }
+        if !self.is_allowed(&key.tenant, &spec.url) {
+            return Err(Rejection::OutsideAllowedPrefixes { url: spec.url });
         }
         let has_duplicates = (1..spec.datasets.len()).any(|at| spec.datasets[..at].contains(&spec.datasets[at]));
         if has_duplicates || spec.datasets.len() > MAX_DATASETS {
@@ -157,7 +165,8 @@ impl Model {
             return Err(malformed("units are sorted, unique and at least one"));
         }
         let existing = self.rulesets.iter().find(|(_, row)| row.key == key).map(|(id, _)| *id);
-        let id = existing.unwrap_or_else(|| RulesetId(self.rulesets.keys().next_back().map_or(0, |last| last.0) + 1));
+        let id = existing.unwrap_or(RulesetId(self.rulesets_created + 1));
+        self.rulesets_created = self.rulesets_created.max(id.0);
         self.rulesets.insert(id, RulesetRow { key, state: RulesetState::Active, corpora });
         let last = self.versions.range(all_versions(id)).next_back().map(|(_, row)| row);
         let created = last.is_none_or(|row| row.version.digest != digest);
@@ -351,7 +360,7 @@ impl Model {
         }
         let mut events = Vec::new();
         for (slot, grant) in (stamp.first_slot..).zip(grants) {
-            let id = LeaseId { index: stamp.index, slot };
+            let id = LeaseId { index: stamp.index + self.cell.lease_offset, slot };
             let session = grant.session;
             events.push(match self.grant(id, grant) {
                 Ok(()) => Event::LeaseGranted { lease: id, session },
@@ -362,6 +371,9 @@ impl Model {
     }
 
     fn grant(&mut self, id: LeaseId, Grant { session, work }: Grant) -> Result<()> {
+        if self.refuses_grants(work.corpus()) {
+            return Err(Rejection::NotPending);
+        }
         if !self.sessions.contains_key(&session) {
             return Err(Rejection::SessionNotLive);
         }
@@ -629,6 +641,6 @@ fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
 
-fn malformed(what: &str) -> Rejection {
+pub(super) fn malformed(what: &str) -> Rejection {
     Rejection::Malformed { what: what.to_owned() }
 }

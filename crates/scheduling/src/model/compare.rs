@@ -7,7 +7,7 @@ use std::{
 
 use types::RuleFailures;
 
-use super::Model;
+use super::{Model, cells::CellRows};
 use crate::{FindingsObject, HuntView, State};
 
 /// Maximum length of each side of a reported difference, so that several fit in one message.
@@ -58,6 +58,7 @@ impl Model {
         self.compare_rulesets(state, &mut differences);
         self.compare_results(state, &mut differences);
         self.compare_leases(state, &mut differences);
+        self.compare_tenancies(state, &mut differences);
         differences.compare_all("end of hunt", state.ended(), self.ended.iter().map(|(hunt, at)| (*hunt, *at)));
         let key = |hunt: &HuntView| (hunt.corpus_id, hunt.ruleset_id, hunt.version.number);
         let without_names = |hunt: HuntView| HuntView {
@@ -71,6 +72,20 @@ impl Model {
             differences.compare(format_args!("share of {tenant}"), &state.share(tenant), share);
         }
         differences.0
+    }
+
+    fn compare_tenancies(&self, state: &State, differences: &mut Differences) {
+        let CellRows { site, tenancies, manifests, chunks, lease_offset } = CellRows::from_state(state);
+        differences.compare("site", &site, &self.cell.site);
+        differences.compare("lease offset", &lease_offset, &self.cell.lease_offset);
+        differences.compare_all("tenancy", tenancies.iter(), self.cell.tenancies.iter());
+        differences.compare_all("staged manifest", manifests.iter(), self.cell.manifests.iter());
+        differences.compare_all("staged chunk", chunks.iter(), self.cell.chunks.iter());
+        let prefixes = state.tenants().into_iter().filter_map(|it| Some((it, state.allowed_prefixes(it)?)));
+        let rows = self.prefixes.iter().map(|(tenant, prefixes)| (tenant, prefixes.as_slice()));
+        differences.compare_all("allowed prefixes", prefixes, rows);
+        let outside = state.corpora().map(|(id, _)| (id, state.is_outside_prefixes(id)));
+        differences.compare_all("outside prefixes", outside, self.corpora.keys().map(|id| (*id, self.is_outside(*id))));
     }
 
     fn compare_corpora(&self, state: &State, differences: &mut Differences) {

@@ -4,17 +4,11 @@ use types::{ArchiveTotals, FileOrdinal, LeaseId, RuleFailures, RulesetVersion, S
 
 use super::{
     CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SessionRow, Totals, Validity, VersionRow,
-    hunts::outcomes_of,
+    cells::CellRows, hunts::outcomes_of,
 };
 use crate::{Clearance, Corpus, Coverage, Hunt, ScanDone, State};
 
 impl Model {
-    /// Returns the number of result rows that a model of `state` needs. Each takes about 200 bytes.
-    pub fn result_count(state: &State) -> u64 {
-        let coverage = state.corpora().flat_map(|(corpus, _)| state.coverage_of(corpus));
-        coverage.flat_map(|(_, coverage)| coverage.done_bitmaps()).map(roaring::RoaringBitmap::len).sum()
-    }
-
     /// Builds a model that is equivalent to `state`. For a superseded version, the model has the totals, but it has
     /// rows only for the results that have not been replaced.
     pub fn from_state(state: &State) -> Self {
@@ -71,6 +65,11 @@ impl Model {
         model.shares = state.shares().map(|(tenant, share)| (tenant.clone(), share)).collect();
         model.approvals = state.approvals().map(|(key, approval)| (key.clone(), approval.clone())).collect();
         model.ended = state.ended().collect();
+        model.rulesets_created = state.last_ruleset();
+        let restricted =
+            state.tenants().into_iter().filter_map(|it| Some((it.clone(), state.allowed_prefixes(it)?.to_vec())));
+        model.prefixes = restricted.collect();
+        model.cell = CellRows::from_state(state);
         model
     }
 }

@@ -9,10 +9,13 @@
 
 mod approvals;
 mod archives;
+mod cells;
 mod commands;
 mod compare;
 mod hunts;
 mod init;
+mod moves;
+mod slice;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +27,7 @@ use types::{
 use crate::{
     Approval, ApprovalKey, Attempts, Backlog, RulesetState, ScanDone, Share, Version, Work, coverage::ArchiveRescan,
 };
+pub use slice::{Slice, SliceCheck, SliceTotals};
 
 pub(crate) struct CorpusRow {
     pub(crate) key: CorpusKey,
@@ -120,6 +124,8 @@ pub struct Model {
     manifests: BTreeSet<(CorpusId, Digest)>,
     gone: BTreeSet<(CorpusId, SegmentOrdinal, FileOrdinal)>,
     pub(crate) rulesets: BTreeMap<RulesetId, RulesetRow>,
+    /// Number of rulesets ever created.
+    rulesets_created: u32,
     versions: BTreeMap<(RulesetId, RulesetVersion), VersionRow>,
     hunts: BTreeMap<HuntKey, HuntRow>,
     /// Results in commit order.
@@ -139,6 +145,9 @@ pub struct Model {
     pub(crate) suspended: BTreeSet<CorpusId>,
     /// Recorded end times of hunts.
     ended: BTreeMap<(CorpusId, RulesetId), Timestamp>,
+    /// The allowed prefixes of each restricted tenant.
+    prefixes: BTreeMap<Tenant, Vec<String>>,
+    cell: cells::CellRows,
     /// Hunts whose caught-up status the current command may have changed.
     changed: BTreeSet<(CorpusId, RulesetId)>,
 }
@@ -216,7 +225,7 @@ impl Model {
         let mut backlog = Backlog { leased_segments: leased.len() as u64, ..Backlog::default() };
         for (corpus, segment) in self.segments.keys().filter(|segment| !leased.contains(segment)) {
             let is_pending = self.rulesets.keys().any(|ruleset| self.is_pending(*corpus, *ruleset, *segment));
-            backlog.pending_segments += u64::from(is_pending);
+            backlog.pending_segments += u64::from(is_pending && !self.is_halted(*corpus));
         }
         backlog.listings = self.leases.values().filter(|row| matches!(row.work, Work::List { .. })).count() as u64;
         backlog

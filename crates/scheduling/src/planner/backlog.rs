@@ -68,7 +68,7 @@ impl CorpusBacklog {
             last: Vec::new(),
             until: Timestamp(u64::MAX),
         };
-        if state.is_suspended(id) {
+        if !state.is_schedulable(id) {
             return pending;
         }
         for (ruleset_id, coverage) in state.coverage_of(id) {

@@ -37,7 +37,7 @@ impl<'a> Listings<'a> {
             let (listing, tenant) = (&corpus.listing, &corpus.key.tenant);
             if listing.lease.is_some() || reservations.listings.contains(&id) {
                 *running.entry(tenant).or_default() += 1;
-            } else if (listing.due_at <= now || early.contains(&id)) && !state.is_suspended(id) {
+            } else if (listing.due_at <= now || early.contains(&id)) && state.is_schedulable(id) {
                 due.push((listing.due_at, id, tenant));
             }
         }

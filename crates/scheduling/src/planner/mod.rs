@@ -266,6 +266,7 @@ impl Planner {
             | Event::SegmentsAppended { .. }
             | Event::AttemptFailed { .. }
             | Event::RescanScheduled { .. }
+            | Event::TenancyChanged { .. }
             | Event::HuntDeleted { .. } => self.backlog = None,
             Event::SessionOpened { .. }
             | Event::LeaseGranted { .. }

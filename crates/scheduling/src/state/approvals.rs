@@ -8,15 +8,15 @@ use types::{CorpusId, CorpusKey, CorpusSpec, Tenant};
 use super::{MAX_URL_BYTES, State, malformed};
 use crate::{
     Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Rejection, Work,
-    approval::{RESUMED, SUSPENDED},
+    approval::{OUTSIDE_PREFIXES, RESUMED, SUSPENDED},
     location,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Approvals {
-    locations: Arc<BTreeMap<ApprovalKey, Approval>>,
+    pub(super) locations: Arc<BTreeMap<ApprovalKey, Approval>>,
     /// The clearance of each corpus. A corpus whose author is not recorded has no entry.
-    clearances: Arc<BTreeMap<CorpusId, Clearance>>,
+    pub(super) clearances: Arc<BTreeMap<CorpusId, Clearance>>,
 }
 
 impl Approvals {
@@ -170,7 +170,7 @@ impl State {
         });
         for (id, after) in changed.collect::<Vec<_>>() {
             if after == Clearance::Suspended {
-                self.suspend(id, events);
+                self.suspend(id, SUSPENDED, events);
             } else if self.is_suspended(id) {
                 self.resume(id, events);
             }
@@ -179,7 +179,7 @@ impl State {
     }
 
     /// Ends the corpus's running jobs, so that their results are rejected, and marks its listing as failed.
-    fn suspend(&mut self, id: CorpusId, events: &mut Vec<Event>) {
+    pub(super) fn suspend(&mut self, id: CorpusId, error: &str, events: &mut Vec<Event>) {
         let running = self.leases().filter_map(|(lease, job)| {
             let (Work::Scan { corpus, .. } | Work::List { corpus }) = &job.work;
             (*corpus == id).then_some(lease)
@@ -188,16 +188,21 @@ impl State {
             self.take_lease(lease, events);
         }
         if let Some(corpus) = self.corpus_mut(id) {
-            corpus.listing.last_error = Some(SUSPENDED.to_owned());
+            corpus.listing.last_error = Some(error.to_owned());
         }
         events.push(Event::CorpusSuspended { corpus: id });
     }
 
     fn resume(&mut self, id: CorpusId, events: &mut Vec<Event>) {
+        self.resume_with(id, if self.is_outside_prefixes(id) { OUTSIDE_PREFIXES } else { RESUMED }, events);
+    }
+
+    /// Makes the corpus's listing due. `error` names any other reason why it remains suspended.
+    pub(super) fn resume_with(&mut self, id: CorpusId, error: &str, events: &mut Vec<Event>) {
         let now = self.now;
         if let Some(corpus) = self.corpus_mut(id) {
             corpus.listing.due_at = now;
-            corpus.listing.last_error = Some(RESUMED.to_owned());
+            corpus.listing.last_error = Some(error.to_owned());
         }
         events.push(Event::CorpusResumed { corpus: id });
     }

@@ -6,11 +6,12 @@ use super::{LOST_ATTEMPTS_LIMIT, State, malformed};
 use crate::{Corpus, Event, Grant, Lease, MAX_GRANTS_PER_COMMAND, Rejection, SegmentGrant, Stamp, Target, Work};
 
 impl State {
-    /// Applies `grant_one` to each grant, emitting one event per grant.
+    /// Applies `grant_one` to each grant that the gate admits, emitting one event per grant.
     pub(super) fn grant_each<G>(
         &mut self,
         stamp: Stamp,
         grants: Vec<G>,
+        corpus_of: impl Fn(&G) -> CorpusId,
         grant_one: fn(&mut Self, LeaseId, G) -> Result<Event, Rejection>,
         events: &mut Vec<Event>,
     ) -> Result<(), Rejection> {
@@ -21,8 +22,13 @@ impl State {
         let Some(end) = stamp.first_slot.checked_add(count) else {
             return Err(malformed("the entry has used up its id slots".to_owned()));
         };
+        let index = self.lease_index(stamp.index);
         for (slot, grant) in (stamp.first_slot..end).zip(grants) {
-            match grant_one(self, LeaseId { index: stamp.index, slot }, grant) {
+            if !self.admits_grant(corpus_of(&grant)) {
+                events.push(Event::Rejected { rejection: Rejection::NotPending });
+                continue;
+            }
+            match grant_one(self, LeaseId { index, slot }, grant) {
                 Ok(event) => events.push(event),
                 Err(rejection) => events.push(Event::Rejected { rejection }),
             }

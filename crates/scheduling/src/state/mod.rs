@@ -3,13 +3,19 @@
 mod approvals;
 mod archives;
 mod audit;
+mod cell;
+mod gate;
 mod grant;
 mod listing;
 mod missing;
+mod moves;
+mod prefixes;
 mod repair;
 mod rescan;
 mod retention;
 mod settle;
+mod slice;
+mod transfer;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,8 +30,9 @@ use types::{
 
 use crate::{
     AuditArchive, Command, Corpus, Coverage, Event, Lease, Priority, Rejection, Ruleset, RulesetState, Session, Share,
-    Stamp, Work, audit::AuditLog,
+    Stamp, Work, audit::AuditLog, location::MAX_URL_BYTES,
 };
+pub(crate) use cell::conflict;
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
 pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;
@@ -35,7 +42,6 @@ pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;
 pub const LOST_ATTEMPTS_LIMIT: u32 = 10;
 
 const MAX_WORKER_NAME_BYTES: usize = 253;
-const MAX_URL_BYTES: usize = 2048;
 const MAX_ERROR_CHARS: usize = 500;
 
 /// The state that results from applying the log. Large parts are copy-on-write, so a clone is a cheap, immutable view
@@ -71,6 +77,14 @@ pub struct State {
     audit: AuditLog,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     audit_archive: Option<AuditArchive>,
+    /// The largest ID of a ruleset that left with its tenant.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    last_deleted_ruleset: u32,
+    #[serde(default, skip_serializing_if = "prefixes::Prefixes::is_empty")]
+    prefixes: prefixes::Prefixes,
+    /// `None` in a standalone cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cell: Option<Arc<cell::Cell>>,
 }
 
 impl State {
@@ -81,6 +95,7 @@ impl State {
     pub fn apply(&mut self, stamp: Stamp, command: Command) -> Vec<Event> {
         self.now = self.now.max(stamp.at); // a new leader with a slow clock must not move time back
         let mut events = Vec::new();
+        let Some(command) = self.admit(command, &mut events) else { return events };
         let format = command.format();
         let may_switch_archives = matches!(
             command,
@@ -100,10 +115,13 @@ impl State {
                 put.map(|id| self.set_priority(id, priority))
             }
             Command::Approvals(command) => self.apply_approval(command, &mut events),
+            Command::Cell(command) => self.apply_cell(stamp, command, &mut events),
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state, &mut events),
             Command::OpenSession { worker } => self.open_session(stamp, worker, &mut events),
             Command::EndSessions { sessions } => self.end_sessions(&sessions, &mut events),
-            Command::GrantLeases { grants } => self.grant_each(stamp, grants, Self::grant, &mut events),
+            Command::GrantLeases { grants } => {
+                self.grant_each(stamp, grants, |it| it.work.corpus(), Self::grant, &mut events)
+            }
             Command::SettleAttempt { lease, results } => self.settle_attempt(lease, None, results, &mut events),
             Command::AppendSegments { lease, segments, gone } => {
                 self.append_segments(lease, segments, gone, &mut events)
@@ -114,7 +132,9 @@ impl State {
                 self.rescan(&hunts, &scope, &mut events);
                 Ok(())
             }
-            Command::GrantSegments { grants } => self.grant_each(stamp, grants, Self::grant_segment, &mut events),
+            Command::GrantSegments { grants } => {
+                self.grant_each(stamp, grants, |it| it.corpus, Self::grant_segment, &mut events)
+            }
             Command::SettleCompact { lease, outcome, others } => {
                 self.settle_attempt(lease, Some(&outcome), others, &mut events)
             }
@@ -153,6 +173,11 @@ impl State {
     pub(crate) fn last_ids(&self) -> (u64, u32) {
         let last_corpus = self.corpora.keys().next_back().map_or(0, |id| id.0);
         (self.last_node, last_corpus.max(self.last_deleted_corpus))
+    }
+
+    /// Returns the last allocated ruleset ID.
+    pub(crate) fn last_ruleset(&self) -> u32 {
+        self.rulesets.keys().next_back().map_or(0, |id| id.0).max(self.last_deleted_ruleset)
     }
 
     /// Returns the latest timestamp in the log.
@@ -224,6 +249,7 @@ impl State {
         if spec.url.is_empty() || spec.url.len() > MAX_URL_BYTES {
             return Err(malformed(format!("a corpus url has 1 to {MAX_URL_BYTES} bytes")));
         }
+        self.check_location(&key.tenant, &spec.url)?;
         let distinct = spec.datasets.iter().collect::<BTreeSet<_>>().len();
         if distinct != spec.datasets.len() || distinct > MAX_DATASETS {
             return Err(malformed(format!("a corpus names at most {MAX_DATASETS} datasets, each once")));
@@ -240,9 +266,7 @@ impl State {
             events.push(Event::CorpusPut { corpus: id, created: false });
             return Ok(());
         }
-        let last = self.corpora.keys().next_back().map(|id| id.0);
-        let deleted = Some(self.last_deleted_corpus).filter(|id| *id > 0);
-        let id = CorpusId(next_id(last.max(deleted))?);
+        let id = CorpusId(next_id(self.last_ids().1)?);
         self.corpus_ids.insert(key.clone(), id);
         self.corpora.insert(id, Arc::new(Corpus::new(key, spec, self.now)));
         self.open_coverage();
@@ -264,6 +288,7 @@ impl State {
             self.take_lease(lease, events); // late results will be rejected
         }
         self.corpora.remove(&id);
+        self.prefixes.outside.remove(&id);
         self.coverage.retain(|(corpus, _), _| *corpus != id);
         self.ended.retain(|(corpus, _), _| *corpus != id);
         self.last_deleted_corpus = self.last_deleted_corpus.max(id.0);
@@ -285,7 +310,7 @@ impl State {
         }
         let (id, exists) = match self.ruleset_id(key) {
             Some(id) => (id, true),
-            None => (RulesetId(next_id(self.rulesets.keys().next_back().map(|id| id.0))?), false),
+            None => (RulesetId(next_id(self.last_ruleset())?), false),
         };
         let now = self.now;
         let shared = self.rulesets.entry(id).or_insert_with(|| Arc::new(Ruleset::new(key.clone(), corpora.clone())));
@@ -410,11 +435,8 @@ fn is_zero(number: &u32) -> bool {
     *number == 0
 }
 
-fn next_id(last: Option<u32>) -> Result<u32, Rejection> {
-    match last {
-        None => Ok(1),
-        Some(last) => last.checked_add(1).ok_or_else(|| malformed("ids are used up".to_owned())),
-    }
+fn next_id(last: u32) -> Result<u32, Rejection> {
+    last.checked_add(1).ok_or_else(|| malformed("ids are used up".to_owned()))
 }
 
 fn malformed(what: String) -> Rejection {

@@ -20,7 +20,7 @@ impl State {
     /// O(hunts), plus O(exceptions) for hunts with unreadable or abandoned files.
     pub fn due_retries(&self, now: Timestamp, wait_ms: u64) -> (Vec<(CorpusId, RulesetId)>, RescanScope) {
         let mut due = Vec::new();
-        for (corpus_id, corpus) in self.corpora() {
+        for (corpus_id, corpus) in self.corpora().filter(|(id, _)| self.is_corpus_writable(*id)) {
             for (ruleset_id, coverage) in self.coverage_of(corpus_id) {
                 let Some(ruleset) = self.ruleset(ruleset_id).filter(|ruleset| self.hunts_in(ruleset, corpus)) else {
                     continue;

@@ -20,18 +20,19 @@ impl State {
     /// Takes one pass over the hunts, findings, leases and versions.
     pub fn next_retention_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
         let is_old = |at: Timestamp| at.plus_ms(after_ms) <= now;
+        let is_writable = |hunt: &(CorpusId, RulesetId)| self.is_corpus_writable(hunt.0);
         let ended =
             self.coverage.keys().copied().filter(|hunt| self.has_ended(*hunt) && !self.ended.contains_key(hunt));
-        let ended: Vec<_> = ended.collect();
+        let ended: Vec<_> = ended.filter(is_writable).collect();
         if !ended.is_empty() {
             return Some(Command::RecordEnded { hunts: ended });
         }
         let running = self.running_hunts();
         let old = self.ended.iter().filter(|(hunt, at)| is_old(**at) && !running.contains(hunt));
-        let hunts: Vec<_> = old.map(|(hunt, _)| *hunt).collect();
+        let hunts: Vec<_> = old.map(|(hunt, _)| *hunt).filter(is_writable).collect();
         let referenced = self.referenced_versions();
         let mut versions = Vec::new();
-        for (id, ruleset) in &self.rulesets {
+        for (id, ruleset) in self.rulesets.iter().filter(|(_, it)| self.check_write(&it.key.tenant).is_ok()) {
             let superseded =
                 ruleset.versions.windows(2).filter(|pair| is_old(pair[1].put_at)).map(|pair| (*id, pair[0].number));
             versions.extend(superseded.filter(|version| !referenced.contains(version)));

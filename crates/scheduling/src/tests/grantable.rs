@@ -17,10 +17,12 @@ pub(super) fn grantable(model: &Model, now: Timestamp) -> usize {
         let mut rulesets = model.rulesets.keys().copied();
         let any = rulesets
             .any(|ruleset| model.is_pending(*corpus, ruleset, *segment) && !waits((*corpus, ruleset, *segment)));
-        any && !model.is_leased(*corpus, *segment) && !model.suspended.contains(corpus)
+        any && !model.is_leased(*corpus, *segment)
+            && !model.suspended.contains(corpus)
+            && !model.refuses_grants(*corpus)
     });
     let listings = model.corpora.iter().filter(|(id, row)| row.due_at <= now && model.listing_lease(**id).is_none());
-    let listings = listings.filter(|(id, _)| !model.suspended.contains(id));
+    let listings = listings.filter(|(id, _)| !model.suspended.contains(id) && !model.refuses_grants(**id));
     let tenant = |corpus: CorpusId| &model.corpora[&corpus].key.tenant;
     let scans: Vec<_> = scans.map(|(corpus, _)| tenant(corpus)).collect();
     let tenants: BTreeSet<_> = scans.iter().copied().collect();

@@ -69,15 +69,19 @@ impl Leader {
     pub(super) fn step(&mut self, state: &State, kind: Kind, seed: u64) -> (Stamp, Command) {
         let rng = &mut Rng::new(seed);
         self.ended.extend(state.leases().map(|(id, _)| id));
+        let stamp = self.stamp(rng);
+        (stamp, self.command(state, kind, rng))
+    }
+
+    /// Advances the log and the clock.
+    pub(super) fn stamp(&mut self, rng: &mut Rng) -> Stamp {
         self.index += 1 + u64::from(rng.below_u32(2));
         self.at = match rng.below_u32(60) {
             0 => Timestamp(self.at.0.saturating_sub(5_000)), // another leader, with a slow clock
             1 => self.at.plus_ms(100_000),
             n => self.at.plus_ms(u64::from(n) * 30),
         };
-        let command = self.command(state, kind, rng);
-        let stamp = Stamp { index: self.index, at: self.at, first_slot: rng.below_u32(3) };
-        (stamp, command)
+        Stamp { index: self.index, at: self.at, first_slot: rng.below_u32(3) }
     }
 
     fn command(&mut self, state: &State, kind: Kind, rng: &mut Rng) -> Command {

@@ -1,8 +1,10 @@
 //! Scenario tests, and property tests that compare the core with the reference model.
 
+mod cells;
 mod grantable;
 mod harness;
 mod history;
 mod invariants;
 mod properties;
 mod scenarios;
+mod slices;

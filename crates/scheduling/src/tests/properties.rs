@@ -50,7 +50,7 @@ fn kind() -> impl Strategy<Value = Kind> {
 }
 
 /// Generates the steps of a history. The first ones create corpora, rulesets and a session.
-fn steps() -> impl Strategy<Value = Vec<(Kind, u64)>> {
+pub(super) fn steps() -> impl Strategy<Value = Vec<(Kind, u64)>> {
     let opening = [Kind::PutCorpus, Kind::Push, Kind::Open, Kind::PutCorpus, Kind::Push, Kind::Plan];
     let opening = opening.map(|kind| (Just(kind), any::<u64>()));
     let rest = prop::collection::vec((kind(), any::<u64>()), COMMANDS - 6);

@@ -1,0 +1,37 @@
+//! The types with which a cluster acts as one cell of a site.
+//!
+//! ```text
+//! source:  Serving ─► Exporting ─► Draining ─► Frozen ─► Moved        Abort leads back to Serving
+//! target:  Absent or Moved ─► Importing ─► Prepared ─► Serving        Discard leads back
+//! ```
+//!
+//! Each attempt to move a tenant has its own epoch. The step from `Frozen` to `Moved` is its commit point.
+
+mod command;
+mod tenancy;
+mod transition;
+
+use serde::{Deserialize, Serialize};
+use types::Name;
+
+pub use command::{CellCommand, MoveStep};
+pub use tenancy::{Phase, Redirect, Tenancy};
+
+/// The log format that introduced [`CellCommand`].
+pub const CELLS_FORMAT: u32 = 8;
+
+/// The time after which the source aborts a move whose tenant is still frozen.
+pub const FREEZE_TIMEOUT_MS: u64 = 2_000;
+/// The time after which the source aborts a move whose tenant is still draining.
+pub const DRAIN_TIMEOUT_MS: u64 = 120_000;
+
+/// The largest lease index that a cell accepts from another, which leaves room to add log indexes.
+pub(crate) const MAX_LEASE_FLOOR: u64 = 1 << 62;
+
+/// A cell's membership in a site.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Site {
+    pub id: String,
+    /// The cell's name in the site.
+    pub cell: Name,
+}

@@ -1,0 +1,144 @@
+//! A cell's record of one tenant: whether it owns the tenant, and how far a move has progressed.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use types::{Digest, Name, Timestamp};
+
+use super::{DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS};
+
+/// The phase of a tenant in one cell.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Phase {
+    /// The cell has never owned the tenant.
+    #[default]
+    Absent,
+    Serving,
+    /// Serving, while the tenant is copied.
+    Exporting,
+    /// Serving, but no jobs start.
+    Draining,
+    /// Serving reads only. The tenant's state does not change.
+    Frozen,
+    /// Handed to another cell.
+    Moved,
+    /// Staging a copy, which is not served.
+    Importing,
+    /// The staged copy is complete and sealed.
+    Prepared,
+}
+
+impl Phase {
+    pub const ALL: [Self; 8] = [
+        Self::Absent,
+        Self::Serving,
+        Self::Exporting,
+        Self::Draining,
+        Self::Frozen,
+        Self::Moved,
+        Self::Importing,
+        Self::Prepared,
+    ];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Absent => "absent",
+            Self::Serving => "serving",
+            Self::Exporting => "exporting",
+            Self::Draining => "draining",
+            Self::Frozen => "frozen",
+            Self::Moved => "moved",
+            Self::Importing => "importing",
+            Self::Prepared => "prepared",
+        }
+    }
+
+    /// Returns whether the cell holds the tenant's authoritative state.
+    pub const fn is_owner(self) -> bool {
+        matches!(self, Self::Serving | Self::Exporting | Self::Draining | Self::Frozen)
+    }
+
+    /// Returns whether the cell is the target of a move in progress.
+    pub const fn is_importing(self) -> bool {
+        matches!(self, Self::Importing | Self::Prepared)
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+/// A cell's record of one tenant. The default describes a tenant that the cell has never heard of.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tenancy {
+    pub phase: Phase,
+    /// The epoch at which the cell last gained or lost the tenant; 0 if it never did.
+    pub epoch: u64,
+    /// The epoch of the move in progress; 0 if there is none.
+    pub move_epoch: u64,
+    /// Moves up to this epoch are refused, unless they have committed.
+    pub aborted_through: u64,
+    /// The other cell of the move, or the cell that a moved tenant went to.
+    pub peer: Option<Name>,
+    /// The digest of the state that was sealed or handed off.
+    pub digest: Option<Digest>,
+    /// For a moved tenant, an index above that of every lease that the cell had granted.
+    pub lease_floor: u64,
+    /// Whether the cell was restored from a backup, and the tenancy has not been confirmed since.
+    pub suspended: bool,
+    /// The time of the last change of phase or suspension.
+    pub since: Timestamp,
+    /// While a moved tenant is imported again, the record to return to if that import is discarded.
+    pub redirect: Option<Redirect>,
+}
+
+/// The record of a tenant's earlier departure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Redirect {
+    pub peer: Name,
+    pub digest: Option<Digest>,
+    pub lease_floor: u64,
+}
+
+impl Tenancy {
+    /// Returns whether reads are answered. An absent tenant reads as empty.
+    pub(crate) fn allows_reads(&self) -> bool {
+        !self.suspended && (self.phase.is_owner() || self.phase == Phase::Absent)
+    }
+
+    pub(crate) fn allows_writes(&self) -> bool {
+        !self.suspended && matches!(self.phase, Phase::Serving | Phase::Exporting | Phase::Draining)
+    }
+
+    pub(crate) fn allows_grants(&self) -> bool {
+        !self.suspended && matches!(self.phase, Phase::Serving | Phase::Exporting)
+    }
+
+    /// Returns the cell to redirect callers to. A prepared tenant has none, because its source may already redirect
+    /// here.
+    pub(crate) fn moved_to(&self) -> Option<&Name> {
+        match self.phase {
+            Phase::Moved => self.peer.as_ref(),
+            Phase::Importing => self.redirect.as_ref().map(|redirect| &redirect.peer),
+            Phase::Absent | Phase::Serving | Phase::Exporting | Phase::Draining | Phase::Frozen | Phase::Prepared => {
+                None
+            }
+        }
+        .filter(|_| !self.suspended)
+    }
+
+    /// Returns the time at which the move counts as stalled. A suspended tenancy has none, because the lost cell may
+    /// have committed the move.
+    pub(crate) fn deadline(&self) -> Option<Timestamp> {
+        let timeout_ms = match self.phase {
+            Phase::Draining => DRAIN_TIMEOUT_MS,
+            Phase::Frozen => FREEZE_TIMEOUT_MS,
+            Phase::Absent | Phase::Serving | Phase::Exporting | Phase::Moved | Phase::Importing | Phase::Prepared => {
+                return None;
+            }
+        };
+        (!self.suspended).then(|| self.since.plus_ms(timeout_ms))
+    }
+}

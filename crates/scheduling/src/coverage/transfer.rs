@@ -1,0 +1,120 @@
+//! Compares two copies of a coverage, and validates one that comes from another cell.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringBitmap;
+use types::{ArchiveTotals, Exception, Outcome, OutcomeCounts, RulesetVersion, SegmentOrdinal};
+
+use super::{Coverage, Hunt};
+use crate::{Corpus, FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, Ruleset, cell::MAX_LEASE_FLOOR};
+
+impl Coverage {
+    /// Returns the segments that have a different result than in an earlier copy.
+    pub(crate) fn changed_since(&self, earlier: &Self) -> RoaringBitmap {
+        let mut changed = &earlier.marked_for_rescan - &self.marked_for_rescan;
+        for (version, done) in &self.done {
+            changed |= earlier.done.get(version).map_or_else(|| done.clone(), |before| done - before);
+        }
+        changed.extend(differing(&self.findings, &earlier.findings));
+        changed.extend(differing(&self.excepted, &earlier.excepted));
+        changed
+    }
+
+    /// Checks that the results fit the corpus and the ruleset, and that the receipts add up.
+    pub(crate) fn check(&self, corpus: &Corpus, ruleset: &Ruleset) -> Result<(), &'static str> {
+        self.check_segments(corpus)?;
+        let mut versions = self.referenced_versions().chain(self.hunts.keys().copied());
+        if versions.any(|version| ruleset.version(version).is_none() || self.hunt(version).is_none()) {
+            return Err("results refer to an unknown version");
+        }
+        if self.findings.values().any(|found| found.lease.index >= MAX_LEASE_FLOOR) {
+            return Err("a lease is out of range");
+        }
+        if self.attempts().any(|(_, it)| it.failed >= FAILED_ATTEMPTS_LIMIT || it.lost >= LOST_ATTEMPTS_LIMIT) {
+            return Err("a segment has too many attempts");
+        }
+        let current = ruleset.current().number;
+        for (version, hunt) in self.hunts() {
+            let sum = self.sum_results(version, corpus);
+            // A superseded hunt also counts results that have been replaced.
+            let fits = |(total, sum): (u64, u64)| if version == current { total == sum } else { total >= sum };
+            let files = outcomes(&hunt.outcomes).map(u128::from).sum::<u128>();
+            if files > u128::from(corpus.files) || !totals(hunt).zip(totals(&sum)).all(fits) {
+                return Err("a receipt does not add up");
+            }
+            if version == current && (hunt.archives != sum.archives || self.progress_changed(version, corpus)) {
+                return Err("a receipt does not match its results");
+            }
+        }
+        Ok(())
+    }
+
+    fn check_segments(&self, corpus: &Corpus) -> Result<(), &'static str> {
+        let mut done = RoaringBitmap::new();
+        for segments in self.done.values() {
+            if segments.max().is_none_or(|last| last >= corpus.next_ordinal().0) || !done.is_disjoint(segments) {
+                return Err("done segments are unknown or repeated");
+            }
+            done |= segments;
+        }
+        let mut of_results = (self.excepted.keys().chain(self.rule_failures.keys()))
+            .chain(self.reasons.keys().chain(self.abandoned.keys()).chain(self.archives.keys()));
+        if !self.marked_for_rescan.is_subset(&done)
+            || !of_results.all(|segment| done.contains(segment.0))
+            || !self.archive_rescans.keys().all(|segment| self.is_marked_for_rescan(*segment))
+        {
+            return Err("a segment that is not done has a result");
+        }
+        let fits = |segment: &SegmentOrdinal| {
+            let Some(descriptor) = corpus.segment(*segment) else { return false };
+            let (files, excepted) = (u64::from(descriptor.files), self.excepted.get(segment));
+            let matched = self.findings_of(*segment).map_or(0, |found| u64::from(found.files));
+            matched + excepted.map_or(0, |it| it.len() as u64) <= files
+                && excepted.and_then(BTreeMap::last_key_value).is_none_or(|(file, _)| file.0 < descriptor.files)
+                && self.rule_failures_of(*segment) <= files
+        };
+        match self.findings.keys().chain(self.excepted.keys()).chain(self.rule_failures.keys()).all(fits) {
+            true => Ok(()),
+            false => Err("a result has more files than its segment"),
+        }
+    }
+
+    /// Sums the results at a version, without their sizes. Requires [`Self::check_segments`].
+    fn sum_results(&self, version: RulesetVersion, corpus: &Corpus) -> Hunt {
+        let mut sum = Hunt { archives: ArchiveTotals::new(self.opens_archives), ..Hunt::default() };
+        let done = self.done.get(&version).into_iter().flatten().map(SegmentOrdinal);
+        for segment in done.filter(|segment| !self.is_marked_for_rescan(*segment)) {
+            sum.segments += 1;
+            sum.outcomes.clean += corpus.segment(segment).map_or(0, |descriptor| u64::from(descriptor.files));
+            if let Some(found) = self.findings_of(segment) {
+                sum.outcomes.clean -= u64::from(found.files);
+                sum.outcomes.matched += u64::from(found.files);
+                sum.findings += u64::from(found.findings);
+            }
+            for (_, exception) in self.excepted_of(segment) {
+                sum.outcomes.clean -= 1;
+                sum.outcomes.add(Outcome::Excepted(exception), 1);
+            }
+            sum.rule_failures.files += self.rule_failures_of(segment);
+            self.archives_of(segment).into_iter().for_each(|archives| sum.archives.merge(&archives.totals()));
+        }
+        sum
+    }
+}
+
+fn outcomes(counts: &OutcomeCounts) -> impl Iterator<Item = u64> {
+    [counts.matched, counts.clean].into_iter().chain(Exception::ALL.map(|exception| counts.count(exception)))
+}
+
+fn totals(hunt: &Hunt) -> impl Iterator<Item = u64> {
+    outcomes(&hunt.outcomes).chain([u64::from(hunt.segments), hunt.findings, hunt.rule_failures.files])
+}
+
+/// Returns the segments whose entries differ or exist in only one of the maps.
+fn differing<'a, T: PartialEq>(
+    first: &'a BTreeMap<SegmentOrdinal, T>,
+    second: &'a BTreeMap<SegmentOrdinal, T>,
+) -> impl Iterator<Item = u32> {
+    let changed = first.iter().filter(|(segment, value)| second.get(*segment) != Some(*value)).map(|(it, _)| it);
+    changed.chain(second.keys().filter(|segment| !first.contains_key(*segment))).map(|segment| segment.0)
+}

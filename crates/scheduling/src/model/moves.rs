@@ -1,0 +1,211 @@
+//! Moves in the reference model. It shares the decoding of a staged tenant with the core, and ignores the limits on
+//! staged bytes and IDs.
+
+use std::collections::BTreeSet;
+
+use types::{Digest, Tenant};
+
+use super::{Model, commands::malformed};
+use crate::{
+    Chunk, Event, MoveStep, Phase, Redirect, Rejection, Staging, Stamp, State, StateManifest, Tenancy, TenantState,
+    Work, state::conflict,
+};
+
+type Result<T> = std::result::Result<T, Rejection>;
+
+impl Model {
+    pub(super) fn advance(&mut self, stamp: Stamp, tenant: &Tenant, epoch: u64, step: &MoveStep) -> Result<Vec<Event>> {
+        let old = self.cell.tenancy(tenant)?;
+        if let MoveStep::BeginImport { peer } | MoveStep::BeginExport { peer } | MoveStep::Relinquish { peer } = step
+            && self.cell.site.as_ref().map(|site| &site.cell) == Some(peer)
+        {
+            return Err(malformed("a tenant moves between two different cells"));
+        }
+        let new = match is_repeated(&old, epoch, step) {
+            true => Some(old.clone()),
+            false => perform(&old, epoch, step, stamp.index + self.cell.lease_offset + 1),
+        };
+        let new = new.ok_or_else(|| conflict(step.name(), epoch, tenant, &old))?;
+        let own: BTreeSet<_> =
+            self.corpora.iter().filter(|(_, row)| row.key.tenant == *tenant).map(|it| *it.0).collect();
+        let imports = self.cell.tenancies.values().filter(|row| row.phase.is_importing()).count();
+        let mut events = match (step, old.phase, new.phase) {
+            (MoveStep::Revoke, Phase::Draining, _) => self.end_leases(|work| own.contains(&work.corpus())),
+            (_, from, to) if from == to => Vec::new(),
+            (_, _, Phase::Importing) if imports == 16 => {
+                return Err(Rejection::TenancyConflict {
+                    what: "this cell is already importing 16 tenants".to_owned(),
+                });
+            }
+            (_, _, Phase::Draining) => {
+                self.end_leases(|work| matches!(work, Work::List { corpus } if own.contains(corpus)))
+            }
+            (_, _, Phase::Frozen) if self.leases.values().any(|row| own.contains(&row.work.corpus())) => {
+                return Err(Rejection::TenancyConflict { what: format!("tenant {tenant} still has running jobs") });
+            }
+            (MoveStep::Prepare { digest }, ..) => self.staged(tenant, *digest).map(|_| Vec::new())?,
+            (MoveStep::Activate { digest, lease_floor }, ..) => self.activate(tenant, *digest, *lease_floor)?,
+            (_, _, Phase::Moved) => self.remove_tenant(tenant),
+            _ => Vec::new(),
+        };
+        if !new.phase.is_importing() {
+            self.cell.manifests.remove(tenant);
+            self.cell.chunks.retain(|(owner, _), _| owner != tenant);
+        }
+        events.extend(self.set_tenancy(tenant, new));
+        Ok(events)
+    }
+
+    pub(super) fn stage(
+        &mut self,
+        tenant: &Tenant,
+        epoch: u64,
+        manifest: Option<StateManifest>,
+        chunks: Vec<Chunk>,
+    ) -> Result<Vec<Event>> {
+        let row = self.cell.tenancy(tenant)?;
+        Staging::check_parts(manifest.as_ref(), &chunks).map_err(|what| malformed(&what))?;
+        match (row.phase, row.move_epoch == epoch && !row.suspended) {
+            (Phase::Importing, true) => {}
+            (Phase::Prepared, true) => return Ok(Vec::new()),
+            _ => return Err(conflict("staging", epoch, tenant, &row)),
+        }
+        // Of equal indexes, the last wins, which is the staged one.
+        let newest = manifest.into_iter().chain(self.cell.manifests.remove(tenant)).max_by_key(|it| it.source_index);
+        let named: BTreeSet<_> = newest.iter().flat_map(|manifest| manifest.chunks.clone()).collect();
+        self.cell.manifests.extend(newest.map(|manifest| (tenant.clone(), manifest)));
+        self.cell.chunks.extend(chunks.into_iter().map(|chunk| ((tenant.clone(), chunk.digest()), chunk)));
+        self.cell.chunks.retain(|(owner, digest), _| owner != tenant || named.contains(digest));
+        Ok(Vec::new())
+    }
+
+    fn staged(&self, tenant: &Tenant, digest: Digest) -> Result<TenantState> {
+        let chunk = |digest: &Digest| self.cell.chunks.get(&(tenant.clone(), *digest));
+        let manifest = self.cell.manifests.get(tenant).filter(|it| it.frozen && it.digest() == digest);
+        let Some(manifest) = manifest.filter(|it| it.chunks.iter().all(|digest| chunk(digest).is_some())) else {
+            let what = format!("the staged copy of tenant {tenant} is incomplete, not frozen, or has another digest");
+            return Err(Rejection::TenancyConflict { what });
+        };
+        match TenantState::assemble(manifest, chunk) {
+            Ok(copy) if copy.tenant() == tenant => Ok(copy),
+            Ok(copy) => Err(malformed(&format!("the staged copy is of tenant {}", copy.tenant()))),
+            Err(error) => Err(malformed(&error.to_string())),
+        }
+    }
+
+    fn activate(&mut self, tenant: &Tenant, digest: Digest, lease_floor: u64) -> Result<Vec<Event>> {
+        if lease_floor > 1 << 62 {
+            return Err(malformed("the lease floor is out of range"));
+        }
+        let copy = self.staged(tenant, digest)?;
+        let new = Self::from_state(&State::with_tenant(&copy, self.corpora_created, self.rulesets_created));
+        let with_findings = new.results.values().flatten().filter(|row| row.done.findings > 0);
+        let above_findings = with_findings.map(|row| row.lease.index + 1).max().unwrap_or(0);
+        self.cell.lease_offset = self.cell.lease_offset.max(lease_floor).max(above_findings);
+        let events = new.corpora.keys().map(|corpus| Event::CorpusPut { corpus: *corpus, created: true }).collect();
+        (self.corpora_created, self.rulesets_created) = (new.corpora_created, new.rulesets_created);
+        self.corpora.extend(new.corpora);
+        self.segments.extend(new.segments);
+        self.manifests.extend(new.manifests);
+        self.gone.extend(new.gone);
+        self.rulesets.extend(new.rulesets);
+        self.versions.extend(new.versions);
+        self.hunts.extend(new.hunts);
+        self.results.extend(new.results);
+        self.attempts.extend(new.attempts);
+        self.reset_at.extend(new.reset_at);
+        self.opens_archives.extend(new.opens_archives);
+        self.shares.extend(new.shares);
+        self.approvals.extend(new.approvals);
+        self.is_curated.extend(new.is_curated);
+        self.suspended.extend(new.suspended);
+        self.ended.extend(new.ended);
+        self.prefixes.extend(new.prefixes);
+        Ok(events)
+    }
+
+    fn remove_tenant(&mut self, tenant: &Tenant) -> Vec<Event> {
+        let keys: Vec<_> = self.corpora.values().map(|row| row.key.clone()).filter(|it| it.tenant == *tenant).collect();
+        let events = keys.iter().flat_map(|key| self.delete_corpus(key)).collect();
+        self.rulesets.retain(|_, row| row.key.tenant != *tenant);
+        self.versions.retain(|(ruleset, _), _| self.rulesets.contains_key(ruleset));
+        self.approvals.retain(|key, _| key.tenant != *tenant);
+        self.shares.remove(tenant);
+        self.prefixes.remove(tenant);
+        events
+    }
+}
+
+/// Returns whether a step of the current or the last committed move has nothing left to change in the tenancy.
+fn is_repeated(row: &Tenancy, epoch: u64, step: &MoveStep) -> bool {
+    let is_in = |phases: &[Phase]| epoch == row.move_epoch && phases.contains(&row.phase);
+    let has_left = epoch == row.epoch && row.phase == Phase::Moved;
+    let has_arrived = epoch == row.epoch && row.phase.is_owner();
+    let is_peer = |peer| row.peer.as_ref() == Some(peer);
+    !row.suspended
+        && match step {
+            MoveStep::BeginExport { peer } => {
+                has_left || is_in(&[Phase::Exporting, Phase::Draining, Phase::Frozen]) && is_peer(peer)
+            }
+            MoveStep::Drain | MoveStep::Revoke => has_left || is_in(&[Phase::Draining, Phase::Frozen]),
+            MoveStep::Freeze => has_left || is_in(&[Phase::Frozen]),
+            MoveStep::Handoff { digest } => has_left && row.digest == Some(*digest),
+            MoveStep::BeginImport { peer } => {
+                has_arrived || is_in(&[Phase::Importing, Phase::Prepared]) && is_peer(peer)
+            }
+            MoveStep::Prepare { digest } => has_arrived || is_in(&[Phase::Prepared]) && row.digest == Some(*digest),
+            MoveStep::Activate { .. } => has_arrived,
+            MoveStep::Abort | MoveStep::Discard | MoveStep::Confirm | MoveStep::Relinquish { .. } => false,
+        }
+}
+
+/// Returns the tenancy after a step that is not repeated, or `None` if the step is refused.
+fn perform(old: &Tenancy, epoch: u64, step: &MoveStep, lease_floor: u64) -> Option<Tenancy> {
+    let is_in = |phase| !old.suspended && epoch == old.move_epoch && old.phase == phase;
+    let can_begin = |phase| !old.suspended && epoch > old.epoch && epoch > old.aborted_through && old.phase == phase;
+    let row = old.clone();
+    let idle = Tenancy { move_epoch: 0, peer: None, digest: None, lease_floor: 0, redirect: None, ..old.clone() };
+    let aborted_through = old.aborted_through.max(epoch);
+    Some(match step.clone() {
+        MoveStep::BeginExport { peer } if can_begin(Phase::Serving) => {
+            Tenancy { phase: Phase::Exporting, move_epoch: epoch, peer: Some(peer), ..idle }
+        }
+        MoveStep::BeginImport { peer } if can_begin(Phase::Absent) || can_begin(Phase::Moved) => {
+            let redirect = row.peer.map(|peer| Redirect { peer, digest: old.digest, lease_floor: old.lease_floor });
+            Tenancy { phase: Phase::Importing, move_epoch: epoch, peer: Some(peer), redirect, ..idle }
+        }
+        MoveStep::Drain if is_in(Phase::Exporting) => Tenancy { phase: Phase::Draining, ..row },
+        MoveStep::Freeze if is_in(Phase::Draining) => Tenancy { phase: Phase::Frozen, ..row },
+        MoveStep::Prepare { digest } if is_in(Phase::Importing) => {
+            Tenancy { phase: Phase::Prepared, digest: Some(digest), ..row }
+        }
+        MoveStep::Handoff { digest } if is_in(Phase::Frozen) => {
+            Tenancy { phase: Phase::Moved, epoch, peer: row.peer, digest: Some(digest), lease_floor, ..idle }
+        }
+        MoveStep::Activate { digest, .. } if is_in(Phase::Prepared) && old.digest == Some(digest) => {
+            Tenancy { phase: Phase::Serving, epoch, ..idle }
+        }
+        MoveStep::Abort | MoveStep::Discard if epoch > old.epoch && (old.move_epoch == 0 || epoch < old.move_epoch) => {
+            Tenancy { aborted_through, ..row }
+        }
+        MoveStep::Abort if epoch > 0 && epoch == old.move_epoch && old.phase.is_owner() => {
+            Tenancy { phase: Phase::Serving, aborted_through, ..idle }
+        }
+        MoveStep::Discard if epoch == old.move_epoch && old.phase.is_importing() => match row.redirect {
+            Some(Redirect { peer, digest, lease_floor }) => {
+                Tenancy { phase: Phase::Moved, aborted_through, peer: Some(peer), digest, lease_floor, ..idle }
+            }
+            None => Tenancy { phase: Phase::Absent, aborted_through, ..idle },
+        },
+        MoveStep::Confirm if epoch == old.epoch => Tenancy { suspended: false, ..row },
+        MoveStep::Relinquish { peer } if old.suspended && epoch > old.epoch => {
+            Tenancy { phase: Phase::Moved, epoch, peer: Some(peer), lease_floor, suspended: false, ..idle }
+        }
+        MoveStep::Relinquish { peer }
+            if (old.phase, old.epoch, old.peer.as_ref()) == (Phase::Moved, epoch, Some(&peer)) =>
+        {
+            Tenancy { suspended: false, ..row }
+        }
+        _ => return None,
+    })
+}

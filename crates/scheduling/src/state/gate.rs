@@ -1,0 +1,145 @@
+//! The gate through which every command passes. It keeps a cell from changing, or granting work for, a tenant that it
+//! does not serve or that is frozen or suspended.
+//!
+//! The match over commands has no wildcard, so a new command does not compile until it names its tenants here.
+
+use types::{CorpusId, CorpusKey, RulesetId, RulesetKey, Tenant};
+
+use super::State;
+use crate::{ApprovalCommand, CellCommand, Command, Event, Rejection, Tenancy};
+
+impl State {
+    /// Checks that reads about a tenant may be answered. A tenant that the cell has never heard of reads as empty.
+    pub fn check_read(&self, tenant: &Tenant) -> Result<(), Rejection> {
+        if self.tenancy(tenant).is_none_or(Tenancy::allows_reads) { Ok(()) } else { Err(self.not_here(tenant)) }
+    }
+
+    /// Checks that commands may change a tenant. In a standalone cluster, they always may.
+    pub fn check_write(&self, tenant: &Tenant) -> Result<(), Rejection> {
+        if self.allows(tenant, Tenancy::allows_writes) { Ok(()) } else { Err(self.not_here(tenant)) }
+    }
+
+    /// Returns whether a tenant's jobs may start.
+    pub fn grants_work(&self, tenant: &Tenant) -> bool {
+        self.allows(tenant, Tenancy::allows_grants)
+    }
+
+    /// Returns whether commands may change the tenant of a corpus. An unknown corpus is not fenced.
+    pub fn is_corpus_writable(&self, corpus: CorpusId) -> bool {
+        self.allows_corpus(corpus, Tenancy::allows_writes)
+    }
+
+    /// Returns whether a corpus's jobs may start, as far as its tenancy is concerned.
+    pub(crate) fn is_corpus_active(&self, corpus: CorpusId) -> bool {
+        self.allows_corpus(corpus, Tenancy::allows_grants)
+    }
+
+    /// Returns whether the gate admits a grant for a corpus.
+    pub(super) fn admits_grant(&self, corpus: CorpusId) -> bool {
+        self.is_corpus_active(corpus) && !self.is_outside_prefixes(corpus)
+    }
+
+    /// Returns whether jobs of a corpus can be granted at all.
+    pub(crate) fn is_schedulable(&self, corpus: CorpusId) -> bool {
+        self.admits_grant(corpus) && !self.is_suspended(corpus)
+    }
+
+    /// Returns the part of a command that may be applied, and reports a rejection if that is not all of it.
+    ///
+    /// A command that names several tenants loses the items of fenced ones, which therefore cannot block the others.
+    #[inline]
+    pub(super) fn admit(&self, mut command: Command, events: &mut Vec<Event>) -> Option<Command> {
+        if self.cell.is_none() {
+            return Some(command);
+        }
+        let checked = self.check_command(&mut command, events);
+        checked.map_err(|rejection| events.push(Event::Rejected { rejection })).ok().map(|()| command)
+    }
+
+    fn check_command(&self, command: &mut Command, events: &mut Vec<Event>) -> Result<(), Rejection> {
+        let tenant = match command {
+            Command::PutCorpus { key: CorpusKey { tenant, .. }, .. }
+            | Command::DeleteCorpus { key: CorpusKey { tenant, .. } }
+            | Command::PutRuleset { key: RulesetKey { tenant, .. }, .. }
+            | Command::SetRulesetState { key: RulesetKey { tenant, .. }, .. }
+            | Command::SetShare { tenant, .. }
+            | Command::Cell(CellCommand::SetAllowedPrefixes { tenant, .. })
+            | Command::Approvals(
+                ApprovalCommand::PutCorpus { key: CorpusKey { tenant, .. }, .. }
+                | ApprovalCommand::DeleteAnalystCorpus { key: CorpusKey { tenant, .. } }
+                | ApprovalCommand::Approve { tenant, .. }
+                | ApprovalCommand::Revoke { tenant, .. },
+            ) => Some(&*tenant),
+            Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } => self.owner_of(*corpus),
+            Command::Rescan { hunts, .. } | Command::RecordEnded { hunts } => {
+                self.remove_fenced(hunts, |(corpus, _)| self.owner_of(*corpus), events);
+                None
+            }
+            Command::DeleteExpired { hunts, versions } => {
+                self.remove_fenced(hunts, |(corpus, _)| self.owner_of(*corpus), events);
+                self.remove_fenced(versions, |(ruleset, _)| self.owner_of_ruleset(*ruleset), events);
+                None
+            }
+            Command::Approvals(ApprovalCommand::Adopt { corpora }) => {
+                self.remove_fenced(corpora, |(corpus, _)| self.owner_of(*corpus), events);
+                None
+            }
+            // Each grant has its own slot and event, so `grant_each` asks `admits_grant` for each.
+            Command::GrantLeases { .. } | Command::GrantSegments { .. } => None,
+            // These act only through leases, and a fenced tenant has none.
+            Command::SettleAttempt { .. }
+            | Command::SettleCompact { .. }
+            | Command::AppendSegments { .. }
+            | Command::SettleListing { .. }
+            | Command::EndSessions { .. } => None,
+            // These concern no tenant, or are conditional on the tenancy itself.
+            Command::OpenSession { .. }
+            | Command::AllocateNode
+            | Command::Cell(
+                CellCommand::JoinSite { .. }
+                | CellCommand::ClaimTenant { .. }
+                | CellCommand::Advance { .. }
+                | CellCommand::Stage { .. }
+                | CellCommand::SuspendTenants,
+            ) => None,
+        };
+        tenant.map_or(Ok(()), |tenant| self.check_write(tenant))
+    }
+
+    /// Removes the items of fenced tenants. A command reports only its first such tenant.
+    fn remove_fenced<'a, T>(
+        &self,
+        items: &mut Vec<T>,
+        owner: impl Fn(&T) -> Option<&'a Tenant>,
+        events: &mut Vec<Event>,
+    ) {
+        items.retain(|item| {
+            let Some(rejection) = owner(item).and_then(|tenant| self.check_write(tenant).err()) else { return true };
+            if events.is_empty() {
+                events.push(Event::Rejected { rejection });
+            }
+            false
+        });
+    }
+
+    pub(super) fn owner_of(&self, corpus: CorpusId) -> Option<&Tenant> {
+        self.corpus(corpus).map(|corpus| &corpus.key.tenant)
+    }
+
+    fn owner_of_ruleset(&self, ruleset: RulesetId) -> Option<&Tenant> {
+        self.ruleset(ruleset).map(|ruleset| &ruleset.key.tenant)
+    }
+
+    fn allows(&self, tenant: &Tenant, is_allowed: fn(&Tenancy) -> bool) -> bool {
+        self.cell.as_ref().is_none_or(|cell| cell.tenancies.get(tenant).is_some_and(is_allowed))
+    }
+
+    fn allows_corpus(&self, corpus: CorpusId, is_allowed: fn(&Tenancy) -> bool) -> bool {
+        self.cell.is_none() || self.owner_of(corpus).is_none_or(|tenant| self.allows(tenant, is_allowed))
+    }
+
+    fn not_here(&self, tenant: &Tenant) -> Rejection {
+        let moved_to = self.tenancy(tenant).and_then(Tenancy::moved_to).cloned();
+        Rejection::NotHere { tenant: tenant.clone(), moved_to }
+    }
+}

@@ -1,0 +1,188 @@
+//! Carries out the steps of a move, and finds the moves that have stalled.
+
+use std::sync::Arc;
+
+use types::{Digest, Tenant, Timestamp};
+
+use super::{State, cell::conflict, malformed};
+use crate::{
+    CellCommand, Chunk, Command, Event, MAX_STAGED_BYTES, MoveStep, Phase, Rejection, Staging, Stamp, StateManifest,
+    TenantState, Work, cell::MAX_LEASE_FLOOR,
+};
+
+/// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
+const MAX_IMPORTS: usize = 16;
+
+impl State {
+    /// Returns the copy of a tenant that is importing or prepared.
+    pub fn staging(&self, tenant: &Tenant) -> Option<&Staging> {
+        self.cell.as_ref()?.staged.get(tenant).map(AsRef::as_ref)
+    }
+
+    /// Returns whether a tenant is importing or prepared. Storage then holds objects that the state does not refer to
+    /// yet.
+    pub fn is_importing(&self) -> bool {
+        self.cell.as_ref().is_some_and(|cell| !cell.staged.is_empty())
+    }
+
+    /// Returns the number of imports that have ever begun, by which the holder of an older view can detect one.
+    pub fn imports_begun(&self) -> u64 {
+        self.cell.as_ref().map_or(0, |cell| cell.imports_begun)
+    }
+
+    /// Returns the commands that abort the moves whose tenants have been frozen or draining for too long.
+    pub fn stalled_moves(&self, now: Timestamp) -> Vec<Command> {
+        let stalled = self.tenancies().filter(|(_, tenancy)| tenancy.deadline().is_some_and(|at| at <= now));
+        let abort = |tenant: &Tenant, epoch| {
+            Command::Cell(CellCommand::Advance { tenant: tenant.clone(), epoch, step: MoveStep::Abort })
+        };
+        stalled.map(|(tenant, tenancy)| abort(tenant, tenancy.move_epoch)).collect()
+    }
+
+    /// Returns the earliest time at which a move counts as stalled.
+    pub fn next_move_deadline(&self) -> Option<Timestamp> {
+        self.tenancies().filter_map(|(_, tenancy)| tenancy.deadline()).min()
+    }
+
+    /// Encodes the tenant of the move with this epoch. `source_index` is the index of the last applied log entry.
+    ///
+    /// Runs in O(size of the tenant), so call it on a clone of the state.
+    pub fn export_move(
+        &self,
+        tenant: &Tenant,
+        epoch: u64,
+        source_index: u64,
+    ) -> Result<(StateManifest, Vec<Chunk>), Rejection> {
+        let tenancy = self.tenancy_in_cell(tenant)?;
+        if !tenancy.phase.is_owner() || tenancy.suspended || epoch == 0 || epoch != tenancy.move_epoch {
+            return Err(conflict("export", epoch, tenant, &tenancy));
+        }
+        let chunks = self.export(tenant).to_chunks();
+        Ok((StateManifest::new(source_index, tenancy.phase == Phase::Frozen, &chunks), chunks))
+    }
+
+    pub(super) fn advance(
+        &mut self,
+        stamp: Stamp,
+        tenant: &Tenant,
+        epoch: u64,
+        step: &MoveStep,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Rejection> {
+        let before = self.tenancy_in_cell(tenant)?;
+        if let MoveStep::BeginImport { peer } | MoveStep::BeginExport { peer } | MoveStep::Relinquish { peer } = step
+            && self.site().is_some_and(|site| site.cell == *peer)
+        {
+            return Err(malformed("a tenant moves between two different cells".to_owned()));
+        }
+        let after = before.after(epoch, step, self.lease_index(stamp.index).saturating_add(1));
+        let after = after.ok_or_else(|| conflict(step.name(), epoch, tenant, &before))?;
+        match (before.phase, step) {
+            (Phase::Absent | Phase::Moved, MoveStep::BeginImport { .. }) => self.begin_import(tenant)?,
+            (Phase::Exporting, MoveStep::Drain) => {
+                self.revoke_leases(|owner, work| owner == tenant && matches!(work, Work::List { .. }), events);
+            }
+            (Phase::Draining, MoveStep::Revoke) => self.revoke_leases(|owner, _| owner == tenant, events),
+            (Phase::Draining, MoveStep::Freeze) if self.leases_of(tenant).next().is_some() => {
+                return Err(Rejection::TenancyConflict { what: format!("tenant {tenant} still has running jobs") });
+            }
+            (Phase::Importing, MoveStep::Prepare { digest }) => drop(self.staged_copy(tenant, *digest)?),
+            (Phase::Prepared, MoveStep::Activate { digest, lease_floor }) => {
+                self.activate(tenant, *digest, *lease_floor, events)?;
+            }
+            _ => {}
+        }
+        if before.phase.is_owner() && !after.phase.is_owner() {
+            self.remove_tenant(tenant, events);
+        }
+        if before.phase.is_importing()
+            && !after.phase.is_importing()
+            && let Some(cell) = self.cell_mut()
+        {
+            cell.staged.remove(tenant);
+        }
+        self.set_tenancy(tenant, after, events);
+        Ok(())
+    }
+
+    pub(super) fn stage(
+        &mut self,
+        tenant: &Tenant,
+        epoch: u64,
+        manifest: Option<StateManifest>,
+        chunks: Vec<Chunk>,
+    ) -> Result<(), Rejection> {
+        let tenancy = self.tenancy_in_cell(tenant)?;
+        Staging::check_parts(manifest.as_ref(), &chunks).map_err(malformed)?;
+        if !tenancy.phase.is_importing() || tenancy.suspended || epoch != tenancy.move_epoch {
+            return Err(conflict("staging", epoch, tenant, &tenancy));
+        }
+        let Some(cell) = self.cell_mut().filter(|_| tenancy.phase == Phase::Importing) else {
+            return Ok(()); // the copy is sealed
+        };
+        let others: usize = cell.staged.iter().filter(|(it, _)| *it != tenant).map(|(_, it)| it.bytes()).sum();
+        let staging = cell.staged.entry(tenant.clone()).or_default();
+        let next = staging.with(manifest, chunks, MAX_STAGED_BYTES.saturating_sub(others));
+        *staging = Arc::new(next.ok_or_else(|| malformed(format!("a cell stages at most {MAX_STAGED_BYTES} bytes")))?);
+        Ok(())
+    }
+
+    /// Ends the leases that `is_revoked` selects by tenant and work. No failure or lost worker is counted.
+    pub(super) fn revoke_leases(&mut self, is_revoked: impl Fn(&Tenant, &Work) -> bool, events: &mut Vec<Event>) {
+        let selects = |work: &Work| self.owner_of(work.corpus()).is_some_and(|tenant| is_revoked(tenant, work));
+        let leases: Vec<_> = self.leases().filter(|(_, lease)| selects(&lease.work)).map(|(id, _)| id).collect();
+        for lease in leases {
+            self.take_lease(lease, events);
+        }
+    }
+
+    fn begin_import(&mut self, tenant: &Tenant) -> Result<(), Rejection> {
+        let cell = self.cell_mut().ok_or(Rejection::NotACell)?;
+        if cell.staged.len() >= MAX_IMPORTS {
+            let what = format!("this cell is already importing {MAX_IMPORTS} tenants");
+            return Err(Rejection::TenancyConflict { what });
+        }
+        cell.staged.insert(tenant.clone(), Arc::default());
+        cell.imports_begun += 1;
+        Ok(())
+    }
+
+    /// Returns the staged state, provided that it is the complete copy of the frozen tenant and can be imported.
+    fn staged_copy(&self, tenant: &Tenant, digest: Digest) -> Result<TenantState, Rejection> {
+        let is_final = |staging: &&Staging| {
+            staging.manifest().is_some_and(|manifest| manifest.frozen && manifest.digest() == digest)
+                && staging.missing_chunks().is_empty()
+        };
+        let staging = self.staging(tenant).filter(is_final).ok_or_else(|| Rejection::TenancyConflict {
+            what: format!("the staged copy of tenant {tenant} is incomplete, not frozen, or has another digest"),
+        })?;
+        let copy = staging.assemble().map_err(|error| malformed(error.to_string()))?;
+        if copy.tenant() != tenant {
+            return Err(malformed(format!("the staged copy is of tenant {}", copy.tenant())));
+        }
+        self.check_free_ids(&copy)?;
+        Ok(copy)
+    }
+
+    fn activate(
+        &mut self,
+        tenant: &Tenant,
+        digest: Digest,
+        lease_floor: u64,
+        events: &mut Vec<Event>,
+    ) -> Result<(), Rejection> {
+        if lease_floor > MAX_LEASE_FLOOR {
+            return Err(malformed("the lease floor is out of range".to_owned()));
+        }
+        let copy = self.staged_copy(tenant, digest)?;
+        // The findings protect themselves from a floor that is too low.
+        let findings = copy.0.corpora.iter().flat_map(|it| it.hunts.values()).flat_map(|it| it.coverage.findings());
+        let floor = findings.map(|(_, found)| found.lease.index + 1).fold(lease_floor, u64::max);
+        // The offset does not depend on the log index, so a cell that is restored and activates the tenant again
+        // still avoids the leases of the lost cell.
+        let cell = self.cell_mut().ok_or(Rejection::NotACell)?;
+        cell.lease_offset = cell.lease_offset.max(floor);
+        self.insert_tenant(&copy, events);
+        Ok(())
+    }
+}

@@ -1,0 +1,161 @@
+//! Exports, inserts and removes all the state of one tenant.
+//!
+//! These functions destructure [`State`] without `..`, so a new field does not compile until it is handled in each.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use types::{CorpusId, RulesetId, Tenant};
+
+use super::{State, approvals::Approvals, malformed, prefixes::Prefixes};
+use crate::{
+    ApprovalKey, CELLS_FORMAT, Corpus, Event, Rejection, Share, TenantState,
+    transfer::{Contents, TenantCorpus, TenantHunt},
+};
+
+impl State {
+    /// Returns a copy of a tenant's state, in any phase. Running jobs are pending in the copy.
+    ///
+    /// The copy shares its segments and results with the state.
+    pub fn export(&self, tenant: &Tenant) -> TenantState {
+        let Self {
+            corpora,
+            rulesets,
+            coverage,
+            shares,
+            approvals: Approvals { locations, clearances },
+            ended,
+            prefixes: Prefixes { allowed, outside: _ },
+            // Derived from the fields above.
+            corpus_ids: _,
+            ruleset_ids: _,
+            // Owned by the cluster.
+            now: _,
+            last_node: _,
+            last_deleted_corpus: _,
+            last_deleted_ruleset: _,
+            sessions: _,
+            leases: _,
+            format: _,
+            audit: _,
+            audit_archive: _,
+            cell: _,
+        } = self;
+        let export_corpus = |(id, corpus): (&CorpusId, &Arc<Corpus>)| {
+            let hunts = coverage.range((*id, RulesetId(0))..=(*id, RulesetId(u32::MAX))).map(|(key, coverage)| {
+                let hunt = TenantHunt { coverage: Arc::clone(coverage), ended_at: ended.get(key).copied() };
+                (rulesets[&key.1].key.name.clone(), hunt)
+            });
+            TenantCorpus { corpus: corpus.exported(), clearance: clearances.get(id).cloned(), hunts: hunts.collect() }
+        };
+        let approvals = locations.iter().filter(|(key, _)| key.tenant == *tenant).map(|(key, approval)| {
+            let corpus = key.corpus.and_then(|id| corpora.get(&id)).map(|corpus| corpus.key.name.clone());
+            ((key.url.clone(), corpus), approval.clone())
+        });
+        TenantState(Contents {
+            format: CELLS_FORMAT,
+            tenant: tenant.clone(),
+            share: shares.get(tenant).copied().unwrap_or_default(),
+            allowed_prefixes: allowed.get(tenant).cloned(),
+            approvals: approvals.collect(),
+            rulesets: rulesets.values().filter(|ruleset| ruleset.key.tenant == *tenant).cloned().collect(),
+            corpora: corpora.iter().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(export_corpus).collect(),
+        })
+    }
+
+    /// Returns a standalone state with only this tenant, whose IDs follow the given ones.
+    pub(crate) fn with_tenant(copy: &TenantState, last_corpus: u32, last_ruleset: u32) -> Self {
+        let mut state =
+            Self { last_deleted_corpus: last_corpus, last_deleted_ruleset: last_ruleset, ..Self::default() };
+        state.insert_tenant(copy, &mut Vec::new());
+        state
+    }
+
+    /// Checks that enough IDs are left for a tenant's corpora and rulesets.
+    pub(super) fn check_free_ids(&self, TenantState(copy): &TenantState) -> Result<(), Rejection> {
+        let fits = |last: u32, count: usize| u64::from(last) + count as u64 <= u64::from(u32::MAX);
+        match fits(self.last_ids().1, copy.corpora.len()) && fits(self.last_ruleset(), copy.rulesets.len()) {
+            true => Ok(()),
+            false => Err(malformed("ids are used up".to_owned())),
+        }
+    }
+
+    /// Adds a tenant that has no state here, under new IDs. Requires [`Self::check_free_ids`].
+    pub(super) fn insert_tenant(&mut self, TenantState(copy): &TenantState, events: &mut Vec<Event>) {
+        let Contents { format: _, tenant, share, allowed_prefixes, approvals, rulesets, corpora } = copy;
+        let mut ruleset_ids = BTreeMap::new();
+        for ruleset in rulesets {
+            let id = RulesetId(self.last_ruleset() + 1);
+            ruleset_ids.insert(&ruleset.key.name, id);
+            self.ruleset_ids.insert(ruleset.key.clone(), id);
+            self.rulesets.insert(id, Arc::clone(ruleset));
+        }
+        self.prefixes.allowed.extend(allowed_prefixes.clone().map(|prefixes| (tenant.clone(), prefixes)));
+        let mut corpus_ids = BTreeMap::new();
+        for TenantCorpus { corpus, clearance, hunts } in corpora {
+            let id = CorpusId(self.last_ids().1 + 1);
+            corpus_ids.insert(&corpus.key.name, id);
+            self.corpus_ids.insert(corpus.key.clone(), id);
+            self.corpora.insert(id, Arc::new(corpus.imported()));
+            Arc::make_mut(&mut self.approvals.clearances).extend(clearance.clone().map(|clearance| (id, clearance)));
+            if self.check_location(tenant, &corpus.spec.url).is_err() {
+                self.prefixes.outside.insert(id);
+            }
+            for (ruleset, TenantHunt { coverage, ended_at }) in hunts {
+                let hunt = (id, ruleset_ids[ruleset]);
+                self.coverage.insert(hunt, Arc::clone(coverage));
+                self.ended.extend(ended_at.map(|at| (hunt, at)));
+            }
+            events.push(Event::CorpusPut { corpus: id, created: true });
+        }
+        for ((url, corpus), approval) in approvals {
+            let corpus = corpus.as_ref().map(|name| corpus_ids[name]);
+            let key = ApprovalKey { tenant: tenant.clone(), url: url.clone(), corpus };
+            Arc::make_mut(&mut self.approvals.locations).insert(key, approval.clone());
+        }
+        if *share != Share::default() {
+            self.shares.insert(tenant.clone(), *share);
+        }
+    }
+
+    /// Removes a tenant that has no leases. Its IDs are never reused.
+    pub(super) fn remove_tenant(&mut self, tenant: &Tenant, events: &mut Vec<Event>) {
+        let Self {
+            corpora,
+            corpus_ids,
+            last_deleted_corpus,
+            rulesets,
+            ruleset_ids,
+            last_deleted_ruleset,
+            coverage,
+            shares,
+            approvals: Approvals { locations, clearances },
+            ended,
+            prefixes: Prefixes { allowed, outside },
+            // Owned by the cluster.
+            now: _,
+            last_node: _,
+            sessions: _,
+            leases: _,
+            format: _,
+            audit: _,
+            audit_archive: _,
+            cell: _,
+        } = self;
+        for (id, corpus) in corpora.extract_if(.., |_, corpus| corpus.key.tenant == *tenant) {
+            corpus_ids.remove(&corpus.key);
+            *last_deleted_corpus = id.0.max(*last_deleted_corpus);
+            events.push(Event::CorpusDeleted { corpus: id });
+        }
+        for (id, ruleset) in rulesets.extract_if(.., |_, ruleset| ruleset.key.tenant == *tenant) {
+            ruleset_ids.remove(&ruleset.key);
+            *last_deleted_ruleset = id.0.max(*last_deleted_ruleset);
+        }
+        coverage.retain(|(corpus, _), _| corpora.contains_key(corpus));
+        ended.retain(|(corpus, _), _| corpora.contains_key(corpus));
+        outside.retain(|corpus| corpora.contains_key(corpus));
+        Arc::make_mut(clearances).retain(|corpus, _| corpora.contains_key(corpus));
+        Arc::make_mut(locations).retain(|key, _| key.tenant != *tenant);
+        shares.remove(tenant);
+        allowed.remove(tenant);
+    }
+}

@@ -1,0 +1,137 @@
+//! Checks that no tenant state is left out of a snapshot, a backup or a move.
+//!
+//! The test names no tenant state. It compares whole states by their `Debug` output, and fails for any field, at any
+//! depth, that its histories never change. A new field is therefore either covered or reported.
+
+use testkit::Rng;
+use types::{ArchiveLimits, Skipped};
+
+use super::{
+    debug_tree::{FieldValues, canonical, items},
+    harness::{join, name, random_kind, random_restriction},
+};
+use crate::{
+    ApprovalCommand, AttemptResult, Author, CellCommand, Command, ListingResult, State,
+    tests::{harness::Scenario, history::Leader},
+};
+
+const HISTORIES: u64 = 150;
+const COMMANDS: usize = 150;
+
+/// The fields of [`State`] that belong to the cluster. All others are tenant state.
+const CLUSTER_FIELDS: [&str; 10] = [
+    "now",
+    "last_node",
+    "last_deleted_corpus",
+    "last_deleted_ruleset",
+    "sessions",
+    "leases",
+    "format",
+    "audit",
+    "audit_archive",
+    "cell",
+];
+/// The fields that describe running jobs, of which a frozen tenant has none.
+const LEASE_FIELDS: [&str; 2] = ["Corpus.leased", "Listing.lease"];
+
+#[test]
+fn snapshots_backups_and_moves_keep_all_tenant_state() {
+    let mut values = FieldValues::new();
+    for seed in 0..HISTORIES {
+        let (mut source, mut target) = (random_cell(seed), Scenario::cell("target"));
+        assert_eq!(reread(&source.state), source.state, "a snapshot lost state; seed {seed}");
+
+        let tenants: Vec<_> = source.state.tenants().into_iter().cloned().collect();
+        tenants.iter().for_each(|tenant| source.freeze_for(&mut target, tenant, 2));
+        let expected = tenant_state(&source.state, &mut values);
+        let assert_kept = |state: &State, what: &str| {
+            for (actual, expected) in tenant_state(state, &mut FieldValues::new()).iter().zip(&expected) {
+                assert_eq!(actual, expected, "{what} lost state; seed {seed}");
+            }
+        };
+        assert_kept(&restored(&source.state), "a backup");
+
+        tenants.iter().for_each(|tenant| source.hand_over(&mut target, tenant, 2));
+        assert_kept(&target.state, "a move");
+        let [left, nothing] = [&source.state, &State::default()].map(|it| tenant_state(it, &mut FieldValues::new()));
+        assert_eq!(left, nothing, "a move left state behind; seed {seed}");
+    }
+    let constant: Vec<_> = values.iter().filter(|(_, values)| values.len() < 2).map(|(field, _)| field).collect();
+    assert_eq!(constant, LEASE_FIELDS, "a field is not tested; make the histories change it");
+}
+
+/// Returns the state as a member reads it from a snapshot or a backup.
+fn reread(state: &State) -> State {
+    rmp_serde::from_slice(&rmp_serde::to_vec_named(state).unwrap()).unwrap()
+}
+
+/// Returns the state with which a cluster starts after restoring a backup.
+fn restored(state: &State) -> State {
+    let mut scenario = Scenario::new();
+    scenario.state = reread(state);
+    scenario.accept(Command::Cell(CellCommand::SuspendTenants));
+    scenario.accept(Command::EndSessions { sessions: state.sessions().map(|(id, _)| id).collect() });
+    scenario.accept(Command::AllocateNode);
+    scenario.state
+}
+
+/// Describes each field of tenant state, with names in place of local IDs.
+fn tenant_state(state: &State, values: &mut FieldValues) -> Vec<String> {
+    let mut text = format!("{state:?}");
+    for (id, corpus) in state.corpora() {
+        text = text.replace(&format!("{id:?}"), &format!("corpus:{}", corpus.key));
+    }
+    for (id, ruleset) in state.rulesets() {
+        text = text.replace(&format!("{id:?}"), &format!("ruleset:{}", ruleset.key));
+    }
+    let fields = items(text.strip_prefix("State {").unwrap().strip_suffix('}').unwrap()).into_iter();
+    let fields = fields.filter(|field| !CLUSTER_FIELDS.contains(&field.split(':').next().unwrap()));
+    fields.map(|field| canonical(&format!("State {{ {field} }}"), values)).collect()
+}
+
+/// Returns a cell after a random history.
+fn random_cell(seed: u64) -> Scenario {
+    let (rng, mut leader, mut scenario) = (&mut Rng::new(seed), Leader::new(), Scenario::new());
+    for _ in 0..COMMANDS {
+        let (stamp, mut command) = match rng.one_in(100) {
+            true => (leader.stamp(rng), random_restriction(rng)),
+            false => leader.step(&scenario.state, random_kind(rng), rng.next_u64()),
+        };
+        vary(&mut command, rng);
+        let events = scenario.state.apply(stamp, command);
+        leader.on_event(&scenario.state, &events);
+    }
+    scenario.accept(join("source"));
+    scenario
+}
+
+/// Varies the values that the scheduler only stores, and that the generator of histories therefore keeps constant.
+fn vary(command: &mut Command, rng: &mut Rng) {
+    let number = 1 + rng.below_u32(9);
+    let (large, text) = (u64::from(number), number.to_string());
+    let limits = ArchiveLimits { max_depth: number, max_members: number.into(), max_total_bytes: large };
+    match command {
+        Command::PutCorpus { spec, .. } => {
+            (spec.include, spec.exclude, spec.datasets) = (vec![text.clone()], vec![text.clone()], vec![name(&text)]);
+            spec.archives = spec.archives.and(Some(limits));
+        }
+        Command::Approvals(ApprovalCommand::Approve { by, .. })
+        | Command::Approvals(ApprovalCommand::PutCorpus { by: Author::Curator { name: by }, .. }) => *by = text,
+        Command::SettleListing { result: ListingResult::DoneWithMounts { skipped, mounts }, .. } => {
+            *skipped = Skipped { symlinks: large, unreadable: large, ..*skipped };
+            (mounts[0].key, mounts[0].created_ns) = (text.into_bytes(), Some(number.into()));
+        }
+        Command::SettleAttempt { results, .. } => {
+            for result in results {
+                let AttemptResult::Done(done) = &mut result.outcome else { continue };
+                done.rule_failures.rules.insert(text.clone(), "too slow".to_owned());
+                for archive in done.archives.iter_mut().flat_map(|archives| archives.listed.values_mut()) {
+                    (archive.members, archive.expanded_bytes, archive.detail) = (large, large, text.clone());
+                    (archive.settings.max_member_bytes, archive.settings.unpacker.formats_version) = (large, number);
+                    archive.settings.limits = limits;
+                }
+            }
+        }
+        _ => {}
+    }
+}

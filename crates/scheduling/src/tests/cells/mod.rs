@@ -1,0 +1,9 @@
+//! Tests of tenancies, moves and allowed prefixes.
+
+mod completeness;
+mod debug_tree;
+mod harness;
+mod invalid_copies;
+mod prefixes;
+mod random_moves;
+mod steps;

@@ -1,0 +1,52 @@
+//! Validates a decoded tenant, so that the state can rely on its invariants after importing it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::Name;
+
+use super::{Contents, TenantCorpus};
+use crate::{Ruleset, location};
+
+impl Contents {
+    /// Returns a description of the first inconsistency. Takes one pass over the results.
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.share.check()?;
+        if let Some(prefixes) = &self.allowed_prefixes
+            && location::normalize_prefixes(prefixes)? != *prefixes
+        {
+            return Err("the allowed prefixes are not normalized".to_owned());
+        }
+        let mut rulesets = BTreeMap::new();
+        for ruleset in &self.rulesets {
+            if ruleset.key.tenant != self.tenant || rulesets.insert(&ruleset.key.name, &**ruleset).is_some() {
+                return Err(format!("ruleset {} is repeated or belongs to another tenant", ruleset.key));
+            }
+            if ruleset.versions.is_empty() || !ruleset.versions.is_sorted_by(|a, b| a.number < b.number) {
+                return Err(format!("ruleset {} has no ascending versions", ruleset.key));
+            }
+        }
+        let mut corpora = BTreeSet::new();
+        for entry in &self.corpora {
+            let key = &entry.corpus.key;
+            if key.tenant != self.tenant || !corpora.insert(&key.name) {
+                return Err(format!("corpus {key} is repeated or belongs to another tenant"));
+            }
+            entry.check(&rulesets).map_err(|what| format!("corpus {key}: {what}"))?;
+        }
+        match self.approvals.keys().filter_map(|(_, corpus)| corpus.as_ref()).find(|name| !corpora.contains(name)) {
+            Some(name) => Err(format!("an approval refers to the unknown corpus {name}")),
+            None => Ok(()),
+        }
+    }
+}
+
+impl TenantCorpus {
+    fn check(&self, rulesets: &BTreeMap<&Name, &Ruleset>) -> Result<(), String> {
+        self.corpus.check_exported()?;
+        for (name, hunt) in &self.hunts {
+            let ruleset = rulesets.get(name).ok_or_else(|| format!("ruleset {name} is unknown"))?;
+            hunt.coverage.check(&self.corpus, ruleset).map_err(|what| format!("ruleset {name}: {what}"))?;
+        }
+        Ok(())
+    }
+}

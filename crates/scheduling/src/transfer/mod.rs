@@ -1,0 +1,134 @@
+//! The form in which a tenant's state moves between cells.
+//!
+//! ```text
+//! State::export ─► TenantState ─► chunks and manifest ─► Staging ─► TenantState ─► the target's State
+//! ```
+
+mod check;
+mod chunks;
+mod objects;
+mod staging;
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use types::{Digest, Name, Tenant, Timestamp};
+
+use crate::{Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, Share, State};
+pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
+pub use objects::{ScanAttempt, TenantObject};
+pub use staging::{MAX_STAGE_BYTES, MAX_STAGED_BYTES, Staging};
+
+/// Maximum nesting of an encoded state, which bounds the decoder's recursion.
+const MAX_DEPTH: usize = 32;
+
+/// Everything that a cell stores about one tenant, except its leases and audit records.
+///
+/// It refers to corpora and rulesets by name, because IDs are local to a cell.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TenantState(pub(crate) Contents);
+
+/// The serialized part of a [`TenantState`]. It is private, so that every decoded state has been validated.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Contents {
+    /// The log format that a cell must support to import the state.
+    pub(crate) format: u32,
+    pub(crate) tenant: Tenant,
+    pub(crate) share: Share,
+    pub(crate) allowed_prefixes: Option<Vec<String>>,
+    /// Approvals by location, and by the corpus that they came with.
+    pub(crate) approvals: BTreeMap<(String, Option<Name>), Approval>,
+    /// In order of creation.
+    pub(crate) rulesets: Vec<Arc<Ruleset>>,
+    /// In order of creation.
+    pub(crate) corpora: Vec<TenantCorpus>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TenantCorpus {
+    /// As returned by [`Corpus::exported`].
+    pub(crate) corpus: Corpus,
+    pub(crate) clearance: Option<Clearance>,
+    /// By the name of the ruleset.
+    pub(crate) hunts: BTreeMap<Name, TenantHunt>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct TenantHunt {
+    pub(crate) coverage: Arc<Coverage>,
+    pub(crate) ended_at: Option<Timestamp>,
+}
+
+/// The reason why chunks do not form a tenant's state.
+///
+/// The messages become rejections, which are stored in audit records. They therefore omit the decoder's own message,
+/// which may differ between releases.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ImportError {
+    #[error("the tenant's state has no manifest yet")]
+    NoManifest,
+    #[error("chunk {digest} of the tenant's state is missing")]
+    MissingChunk { digest: Digest },
+    #[error("the tenant's state is larger than {MAX_STAGED_BYTES} bytes")]
+    TooLarge,
+    #[error("the tenant's state cannot be decoded without loss; run the same release in both cells")]
+    Undecodable,
+    #[error("the tenant's state is inconsistent: {what}")]
+    Inconsistent { what: String },
+}
+
+impl TenantState {
+    pub fn tenant(&self) -> &Tenant {
+        &self.0.tenant
+    }
+
+    /// Encodes the state and cuts it into chunks. Similar states have most of their chunks in common.
+    pub fn to_chunks(&self) -> Vec<Chunk> {
+        chunks::cut(&self.0.encode())
+    }
+
+    /// Decodes and validates the state that `manifest` describes. The callback `chunk` looks up a chunk by its digest.
+    pub fn assemble<'a>(
+        manifest: &StateManifest,
+        chunk: impl Fn(&Digest) -> Option<&'a Chunk>,
+    ) -> Result<Self, ImportError> {
+        let find = |digest: &Digest| {
+            let found = chunk(digest).filter(|chunk| chunk.digest() == *digest);
+            found.map(Chunk::bytes).ok_or(ImportError::MissingChunk { digest: *digest })
+        };
+        let parts = manifest.chunks.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+        if parts.iter().map(|part| part.len()).sum::<usize>() > MAX_STAGED_BYTES {
+            return Err(ImportError::TooLarge);
+        }
+        let mut contents = Contents::decode(&parts.concat()).ok_or(ImportError::Undecodable)?;
+        contents.check().map_err(|what| ImportError::Inconsistent { what })?;
+        for TenantCorpus { corpus, hunts, .. } in &mut contents.corpora {
+            hunts.values_mut().for_each(|hunt| Arc::make_mut(&mut hunt.coverage).count_all_missing(corpus));
+        }
+        Ok(Self(contents))
+    }
+
+    /// Returns a standalone state that holds only this tenant.
+    pub fn to_scratch_state(&self) -> State {
+        State::with_tenant(self, 0, 0)
+    }
+
+    /// Returns the tenant's hunts. Their IDs do not depend on the cell, so equal states have equal receipts.
+    pub fn receipts(&self) -> Vec<HuntView> {
+        self.to_scratch_state().hunts().collect()
+    }
+}
+
+impl Contents {
+    fn encode(&self) -> Vec<u8> {
+        rmp_serde::to_vec_named(self).expect("a state can be encoded in memory")
+    }
+
+    /// Accepts only the canonical encoding, so that a field from a newer release is never dropped silently.
+    fn decode(bytes: &[u8]) -> Option<Self> {
+        let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
+        decoder.set_max_depth(MAX_DEPTH);
+        let contents = Self::deserialize(&mut decoder).ok()?;
+        (contents.format == CELLS_FORMAT && contents.encode() == bytes).then_some(contents)
+    }
+}

@@ -1,0 +1,109 @@
+//! Lists the stored objects that a tenant's state refers to.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use roaring::RoaringBitmap;
+use types::{CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal};
+
+use super::{Contents, TenantCorpus, TenantState};
+use crate::Coverage;
+
+/// An object that moves with its tenant. It need not exist: a segment that was never scanned has no hashes, for example.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TenantObject {
+    /// The sources of a ruleset version.
+    Ruleset(Digest),
+    Manifest(Digest),
+    /// The hashes of the files in this manifest.
+    Hashes(Digest),
+    /// The change times of the files in this manifest.
+    Ctimes(Digest),
+    Findings(ScanAttempt),
+    /// The rules that failed in a scan with findings. The state does not name those of other scans.
+    RuleFailures(ScanAttempt),
+}
+
+/// A committed scan of one segment with one ruleset version.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ScanAttempt {
+    pub ruleset: RulesetKey,
+    pub version: RulesetVersion,
+    pub corpus: CorpusKey,
+    pub segment: SegmentOrdinal,
+    pub lease: LeaseId,
+}
+
+impl TenantObject {
+    /// Returns whether workers rewrite the object under the same key.
+    pub fn is_mutable(&self) -> bool {
+        matches!(self, Self::Hashes(_) | Self::Ctimes(_))
+    }
+}
+
+impl TenantState {
+    /// Returns the objects that the state refers to, sorted and without duplicates.
+    pub fn objects(&self) -> Vec<TenantObject> {
+        self.0.objects_since(None)
+    }
+
+    /// Returns the objects that are new since an earlier copy, and the mutable objects of segments whose results have
+    /// changed. They are sorted and without duplicates.
+    ///
+    /// A rescan that leaves a segment's result as it was is not visible here, although it may rewrite mutable objects.
+    pub fn objects_since(&self, earlier: &Self) -> Vec<TenantObject> {
+        self.0.objects_since(Some(&earlier.0))
+    }
+}
+
+impl Contents {
+    fn objects_since(&self, earlier: Option<&Self>) -> Vec<TenantObject> {
+        let known = earlier.map(Self::sources).unwrap_or_default();
+        let mut objects: Vec<_> = self.sources().difference(&known).copied().map(TenantObject::Ruleset).collect();
+        let corpora: BTreeMap<_, _> =
+            earlier.into_iter().flat_map(|it| &it.corpora).map(|entry| (&entry.corpus.key, entry)).collect();
+        for entry in &self.corpora {
+            entry.add_objects(corpora.get(&entry.corpus.key).copied(), &mut objects);
+        }
+        objects.sort_unstable();
+        objects.dedup();
+        objects
+    }
+
+    fn sources(&self) -> BTreeSet<Digest> {
+        self.rulesets.iter().flat_map(|ruleset| &ruleset.versions).map(|version| version.digest).collect()
+    }
+}
+
+impl TenantCorpus {
+    fn add_objects(&self, earlier: Option<&Self>, objects: &mut Vec<TenantObject>) {
+        let (corpus, empty) = (&self.corpus, Coverage::default());
+        let mut changed = RoaringBitmap::new();
+        for (name, hunt) in &self.hunts {
+            let before = earlier.and_then(|it| it.hunts.get(name)).map_or(&empty, |hunt| &*hunt.coverage);
+            let segments = hunt.coverage.changed_since(before);
+            let ruleset = RulesetKey { tenant: corpus.key.tenant.clone(), name: name.clone() };
+            for segment in segments.iter().map(SegmentOrdinal) {
+                let found = hunt.coverage.findings_of(segment);
+                let Some(found) = found.filter(|_| found != before.findings_of(segment)) else { continue };
+                let (version, lease) = (found.version, found.lease);
+                let attempt =
+                    ScanAttempt { ruleset: ruleset.clone(), version, corpus: corpus.key.clone(), segment, lease };
+                if hunt.coverage.rule_failures_of(segment) > 0 {
+                    objects.push(TenantObject::RuleFailures(attempt.clone()));
+                }
+                objects.push(TenantObject::Findings(attempt));
+            }
+            changed |= segments;
+        }
+        for (ordinal, segment) in (0..).map(SegmentOrdinal).zip(corpus.segments()) {
+            // The corpus may have been deleted and added again.
+            let is_new = earlier.and_then(|it| it.corpus.segment(ordinal)) != Some(segment);
+            if is_new {
+                objects.push(TenantObject::Manifest(segment.manifest));
+            }
+            if is_new || changed.contains(ordinal.0) {
+                objects.extend([TenantObject::Hashes(segment.manifest), TenantObject::Ctimes(segment.manifest)]);
+            }
+        }
+    }
+}

@@ -12,12 +12,14 @@
 //! ```
 //!
 //! `server` starts the process, and `node` assembles its components. `cluster` manages membership, `storage` verifies
-//! the object storage, `audit` records actions, and `maintenance` runs backups, garbage collection and rescans.
+//! the object storage, `audit` records actions, and `maintenance` runs backups, garbage collection and rescans. In a
+//! site, `cell` moves tenants to and from other clusters.
 //!
 //! The replicated state holds only digests and counts, not file contents, rules or findings.
 
 mod audit;
 mod auth;
+mod cell;
 mod cluster;
 pub mod config;
 mod grpc;

@@ -8,6 +8,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use crate::{
     audit::{ActionPreparer, AuditLog, ReadAudit},
     auth::{Approvals, Authenticator},
+    cell::Cell,
     cluster::{LogVersions, Membership, Readiness, Replica, StateDigests, log_version::NegotiatedVersion},
     config::Config,
     leader::{self, Driver, Proposer, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
@@ -40,6 +41,8 @@ pub(crate) struct Node {
 
     pub(crate) storage: Arc<Storage>,
     pub(crate) artifacts: Artifacts,
+
+    pub(crate) cell: Arc<Cell>,
 
     pub(crate) backups: BackupRunner,
     pub(crate) consistency_check: ConsistencyCheck,
@@ -84,6 +87,7 @@ impl Node {
         let actions = ActionPreparer::new(replica.clone(), log_versions.clone(), archived_through.clone());
         let proposer = Arc::new(Proposer::new(replica.clone(), handle.clone(), log_versions.clone(), actions));
         let audit = Arc::new(AuditLog::new(replica.clone(), proposer.clone(), log_versions.clone(), archived_through));
+        let cell = Arc::new(Cell::new(replica.clone(), proposer.clone(), log_versions.clone(), store.clone()));
         let storage = Arc::new(Storage::new(replica.clone(), store, &config.dir));
         let rescans = Arc::new(Rescans::new(replica.clone(), proposer.clone(), log_versions.clone()));
         let (has_certificates, backup_url) = (authenticator.accepts_certificates(), config.backup_default_url.clone());
@@ -101,12 +105,13 @@ impl Node {
             artifacts: Artifacts::new(replica.clone(), storage.clone(), rescans.clone()),
             backups: BackupRunner::new(replica.clone(), storage.clone(), audit.clone(), metrics.clone(), backup_url),
             consistency_check: ConsistencyCheck::new(replica.clone(), metrics.clone()),
-            retention: Retention::new(replica.clone(), proposer.clone(), audit.clone(), storage.clone()),
+            retention: Retention::new(replica.clone(), proposer.clone(), audit.clone(), storage.clone(), cell.clone()),
             replica,
             log_versions,
             proposer,
             audit,
             storage,
+            cell,
             rescans,
             metrics,
             stop,

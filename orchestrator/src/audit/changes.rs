@@ -64,6 +64,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::SettleListing { .. }
         | Command::Repair { .. }
         | Command::RescanArchives { .. }
+        | Command::Cell(_) // described by the caller
         | Command::AllocateNode => String::new(),
     }
 }

@@ -99,7 +99,7 @@ impl LogVersions {
     }
 
     /// Returns the newest format that every member can read, or 0 if that is unknown.
-    async fn common_format(&self) -> u32 {
+    pub(crate) async fn common_format(&self) -> u32 {
         let in_state = self.replica.view.read(State::format);
         if in_state >= NEWEST_FORMAT {
             return NEWEST_FORMAT;
@@ -159,8 +159,11 @@ impl LogVersions {
 
     async fn query_format(&self, member: &Member) -> Option<u32> {
         let mut client = ClusterClient::new(self.replica.dialer.channel(&member.address).ok()?);
-        let status =
-            timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true })).await.ok()?.ok()?.into_inner();
+        let status = timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true, tenant: String::new() }))
+            .await
+            .ok()?
+            .ok()?
+            .into_inner();
         (status.node_id == member.id).then_some(status.log_format)
     }
 

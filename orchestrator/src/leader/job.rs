@@ -67,14 +67,17 @@ pub(crate) fn version_ref(ruleset: &Ruleset, number: RulesetVersion) -> Option<v
 
 /// Describes a corpus to a worker. Returns `None` if it is deleted or suspended.
 pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
-    let corpus = state.corpus(id)?;
+    let corpus = state.corpus(id).filter(|_| !state.is_outside_prefixes(id))?;
     let approved_url = match state.clearance(id) {
         Some(Clearance::Suspended) => return None,
-        Some(Clearance::Within { url }) => url.clone(),
-        Some(Clearance::Curated) | None => String::new(),
+        Some(Clearance::Within { url }) => Some(url.as_str()),
+        Some(Clearance::Curated) | None => None,
     };
+    // Workers trust symbolic links in this location itself. A tenant's own curators choose its approved locations, so
+    // only the allowed prefix separates tenants.
+    let confinement = state.allowed_prefix_of(id).or(approved_url);
     Some(v1::CorpusRef {
-        approved_url,
+        approved_url: confinement.unwrap_or_default().to_owned(),
         id: id.0,
         key: Some((&corpus.key).into()),
         url: corpus.spec.url.clone(),

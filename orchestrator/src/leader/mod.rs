@@ -4,7 +4,7 @@
 //! ```text
 //!   gRPC services ──inputs──► Driver ──LogEntry──► Raft ──events──► Driver ──► callers, workers
 //!                               ▲  few entries in flight; inputs that arrive meanwhile form the next one
-//!                               └── ticks: due listings, expired backoffs, expired sessions, idle workers
+//!                               └── ticks: due listings, expired backoffs, expired sessions, idle workers, stalled moves
 //! ```
 //!
 //! Runs on every node and is idle on followers. It holds only soft state: a new leader rebuilds it from the replicated
@@ -207,6 +207,7 @@ impl Driver {
                         leader_state.tick(&self.config, quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4));
                         leader_state.split_jobs(&self.view);
                         leader_state.recheck(&self.view);
+                        leader_state.abort_stalled_moves(&self.view);
                     }
                 }
                 Some(input) = self.inputs.recv() => {

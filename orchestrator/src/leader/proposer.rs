@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use protocol::client;
 use scheduling::{AuditAction, Command, Event, Rejection};
 use tonic::Status;
 
@@ -63,7 +64,13 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
     match rejection {
         Rejection::UnknownCorpus | Rejection::UnknownRuleset => Status::not_found(text),
         Rejection::UnknownApproval { .. } => Status::not_found(text),
-        Rejection::NotApproved { .. } | Rejection::Curated { .. } => Status::permission_denied(text),
+        Rejection::NotApproved { .. } | Rejection::Curated { .. } | Rejection::OutsideAllowedPrefixes { .. } => {
+            Status::permission_denied(text)
+        }
+        Rejection::NotHere { tenant, moved_to: Some(cell) } => client::moved(tenant.0.as_str(), cell.as_str()),
+        Rejection::NotHere { tenant, moved_to: None } => client::moving(tenant.0.as_str()),
+        Rejection::TenancyConflict { .. } => Status::aborted(text),
+        Rejection::NotACell => Status::failed_precondition(text),
         Rejection::UrlImmutable { .. } => Status::already_exists(text),
         Rejection::Malformed { .. } => Status::invalid_argument(text),
         Rejection::SessionNotLive | Rejection::LeaseNotLive | Rejection::NotPending | Rejection::WrongWork => {

@@ -21,6 +21,7 @@ use super::{
     work_stealing::StealCoordinator,
 };
 use crate::{
+    cell::StalledMoves,
     cluster::log_version::NegotiatedVersion,
     metrics::Metrics,
     raft::{Applied, Instant, LogEntry, Term, machine::StateView},
@@ -40,6 +41,7 @@ pub(crate) struct LeaderState {
     sessions: Sessions,
     planning: Planning,
     work_stealing: StealCoordinator,
+    stalled_moves: StalledMoves,
     queue: VecDeque<(Command, Origin)>,
     metrics: Arc<Metrics>,
 }
@@ -49,7 +51,8 @@ impl LeaderState {
     pub(crate) fn new(term: Term, view: &StateView, format: Arc<NegotiatedVersion>, metrics: Arc<Metrics>) -> Self {
         let (sessions, planning) =
             view.read(|state| (Sessions::new(state, Instant::now()), Planning::new(state, format)));
-        Self { term, sessions, planning, work_stealing: StealCoordinator::default(), queue: VecDeque::new(), metrics }
+        let (work_stealing, stalled_moves, queue) = Default::default();
+        Self { term, sessions, planning, work_stealing, stalled_moves, queue, metrics }
     }
 
     pub(crate) fn enqueue_caller(
@@ -181,7 +184,7 @@ impl LeaderState {
         let applied = view.last_applied().map_or(0, |id| id.index);
         let checked = command.and_then(|(lease, command)| {
             // Lease IDs are predictable. A future ID may belong to another worker by the time this is applied.
-            if lease.index > applied {
+            if lease.index > view.read(|state| state.lease_index(applied)) {
                 return Err(Rejection::LeaseNotLive.to_string());
             }
             view.read(|state| match state.lease(lease).map(|lease| lease.session) {
@@ -247,6 +250,15 @@ impl LeaderState {
         self.queue.extend(rescans.into_iter().map(|command| (command, Origin::Driver)));
     }
 
+    /// Aborts the moves that have kept a tenant frozen or draining for too long.
+    pub(crate) fn abort_stalled_moves(&mut self, view: &StateView) {
+        let now = view.time();
+        for (command, action) in view.read(|state| self.stalled_moves.take_due(state, now)) {
+            let (reply, _) = oneshot::channel(); // if a handoff is committed first, the abort is rejected
+            self.queue.push_back((command, Origin::Caller { action: Some(Box::new(action)), reply }));
+        }
+    }
+
     /// Builds the next log entry from the queued commands and from grants for free slots.
     pub(crate) fn next_proposal(&mut self, view: &StateView) -> Option<Proposal> {
         let mut batch = Batch::default();
@@ -289,7 +301,12 @@ impl LeaderState {
                 self.on_event(view, event);
             }
             match origin {
-                Origin::Caller { reply, .. } => drop(reply.send(Ok(events))), // the caller may have disconnected
+                Origin::Caller { reply, .. } => {
+                    if view.read(|state| state.site().is_some()) {
+                        self.revoke_ended_leases(&events);
+                    }
+                    drop(reply.send(Ok(events))); // the caller may have disconnected
+                }
                 Origin::WorkerRequest { to, request } => {
                     self.record_throughput(view, to.session, &events);
                     self.respond(to, request, refusal(&events));
@@ -305,6 +322,16 @@ impl LeaderState {
                 },
                 Origin::Grants(grants) => self.deliver(view, &grants, &events),
                 Origin::Driver => {}
+            }
+        }
+    }
+
+    /// Cancels the jobs whose leases a caller's command has ended. A worker that misses this finishes its job in vain.
+    fn revoke_ended_leases(&mut self, events: &[Event]) {
+        for event in events {
+            if let Event::LeaseEnded { lease, session } = event {
+                let revoke = v1::Revoke { lease: Some((*lease).into()) };
+                self.sessions.send(*session, leader_message::Message::Revoke(revoke));
             }
         }
     }
@@ -386,6 +413,12 @@ impl LeaderState {
             Event::CorpusResumed { corpus } => tracing::info!(%corpus, "corpus resumed"),
             Event::CorpusDeleted { corpus } => tracing::info!(%corpus, "corpus deleted"),
             Event::ShareSet { tenant } => tracing::info!(%tenant, "fair share changed"),
+            Event::TenancyChanged { tenant } => {
+                if let Some(tenancy) = view.read(|state| state.tenancy(tenant).cloned()) {
+                    let (epoch, move_epoch) = (tenancy.epoch, tenancy.move_epoch);
+                    tracing::info!(%tenant, phase = %tenancy.phase, epoch, move_epoch, "tenancy changed");
+                }
+            }
             Event::CorpusPut { .. }
             | Event::RulesetPut { .. }
             | Event::RulesetStateSet { .. }

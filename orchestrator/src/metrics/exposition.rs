@@ -108,6 +108,7 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
         node.storage.damage.found_total(),
     )?;
     archives(&state, out)?;
+    super::tenancies::encode(&state, out)?;
     let pending = limit_tenants(state.pending_work());
     let mut family = |name: &str, help: &str, value: fn(&PendingWork) -> u64| {
         let series: Vec<_> = pending
@@ -148,7 +149,7 @@ fn limit_tenants(
     sums
 }
 
-struct MetricWriter<'a>(DescriptorEncoder<'a>);
+pub(super) struct MetricWriter<'a>(DescriptorEncoder<'a>);
 
 impl MetricWriter<'_> {
     fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
@@ -161,7 +162,12 @@ impl MetricWriter<'_> {
         ConstGauge::new(signed(value)).encode(self.0.encode_descriptor(&name, help, None, MetricType::Gauge)?)
     }
 
-    fn family<const N: usize>(&mut self, name: &str, help: &str, series: &[([(&str, &str); N], u64)]) -> fmt::Result {
+    pub(super) fn family<const N: usize>(
+        &mut self,
+        name: &str,
+        help: &str,
+        series: &[([(&str, &str); N], u64)],
+    ) -> fmt::Result {
         let name = format!("{PREFIX}{name}");
         let mut family = self.0.encode_descriptor(&name, help, None, MetricType::Gauge)?;
         for (labels, value) in series {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    auth::Authenticator,
+    auth,
     cluster::{Replica, identity::Origin, join, transfer_leadership},
     config::{Config, Start},
     grpc,
@@ -47,7 +47,7 @@ impl Server {
 
         let store = startup::open_store(&config)?;
         let (listener, bootstrap_listener) = startup::duplicate_listener(listener).map_err(listen_error)?;
-        let authenticator = Authenticator::new(&config).map_err(|source| Error::Credentials { source })?;
+        let authenticator = auth::authenticator(&config).map_err(|source| Error::Credentials { source })?;
         let identity = join::load_or_create_identity(&config, &authenticator, bootstrap_listener).await?;
         let store = store.requiring_marker(&store::keys::marker(&identity.cluster_id));
         let (replica, startup_term) = startup::start_replica(&config, identity, authenticator.dialer()).await?;

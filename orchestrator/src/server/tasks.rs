@@ -9,7 +9,7 @@ use tokio::{task::JoinSet, time::sleep};
 use super::Error;
 use crate::{
     config::Config,
-    maintenance::{prefilter_misses, retention},
+    maintenance::retention,
     node::Node,
     raft::{Raft, snapshot_policy},
     storage,
@@ -68,11 +68,12 @@ impl Tasks {
         self.spawn_job(node, |node| async move { storage::probe_loop(&node.storage).await });
         self.spawn_job(node, move |node| async move { storage::scrub_loop(&node.storage, &node.proposer, rate).await });
         self.spawn_job(node, |node| async move { retention::heartbeat_loop(&node.replica, &node.storage).await });
-        self.spawn_job(node, |node| async move {
-            prefilter_misses::poll_loop(&node.replica, &node.storage.store, &node.rescans).await;
-        });
+        self.spawn_job(node, |node| async move { node.cell.prefilter_misses.poll_loop().await });
         if let Some(delay) = config.retry_failed_after {
             self.spawn_job(node, move |node| async move { node.rescans.retry_failed_files(delay).await });
+        }
+        if let Some(interval) = config.check_interval {
+            self.spawn_job(node, move |node| async move { node.consistency_check.check_loop(interval).await });
         }
         if let Some(period) = config.retention {
             self.spawn_job(node, move |node| async move { node.retention.gc_loop(period).await });

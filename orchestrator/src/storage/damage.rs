@@ -172,7 +172,12 @@ mod tests {
             damage.record(Object::Manifest(CorpusId(corpus), SegmentOrdinal(segment)), "key", Some(Problem::Missing));
         }
         let total = |tenant: &str, manifests_of_corpus| {
-            damage.list(&state, &v1::ListDamageRequest { tenant: tenant.to_owned(), manifests_of_corpus }).total
+            damage
+                .list(
+                    &state,
+                    &v1::ListDamageRequest { tenant: tenant.to_owned(), manifests_of_corpus, ..Default::default() },
+                )
+                .total
         };
         assert_eq!([total("", 0), total("red", 0), total("blue", 0), total("", 1), total("red", 2)], [3, 1, 2, 1, 0]);
     }

@@ -16,11 +16,14 @@ struct Work {
 /// Returns one command for each corpus that has something to repair.
 ///
 /// A listing rebuilds a lost manifest, or stores the manifest's files as a new segment. A scan rewrites lost findings
-/// and hashes. Lost rulesets must be pushed again, and ended hunts are not rescanned.
+/// and hashes. Lost rulesets must be pushed again, and ended hunts are not rescanned. Tenants that are frozen or
+/// suspended are left alone.
 pub(crate) fn plan(state: &State, damaged: impl IntoIterator<Item = Object>) -> Vec<Command> {
     let mut work: BTreeMap<CorpusId, Work> = BTreeMap::new();
     for object in damaged.into_iter().filter(|object| object.key(state).is_some()) {
-        let Some((corpus, segment)) = object.segment() else { continue };
+        let Some((corpus, segment)) = object.segment().filter(|(id, _)| state.is_corpus_writable(*id)) else {
+            continue;
+        };
         let mut rulesets = Vec::new();
         match object {
             Object::Ruleset(..) => {}

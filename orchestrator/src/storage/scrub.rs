@@ -50,7 +50,7 @@ struct Scrub {
     suspects: VecDeque<Object>,
 }
 
-/// One pass over all rulesets and segments.
+/// One pass over the rulesets and segments of all tenants that are neither frozen nor suspended.
 struct Round {
     started: Instant,
     queue: VecDeque<Object>,
@@ -61,7 +61,9 @@ struct Round {
 impl Round {
     fn new(state: &State) -> Self {
         let next = Some((CorpusId(0), SegmentOrdinal(0)));
-        Self { started: Instant::now(), queue: Object::rulesets(state).into(), next }
+        let is_served = |id| state.ruleset(id).is_some_and(|ruleset| state.check_write(&ruleset.key.tenant).is_ok());
+        let rulesets = Object::rulesets(state).into_iter().filter(|object| object.ruleset().is_some_and(is_served));
+        Self { started: Instant::now(), queue: rulesets.collect(), next }
     }
 
     fn is_over(&self) -> bool {
@@ -70,7 +72,7 @@ impl Round {
 
     fn queue_next_segment(&mut self, state: &State) {
         let Some((first, from)) = self.next.take() else { return };
-        for (id, corpus) in state.corpora().filter(|(id, _)| *id >= first) {
+        for (id, corpus) in state.corpora().filter(|(id, _)| *id >= first && state.is_corpus_writable(*id)) {
             let segment = if id == first { from } else { SegmentOrdinal(0) };
             if segment < corpus.next_ordinal() {
                 self.queue.extend(Object::of_segment(state, id, segment));

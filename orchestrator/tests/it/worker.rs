@@ -145,6 +145,7 @@ async fn run_stream(
                     }
                 }
             }
+            leader_message::Message::Revoke(_) => {} // the job's result is already on its way
             leader_message::Message::SessionEnded(_) => {
                 *session = None;
                 unacknowledged.clear();
@@ -163,6 +164,8 @@ pub(crate) struct JobHolder {
     to_leader: mpsc::Sender<v1::WorkerMessage>,
     messages: tonic::Streaming<v1::LeaderMessage>,
     lease: v1::LeaseId,
+    pub(crate) corpus: v1::CorpusRef,
+    targets: Vec<v1::ScanTarget>,
 }
 
 impl JobHolder {
@@ -183,7 +186,11 @@ impl JobHolder {
         loop {
             let message = messages.message().await.unwrap().expect("the stream stays open");
             if let Some(leader_message::Message::Grant(grant)) = message.message {
-                return Self { to_leader, messages, lease: grant.lease.unwrap() };
+                let (corpus, targets) = match grant.job.unwrap() {
+                    v1::grant::Job::Scan(job) => (job.corpus, job.targets),
+                    v1::grant::Job::List(job) => (job.corpus, Vec::new()),
+                };
+                return Self { to_leader, messages, lease: grant.lease.unwrap(), corpus: corpus.unwrap(), targets };
             }
         }
     }
@@ -195,6 +202,44 @@ impl JobHolder {
         while heartbeat.tick().await < end {
             send(&self.to_leader, worker_message::Message::Heartbeat(v1::Heartbeat {})).await;
         }
+    }
+
+    /// Waits until the leader revokes the job's lease.
+    pub(crate) async fn wait_for_revocation(mut self) {
+        self.wait_for(leader_message::Message::Revoke(v1::Revoke { lease: Some(self.lease) })).await;
+    }
+
+    /// Completes its listing job, which found `segments`.
+    pub(crate) async fn complete_listing(mut self, segments: Vec<v1::Segment>) {
+        let (lease, result) = (Some(self.lease), Some(v1::settle_listing::Result::Done(v1::Skipped::default())));
+        let append = v1::AppendSegments { request: 1, lease, segments, gone: Vec::new() };
+        let settle = v1::SettleListing { request: 2, lease, result, ..Default::default() };
+        send(&self.to_leader, worker_message::Message::AppendSegments(append)).await;
+        send(&self.to_leader, worker_message::Message::SettleListing(settle)).await;
+        self.wait_for(leader_message::Message::Answer(v1::Answer { request: 2, refusal: String::new() })).await;
+    }
+
+    /// Completes its scan job without findings, and with a rule that failed on one file.
+    pub(crate) async fn complete_scan_with_failed_rule(mut self) {
+        let rules = vec![v1::RuleWithoutAnswer { rule: "slow".to_owned(), why: "too slow".to_owned() }];
+        let archives = self.corpus.archives.map(|_| v1::SegmentArchives::default());
+        let done = v1::ScanDone { gaps: Some(v1::Gaps { files: 1, rules }), archives, ..Default::default() };
+        let results = self.targets.iter().map(|target| v1::RulesetResult {
+            ruleset_id: target.ruleset_id,
+            to: target.to.as_ref().unwrap().number,
+            verdict: Some(v1::ruleset_result::Verdict::Done(done.clone())),
+        });
+        let settle =
+            v1::Settle { request: 1, lease: Some(self.lease), results: results.collect(), ..Default::default() };
+        send(&self.to_leader, worker_message::Message::Settle(settle)).await;
+        self.wait_for(leader_message::Message::Answer(v1::Answer { request: 1, refusal: String::new() })).await;
+    }
+
+    async fn wait_for(&mut self, expected: leader_message::Message) {
+        let expected = v1::LeaderMessage { message: Some(expected) };
+        let arrival =
+            async { while self.messages.message().await.unwrap().expect("the stream stays open") != expected {} };
+        tokio::time::timeout(crate::cluster::TIMEOUT, arrival).await.expect("the message arrives");
     }
 
     /// Reports its listing job as failed. Returns the response, or `None` if the stream ends.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fs, io, path::Path};
 
 use openraft::{BasicNode, Membership, storage::RaftLogStorage, vote::RaftLeaderId};
-use scheduling::{AuditAction, Command, Event, Stamp, State};
+use scheduling::{AuditAction, CellCommand, Command, Event, Stamp, State};
 use types::Digest;
 
 use super::{Backup, BackupLocation, Error, file};
@@ -101,9 +101,11 @@ async fn fetch(options: &RestoreOptions<'_>) -> Result<(Backup, bytes::Bytes), E
     Ok((backup, bytes))
 }
 
-/// Ends all sessions and their leases, and allocates a node ID that the lost cluster did not use.
+/// Ends all sessions and their leases, and allocates a node ID that the lost cluster did not use. In a cell, also
+/// suspends all tenants, because they may have moved since the backup.
 fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
     let stamp = Stamp { index, at: state.now(), first_slot: 0 };
+    state.apply(stamp, Command::Cell(CellCommand::SuspendTenants)); // rejected without effect outside a site
     let sessions = state.sessions().map(|(id, _)| id).collect();
     state.apply(stamp, Command::EndSessions { sessions });
     let allocated = state.apply(stamp, Command::AllocateNode);

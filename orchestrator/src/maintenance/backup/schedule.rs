@@ -1,7 +1,10 @@
 //! Takes scheduled and on-demand backups, prunes old ones, and tracks the last result.
 
 use std::{
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -60,6 +63,8 @@ pub(crate) struct BackupRunner {
     pub(crate) default_url: Option<String>,
     running: tokio::sync::Mutex<()>,
     last: Mutex<Option<LastBackup>>,
+    /// Whether the next scheduled backup is due regardless of its interval.
+    is_urgent: AtomicBool,
 }
 
 impl BackupRunner {
@@ -78,6 +83,7 @@ impl BackupRunner {
             default_url,
             running: tokio::sync::Mutex::default(),
             last: Mutex::default(),
+            is_urgent: AtomicBool::new(false),
         }
     }
 
@@ -151,6 +157,11 @@ impl BackupRunner {
         Ok((newest, removed))
     }
 
+    /// Makes the next scheduled backup due now. Has no effect without a schedule.
+    pub(crate) fn back_up_soon(&self) {
+        self.is_urgent.store(true, Ordering::Relaxed);
+    }
+
     pub(crate) fn last(&self) -> Option<LastBackup> {
         self.last.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -187,7 +198,8 @@ impl BackupRunner {
                 }
             };
             let grown = bytes.saturating_sub(bytes_at_last) >= log_bytes;
-            if Instant::now() < when && !grown {
+            let is_urgent = self.is_urgent.swap(false, Ordering::Relaxed);
+            if Instant::now() < when && !grown && !is_urgent {
                 due = Some(when);
                 continue;
             }

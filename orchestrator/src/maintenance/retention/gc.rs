@@ -16,37 +16,51 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use scheduling::{State, Work};
 use store::{ObjectInfo, Store, keys};
+use tonic::Status;
 use types::{Digest, Timestamp};
+
+use crate::cell::Deletions;
 
 /// Maximum number of concurrent storage requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
+/// Number of objects that are deleted per confirmation that the plan is still valid.
+const BATCH_SIZE: usize = 256;
 /// Minimum retention of unreferenced manifests and sources, regardless of the storage's clock. A newly written manifest
 /// or source is referenced by the state within minutes.
 const MIN_RETENTION_MS: u64 = 3_600_000;
 
-pub(super) struct GarbageCollector<'a> {
+pub(crate) struct GarbageCollector<'a> {
     /// Index of the last log entry in the state.
-    pub(super) index: u64,
-    pub(super) state: &'a State,
-    pub(super) now: Timestamp,
+    pub(crate) index: u64,
+    pub(crate) state: &'a State,
+    pub(crate) now: Timestamp,
     /// Clock skew to subtract from times in the state. See [`super::storage_heartbeat`].
-    pub(super) skew_ms: u64,
-    pub(super) retention_ms: u64,
+    pub(crate) skew_ms: u64,
+    pub(crate) retention_ms: u64,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SweepError {
+    #[error(transparent)]
+    Storage(#[from] store::Error),
+    /// The leader changed, or a tenant began to move here.
+    #[error(transparent)]
+    Interrupted(#[from] Status),
 }
 
 /// A number of objects and their total size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Usage {
-    pub(super) objects: u64,
-    pub(super) bytes: u64,
+pub(crate) struct Usage {
+    pub(crate) objects: u64,
+    pub(crate) bytes: u64,
 }
 
 /// Statistics of a collection.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct GcStats {
-    pub(super) removed: Usage,
-    /// Unreferenced objects that are still within the retention period.
-    pub(super) waiting: Usage,
+pub(crate) struct GcStats {
+    pub(crate) removed: Usage,
+    /// Unreferenced objects that are still within the retention period, or whose deletion is paused.
+    pub(crate) waiting: Usage,
 }
 
 /// The content-addressed objects that the state references.
@@ -59,8 +73,8 @@ struct LiveSet {
 type Marks = BTreeMap<String, Timestamp>;
 
 /// The result of one pass over object storage.
-pub(super) struct Plan {
-    pub(super) stats: GcStats,
+pub(crate) struct Plan {
+    pub(crate) stats: GcStats,
     overdue: Vec<ObjectInfo>,
     waiting: Marks,
     /// Keys of the existing mark files.
@@ -69,7 +83,7 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Summarizes the deletions for the audit log, by kind of object and, for findings, by tenant.
-    pub(super) fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let mut prefixes: BTreeMap<String, u64> = BTreeMap::new();
         for object in &self.overdue {
             let depth = if object.key.starts_with("findings/") { 2 } else { 1 };
@@ -82,13 +96,14 @@ impl Plan {
 
 impl GarbageCollector<'_> {
     /// Finds the objects that are due for deletion. Changes nothing.
-    pub(super) async fn plan(&self, store: &Store) -> Result<Plan, store::Error> {
+    pub(crate) async fn plan(&self, store: &Store) -> Result<Plan, store::Error> {
         let manifests = self.state.corpora().flat_map(|(_, corpus)| corpus.segments()).map(|segment| segment.manifest);
         let versions = self.state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions).map(|version| version.digest);
         let live = LiveSet { manifests: manifests.collect(), rulesets: versions.collect() };
         let listings = self.state.leases().filter(|(_, lease)| matches!(lease.work, Work::List { .. }));
         let started = listings.map(|(_, lease)| Timestamp(lease.granted_at.0.saturating_sub(self.skew_ms)));
         let first_listing = started.min().unwrap_or(self.now);
+        let is_paused = Deletions::are_paused(self.state);
         let (marks, mark_files) = read_marks(store).await?;
         let (mut waiting, mut overdue, mut stats) = (Marks::new(), Vec::new(), GcStats::default());
         for prefix in ["findings", "manifests", "hashes", "ctimes", "rulesets"] {
@@ -102,7 +117,7 @@ impl GarbageCollector<'_> {
                 // Rewriting an object restarts its retention period.
                 let since = marks.get(&object.key).copied().filter(|since| object.written_at_ms <= since.0);
                 let since = since.unwrap_or(self.now);
-                let is_overdue = since.plus_ms(retention_ms) <= self.now;
+                let is_overdue = !is_paused && since.plus_ms(retention_ms) <= self.now;
                 let usage = if is_overdue { &mut stats.removed } else { &mut stats.waiting };
                 usage.objects += 1;
                 usage.bytes += object.bytes;
@@ -117,9 +132,12 @@ impl GarbageCollector<'_> {
     }
 
     /// Deletes the objects that are due, and marks the remaining unreferenced ones.
-    pub(super) async fn sweep(&self, store: &Store, plan: Plan) -> Result<(), store::Error> {
-        remove(store, plan.overdue).await?;
-        self.write_marks(store, &plan.waiting, plan.mark_files).await
+    pub(crate) async fn sweep(&self, store: &Store, plan: Plan, deletions: &Deletions) -> Result<(), SweepError> {
+        for batch in plan.overdue.chunks(BATCH_SIZE) {
+            let _permit = deletions.permit(self.state).await?;
+            remove(store, batch.to_vec()).await?;
+        }
+        Ok(self.write_marks(store, &plan.waiting, plan.mark_files).await?)
     }
 
     /// Returns whether an object is garbage. `first_listing` is the start time of the oldest running listing, or the
@@ -138,7 +156,10 @@ impl GarbageCollector<'_> {
     /// Returns whether the state references an object that a scan attempt wrote, or may reference it later.
     fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
         let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = attempt;
-        if lease.index > self.index || self.state.lease(*lease).is_some() {
+        // A tenant that is elsewhere gets no leases here, and its arrival stops the sweep.
+        let is_elsewhere = self.state.tenancy(&corpus.tenant).is_some_and(|tenancy| !tenancy.phase.is_owner());
+        let is_future = !is_elsewhere && lease.index > self.state.lease_index(self.index);
+        if is_future || self.state.lease(*lease).is_some() {
             return true;
         }
         let ids = self.state.corpus_id(corpus).zip(self.state.ruleset_id(ruleset));
@@ -218,7 +239,8 @@ mod tests {
             let collector = GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: 1 };
             let plan = collector.plan(&store).await.unwrap();
             let stats = plan.stats;
-            collector.sweep(&store, plan).await.unwrap();
+            remove(&store, plan.overdue).await.unwrap();
+            collector.write_marks(&store, &plan.waiting, plan.mark_files).await.unwrap();
             (stats.removed.objects, stats.waiting.objects)
         };
         assert_eq!(collect(0).await, (0, 2));

@@ -2,7 +2,7 @@
 //!
 //! A dry run works on a copy of the state and only counts objects.
 
-mod gc;
+pub(crate) mod gc;
 mod storage_heartbeat;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -16,7 +16,7 @@ use tokio::{
 use tonic::Status;
 use types::{CorpusId, RulesetId, Timestamp};
 
-use crate::{audit::AuditLog, cluster::Replica, leader::Proposer, storage::Storage};
+use crate::{audit::AuditLog, cell::Cell, cluster::Replica, leader::Proposer, storage::Storage};
 use gc::GcStats;
 pub(crate) use storage_heartbeat::heartbeat_loop;
 
@@ -33,6 +33,7 @@ pub(crate) struct Retention {
     proposer: Arc<Proposer>,
     audit: Arc<AuditLog>,
     storage: Arc<Storage>,
+    cell: Arc<Cell>,
     /// Allows one collection at a time, because each lists the whole object storage.
     permit: Semaphore,
 }
@@ -43,8 +44,9 @@ impl Retention {
         proposer: Arc<Proposer>,
         audit: Arc<AuditLog>,
         storage: Arc<Storage>,
+        cell: Arc<Cell>,
     ) -> Self {
-        Self { replica, proposer, audit, storage, permit: Semaphore::new(1) }
+        Self { replica, proposer, audit, storage, cell, permit: Semaphore::new(1) }
     }
 
     /// Deletes hunts and versions that ended at least `retention` ago, and the objects that only they referenced.
@@ -110,7 +112,10 @@ impl Retention {
             if removed.objects > 0 {
                 self.audit.record(action.with_change(plan.describe())).await?;
             }
-            collector.sweep(&self.storage.store, plan).await.map_err(failed)?;
+            collector.sweep(&self.storage.store, plan, &self.cell.deletions).await.map_err(|error| match error {
+                gc::SweepError::Storage(error) => failed(error),
+                gc::SweepError::Interrupted(status) => status,
+            })?;
         }
         (response.objects, response.bytes) = (removed.objects, removed.bytes);
         (response.waiting_objects, response.waiting_bytes) = (waiting.objects, waiting.bytes);

@@ -4,14 +4,19 @@
 //! handles all other hunts, including those that are caught up, paused or reactivated later. It uses only cluster time,
 //! because workers' clocks are unreliable.
 
-use std::{collections::BTreeMap, time::Duration};
+mod merge;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use scheduling::{RescanScope, State};
 use serde::{Deserialize, Serialize};
 use store::{Store, keys};
-use tokio::time::{MissedTickBehavior, interval, timeout};
+use tokio::{
+    sync::Mutex,
+    time::{MissedTickBehavior, interval, timeout},
+};
 use tonic::Status;
-use types::{CorpusId, Digest, RulesetId, Timestamp};
+use types::{CorpusId, Digest, RulesetId, Tenant, Timestamp};
 
 use super::Rescans;
 use crate::cluster::Replica;
@@ -32,13 +37,32 @@ struct PrefilterMiss {
 }
 
 /// The time at which a leader first saw a unit's false negative. [`keys::PREFILTER_MISSES_SEEN`] holds one per unit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Detection {
     /// Detection time by the worker's clock. Used only to recognise that a unit was reported again after the workers'
     /// list of false negatives was cleared.
     found_at_ms: u64,
     /// Cluster time at which the leader saw the false negative. Earlier results may lack the unit's findings.
     noticed_at: Timestamp,
+    /// For tenants that came from another cell, the later time at which that cell saw it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    imported: BTreeMap<Tenant, Timestamp>,
+}
+
+impl Detection {
+    /// Returns the time before which the tenant's results may lack the unit's findings.
+    fn noticed_for(&self, tenant: &Tenant) -> Timestamp {
+        self.imported.get(tenant).copied().unwrap_or(self.noticed_at)
+    }
+
+    /// Records that the cell of the arriving tenants saw the false negative at the given time.
+    fn record_at_source(&mut self, state: &State, noticed_at: Timestamp) {
+        for (tenant, _) in state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing()) {
+            if noticed_at > self.noticed_for(tenant) {
+                self.imported.insert(tenant.clone(), noticed_at);
+            }
+        }
+    }
 }
 
 type Detections = BTreeMap<Digest, Detection>;
@@ -53,42 +77,60 @@ enum Error {
     Log(#[source] Box<Status>),
 }
 
-/// Polls for false negatives and rescans the affected hunts while this node is the leader.
-pub(crate) async fn poll_loop(replica: &Replica, store: &Store, rescans: &Rescans) {
-    let mut tick = interval(POLL_INTERVAL);
-    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        tick.tick().await;
-        if !replica.raft.is_leader() {
-            continue;
-        }
-        // Log at debug level: failures of the storage or the cluster are reported elsewhere.
-        match timeout(POLL_TIMEOUT, poll(replica, store, rescans)).await {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => tracing::debug!(
-                error = telemetry::chain(&error),
-                "failed to check for prefilter false negatives; will retry"
-            ),
-            Err(_) => tracing::debug!("timed out checking for prefilter false negatives; will retry"),
-        }
-    }
+/// Rescans the hunts that prefilter false negatives affect.
+pub(crate) struct MissTracker {
+    replica: Arc<Replica>,
+    store: Store,
+    rescans: Rescans,
+    /// Allows one poll at a time, because each may rewrite the detections.
+    polling: Mutex<()>,
 }
 
-async fn poll(replica: &Replica, store: &Store, rescans: &Rescans) -> Result<(), Error> {
-    let Some(misses) = store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(()) };
-    let misses: PrefilterMisses = serde_json::from_slice(&misses)?;
-    let log_error = |status: Status| Error::Log(Box::new(status));
-    replica.ensure_leader().await.map_err(log_error)?;
-    // Read the time after the list: any job granted from now on runs the listed units on every file.
-    let now = replica.view.time();
-    let (_, state) = replica.view.freeze();
-    let detections = record_detections(store, &state, &misses, now).await?;
-    for (before, hunts) in stale_hunts(&state, &detections) {
-        let count = hunts.len();
-        let segments = rescans.request(hunts, RescanScope::Everything { before }, None).await.map_err(log_error)?;
-        tracing::warn!(hunts = count, segments, "rescanning hunts after a prefilter false negative");
+impl MissTracker {
+    pub(crate) fn new(replica: Arc<Replica>, store: Store, rescans: Rescans) -> Self {
+        Self { replica, store, rescans, polling: Mutex::default() }
     }
-    Ok(())
+
+    /// Polls for false negatives and rescans the affected hunts while this node is the leader.
+    pub(crate) async fn poll_loop(&self) {
+        let mut tick = interval(POLL_INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        loop {
+            tick.tick().await;
+            if !self.replica.raft.is_leader() {
+                continue;
+            }
+            // Log at debug level: failures of the storage or the cluster are reported elsewhere.
+            match timeout(POLL_TIMEOUT, self.poll(&BTreeMap::new())).await {
+                Ok(Ok(_)) => {}
+                Ok(Err(error)) => tracing::debug!(
+                    error = telemetry::chain(&error),
+                    "failed to check for prefilter false negatives; will retry"
+                ),
+                Err(_) => tracing::debug!("timed out checking for prefilter false negatives; will retry"),
+            }
+        }
+    }
+
+    /// Requests the rescans that are due. `at_source` holds the times at which the cell of an arriving tenant noticed
+    /// units.
+    async fn poll(&self, at_source: &BTreeMap<Digest, Timestamp>) -> Result<Detections, Error> {
+        let _polling = self.polling.lock().await;
+        let Some(misses) = self.store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(Detections::new()) };
+        let misses: PrefilterMisses = serde_json::from_slice(&misses)?;
+        let log_error = |status: Status| Error::Log(Box::new(status));
+        self.replica.ensure_leader().await.map_err(log_error)?;
+        // Read the time after the list: any job granted from now on runs the listed units on every file.
+        let now = self.replica.view.time();
+        let (_, state) = self.replica.view.freeze();
+        let detections = record_detections(&self.store, &state, &misses, at_source, now).await?;
+        for (before, hunts) in stale_hunts(&state, &detections) {
+            let (count, scope) = (hunts.len(), RescanScope::Everything { before });
+            let segments = self.rescans.request(hunts, scope, None).await.map_err(log_error)?;
+            tracing::warn!(hunts = count, segments, "rescanning hunts after a prefilter false negative");
+        }
+        Ok(detections)
+    }
 }
 
 /// Stores the time at which the leader noticed each newly reported unit, so that the next leader does not repeat the
@@ -97,6 +139,7 @@ async fn record_detections(
     store: &Store,
     state: &State,
     misses: &PrefilterMisses,
+    at_source: &BTreeMap<Digest, Timestamp>,
     now: Timestamp,
 ) -> Result<Detections, Error> {
     let stored = store.get_optional(keys::PREFILTER_MISSES_SEEN).await?;
@@ -104,12 +147,16 @@ async fn record_detections(
     let stored: Detections = stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default();
     let mut detections = Detections::new();
     for (unit, PrefilterMiss { found_at_ms }) in &misses.units {
-        let existing = stored.get(unit).copied().filter(|detection| detection.found_at_ms == *found_at_ms);
-        let detection = existing.unwrap_or_else(|| {
+        let existing = stored.get(unit).cloned().filter(|detection| detection.found_at_ms == *found_at_ms);
+        let mut detection = existing.unwrap_or_else(|| {
             // A rescan requested with a fast clock may have left hunts with timestamps in the future.
             let times = hunts_with(state, *unit).into_iter().map(|(_, results_since)| results_since.plus_ms(1));
-            Detection { found_at_ms: *found_at_ms, noticed_at: times.fold(now, Timestamp::max) }
+            let noticed_at = times.fold(now, Timestamp::max);
+            Detection { found_at_ms: *found_at_ms, noticed_at, imported: BTreeMap::new() }
         });
+        if let Some(noticed_at) = at_source.get(unit) {
+            detection.record_at_source(state, *noticed_at);
+        }
         detections.insert(*unit, detection);
     }
     if detections != stored {
@@ -120,14 +167,16 @@ async fn record_detections(
 
 /// Returns the hunts that may have results from before a false negative was noticed. Hunts are grouped by the time at
 /// which their most recent false negative was noticed. Ended hunts are skipped until they resume, because their results
-/// would not be replaced.
+/// would not be replaced. So are the hunts of tenants that this cell must not change.
 fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Vec<(CorpusId, RulesetId)>> {
     let mut latest: BTreeMap<(CorpusId, RulesetId), Timestamp> = BTreeMap::new();
     for (unit, detection) in detections {
         for (hunt, results_since) in hunts_with(state, *unit) {
-            if results_since < detection.noticed_at && !state.has_ended(hunt) {
-                let before = latest.entry(hunt).or_insert(detection.noticed_at);
-                *before = detection.noticed_at.max(*before);
+            let Some(corpus) = state.corpus(hunt.0).filter(|_| state.is_corpus_writable(hunt.0)) else { continue };
+            let noticed_at = detection.noticed_for(&corpus.key.tenant);
+            if results_since < noticed_at && !state.has_ended(hunt) {
+                let before = latest.entry(hunt).or_insert(noticed_at);
+                *before = noticed_at.max(*before);
             }
         }
     }
@@ -185,7 +234,7 @@ mod tests {
         misses: &PrefilterMisses,
         now: u64,
     ) -> Vec<(CorpusId, RulesetId)> {
-        let detections = record_detections(store, state, misses, Timestamp(now)).await.unwrap();
+        let detections = record_detections(store, state, misses, &BTreeMap::new(), Timestamp(now)).await.unwrap();
         let mut rescanned = Vec::new();
         for (before, hunts) in stale_hunts(state, &detections) {
             rescanned.extend(hunts.iter().copied());
@@ -219,6 +268,14 @@ mod tests {
             "the false negative was reported again"
         );
         assert!(poll_at(&store, &mut state, &misses(unit(), 7), 50).await.is_empty());
+    }
+
+    #[test]
+    fn imported_results_are_stale_until_their_source_noticed_the_unit() {
+        let (state, hunts) = fixture();
+        let imported = BTreeMap::from([("blue".parse().unwrap(), Timestamp(7))]);
+        let detections = Detections::from([(unit(), Detection { found_at_ms: 0, noticed_at: Timestamp(0), imported })]);
+        assert_eq!(stale_hunts(&state, &detections), BTreeMap::from([(Timestamp(7), vec![hunts[1]])]));
     }
 
     #[tokio::test]

@@ -1,0 +1,142 @@
+//! The orchestrator as one cell of a site: which tenants it owns, and its part in moving them.
+//!
+//! ```text
+//!            source                      controller                     target
+//!  steps     export, drain, freeze,  ◄── Advance ──────────────────►    import, prepare,
+//!            hand off, abort                                            activate, discard
+//!  staging   ExportState ──────────────► chunks ───────────────────►    ImportState
+//!  objects   ReadObjects ──────────────► objects ──────────────────►    WriteObjects
+//!  verify                                                               VerifyImport ──► probe ──► a worker
+//! ```
+//!
+//! `scheduling` decides which step fits a tenancy. This module converts requests to commands and does the I/O. Apart
+//! from `probe`, it uses neither sockets nor timers, so the simulator runs it unchanged.
+
+mod deletions;
+mod objects;
+mod probe;
+mod staging;
+mod stalls;
+mod steps;
+mod tenancies;
+mod verify;
+
+use std::sync::Arc;
+
+use protocol::{ConvertError, client, v1};
+use scheduling::{State, Tenancy};
+use store::Store;
+use tonic::Status;
+use types::{Digest, Name, Tenant};
+
+use crate::{
+    cluster::{LogVersions, Replica},
+    leader::Proposer,
+    maintenance::{Rescans, prefilter_misses::MissTracker},
+};
+pub(crate) use deletions::Deletions;
+use probe::ProbedSegments;
+pub(crate) use probe::WorkerProbe;
+pub(crate) use stalls::StalledMoves;
+
+/// Implements the `Tenancies` service. Every call works only on the leader.
+pub(crate) struct Cell {
+    replica: Arc<Replica>,
+    proposer: Arc<Proposer>,
+    log_versions: Arc<LogVersions>,
+    store: Store,
+    write_budget: objects::WriteBudget,
+    pub(crate) deletions: Deletions,
+    pub(crate) prefilter_misses: MissTracker,
+    pub(crate) probed_segments: ProbedSegments,
+}
+
+impl Cell {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        proposer: Arc<Proposer>,
+        log_versions: Arc<LogVersions>,
+        store: Store,
+    ) -> Self {
+        let rescans = Rescans::new(replica.clone(), proposer.clone(), log_versions.clone());
+        Self {
+            write_budget: objects::WriteBudget::default(),
+            deletions: Deletions::new(replica.clone()),
+            prefilter_misses: MissTracker::new(replica.clone(), store.clone(), rescans),
+            probed_segments: ProbedSegments::default(),
+            replica,
+            proposer,
+            log_versions,
+            store,
+        }
+    }
+
+    /// Adds another cell's prefilter false negatives to this cell's, and returns all of them.
+    pub(crate) async fn merge_prefilter_misses(
+        &self,
+        request: v1::PrefilterMisses,
+    ) -> Result<v1::PrefilterMisses, Status> {
+        self.replica.ensure_leader().await?;
+        Ok(v1::PrefilterMisses { json: self.prefilter_misses.merge(&request.json).await? })
+    }
+
+    /// Returns the applied index and a copy of the state that includes every acknowledged command.
+    async fn current_state(&self) -> Result<(u64, State), Status> {
+        self.replica.ensure_leader().await?;
+        Ok(self.replica.view.freeze())
+    }
+}
+
+/// One attempt to move a tenant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct MoveId {
+    tenant: Tenant,
+    epoch: u64,
+}
+
+impl MoveId {
+    fn parse(id: Option<v1::MoveId>) -> Result<Self, ConvertError> {
+        let v1::MoveId { tenant, epoch } = id.ok_or_else(ConvertError::missing("id"))?;
+        Ok(Self { tenant: Tenant(parse_name("tenant", &tenant)?), epoch })
+    }
+
+    /// Returns the tenancy if this move is in progress here, and `fits` accepts its phase. Fails with `ABORTED`
+    /// otherwise.
+    fn check<'s>(&self, state: &'s State, fits: impl Fn(scheduling::Phase) -> bool) -> Result<&'s Tenancy, Status> {
+        let Self { tenant, epoch } = self;
+        let tenancy = state.tenancy(tenant).filter(|tenancy| *epoch > 0 && tenancy.move_epoch == *epoch);
+        let problem = match tenancy {
+            None => "is not in progress in this cell".to_owned(),
+            Some(tenancy) if tenancy.suspended => "was interrupted by a restore of this cell".to_owned(),
+            Some(tenancy) if fits(tenancy.phase) => return Ok(tenancy),
+            Some(tenancy) => format!("does not allow this call in the phase {}", tenancy.phase),
+        };
+        Err(Status::aborted(format!("the move of tenant {tenant} at epoch {epoch} {problem}")))
+    }
+}
+
+fn parse_name(field: &'static str, name: &str) -> Result<Name, ConvertError> {
+    name.parse().map_err(|source| ConvertError::Name { field, source })
+}
+
+fn parse_digest(field: &'static str, bytes: &[u8]) -> Result<Digest, ConvertError> {
+    Digest::try_from(bytes).map_err(|source| ConvertError::Digest { field, source })
+}
+
+fn storage_failure(error: store::Error) -> Status {
+    tracing::warn!(%error, "failed to access the object storage for a move");
+    let reason = format!("failed to access the cell's object storage: {}", error.summary());
+    if error.is_retryable() && !error.is_full() {
+        client::failing(reason)
+    } else {
+        client::failing_persistently(reason)
+    }
+}
+
+/// Runs `work` on a blocking thread. It has normal priority, because a frozen tenant may be waiting for it.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    if cfg!(test) {
+        return Ok(work()); // another thread would not use the simulator's clock
+    }
+    tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
+}

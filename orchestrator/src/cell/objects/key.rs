@@ -1,0 +1,93 @@
+//! Parses the keys of a moving tenant's objects, and finds the tenants that use them.
+
+use scheduling::State;
+use store::keys;
+use tonic::Status;
+use types::{Digest, Tenant};
+
+/// An object that may belong to the moving tenant. Only attempts have the tenant in their key; several tenants can use
+/// the same object of another kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ObjectKey {
+    /// Findings or rule failures.
+    Attempt,
+    Ruleset(Digest),
+    Manifest(Digest),
+    /// The file hashes of the segment with this manifest.
+    Hashes(Digest),
+    Ctimes(Digest),
+}
+
+impl ObjectKey {
+    /// Parses a key. Fails with `PERMISSION_DENIED` if it names an object of the cluster or of another tenant.
+    pub(super) fn parse(key: &str, tenant: &Tenant) -> Result<Self, Status> {
+        let of_segment = |manifest: Digest| match key {
+            _ if key == keys::manifest(&manifest) => Self::Manifest(manifest),
+            _ if key == keys::hashes(&manifest) => Self::Hashes(manifest),
+            _ => Self::Ctimes(manifest),
+        };
+        let attempt = keys::Attempt::parse(key).filter(|attempt| attempt.corpus.tenant == *tenant);
+        let parsed = attempt.map(|_| Self::Attempt);
+        let parsed = parsed.or_else(|| keys::parse_ruleset(key).map(Self::Ruleset));
+        parsed.or_else(|| keys::parse_manifest(key).map(of_segment)).ok_or_else(|| {
+            let key: String = key.chars().take(300).collect();
+            Status::permission_denied(format!("the object {key:?} does not belong to tenant {tenant}"))
+        })
+    }
+
+    /// Returns whether the object is in the tenant's own directory, or the tenant's state refers to it.
+    pub(super) fn is_used_by(self, state: &State, tenant: &Tenant) -> bool {
+        self == Self::Attempt || self.has_user(state, |user| user == tenant)
+    }
+
+    /// Returns whether a tenant other than `tenant` refers to the object.
+    pub(super) fn is_shared(self, state: &State, tenant: &Tenant) -> bool {
+        self.has_user(state, |user| user != tenant)
+    }
+
+    fn has_user(self, state: &State, counts: impl Fn(&Tenant) -> bool) -> bool {
+        match self {
+            Self::Attempt => false,
+            Self::Ruleset(digest) => state.rulesets().any(|(_, ruleset)| {
+                counts(&ruleset.key.tenant) && ruleset.versions.iter().any(|version| version.digest == digest)
+            }),
+            Self::Manifest(digest) | Self::Hashes(digest) | Self::Ctimes(digest) => {
+                state.corpora().any(|(_, corpus)| counts(&corpus.key.tenant) && corpus.has_manifest(&digest))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fixtures::{manifest, state_with};
+
+    #[test]
+    fn keys_of_the_cluster_and_of_other_tenants_are_refused() {
+        let parse = |key: &str| ObjectKey::parse(key, &"red".parse().unwrap()).ok();
+        let digest = manifest("red", 0);
+        assert_eq!(parse("findings/red/rules/v1/things/0-7-0.parquet"), Some(ObjectKey::Attempt));
+        assert_eq!(parse(&keys::ctimes(&digest)), Some(ObjectKey::Ctimes(digest)));
+        for key in [
+            "findings/blue/rules/v1/things/0-7-0.parquet",
+            "findings/red/../v1/things/0-7-0.parquet",
+            &format!("manifests/../{digest}"),
+            &keys::marker("a"),
+            keys::PREFILTER_MISSES,
+            "",
+        ] {
+            assert_eq!(parse(key), None, "{key}");
+        }
+    }
+
+    #[test]
+    fn shared_objects_belong_to_the_tenants_that_refer_to_them() {
+        let (state, red) = (state_with(&[("red", 1), ("blue", 1)]), "red".parse().unwrap());
+        let users = |key: ObjectKey| (key.is_used_by(&state, &red), key.is_shared(&state, &red));
+        assert_eq!(users(ObjectKey::Hashes(manifest("red", 0))), (true, false));
+        assert_eq!(users(ObjectKey::Manifest(manifest("blue", 0))), (false, true));
+        assert_eq!(users(ObjectKey::Ruleset(Digest::of(b"rules"))), (true, true));
+        assert_eq!(users(ObjectKey::Ruleset(Digest::of(b"other"))), (false, false));
+    }
+}

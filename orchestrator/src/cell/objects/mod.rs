@@ -1,0 +1,104 @@
+//! Reads and writes the objects of a moving tenant.
+
+mod key;
+mod unnamed;
+mod write;
+
+use bytes::Bytes;
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use protocol::v1;
+use scheduling::{Phase, State};
+use store::Store;
+use tonic::Status;
+use types::Digest;
+
+use super::{Cell, MoveId, blocking, storage_failure};
+use key::ObjectKey;
+pub(super) use write::WriteBudget;
+
+/// Maximum number of keys per request or response.
+pub(super) const MAX_KEYS: usize = 1_000;
+const MAX_PART_BYTES: usize = 256 << 10;
+/// Maximum number of objects that one call reads at a time. Each is held in memory.
+const CONCURRENT_READS: usize = 8;
+/// Maximum number of concurrent requests for the sizes of objects.
+pub(super) const CONCURRENT_STATS: usize = 32;
+
+impl Cell {
+    pub(crate) async fn stat_objects(
+        &self,
+        request: v1::StatObjectsRequest,
+    ) -> Result<v1::StatObjectsResponse, Status> {
+        let id = MoveId::parse(request.id)?;
+        let (_, state) = self.current_state().await?;
+        let is_target = id.check(&state, |phase| phase.is_owner() || phase.is_importing())?.phase.is_importing();
+        let keys = select_keys(&id, request.keys, (!is_target).then_some(&state))?;
+        if is_target {
+            self.deletions.wait_for_batch().await;
+        }
+        let with_checksums = request.with_checksums;
+        let stats = stream::iter(keys).map(|key| stat(&self.store, key, with_checksums));
+        let stats = stats.buffered(if with_checksums { CONCURRENT_READS } else { CONCURRENT_STATS });
+        let stats: Vec<_> = stats.try_collect().await?;
+        Ok(v1::StatObjectsResponse { objects: stats.into_iter().flatten().collect() })
+    }
+
+    pub(crate) async fn read_objects(
+        &self,
+        request: v1::ReadObjectsRequest,
+    ) -> Result<BoxStream<'static, Result<v1::ObjectPart, Status>>, Status> {
+        let id = MoveId::parse(request.id)?;
+        let (_, state) = self.current_state().await?;
+        id.check(&state, Phase::is_owner)?;
+        let (keys, store) = (select_keys(&id, request.keys, Some(&state))?, self.store.clone());
+        let objects = stream::iter(keys).map(move |key| read(store.clone(), key)).buffered(CONCURRENT_READS);
+        let parts = objects.map_ok(|object| stream::iter(object.into_iter().flat_map(split).map(Ok)));
+        Ok(parts.try_flatten().boxed())
+    }
+}
+
+/// Checks the keys of a request. Given the state of the `source`, leaves out the objects that the tenant does not use.
+/// That is no error, because the tenant may have removed a corpus since the caller's last export.
+fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result<Vec<String>, Status> {
+    if keys.len() > MAX_KEYS {
+        return Err(Status::invalid_argument(format!("a request names at most {MAX_KEYS} objects; send it in parts")));
+    }
+    let mut selected = Vec::new();
+    for key in keys {
+        let parsed = ObjectKey::parse(&key, &id.tenant)?;
+        if source.is_none_or(|state| parsed.is_used_by(state, &id.tenant)) {
+            selected.push(key);
+        }
+    }
+    Ok(selected)
+}
+
+async fn stat(store: &Store, key: String, with_checksum: bool) -> Result<Option<v1::ObjectStat>, Status> {
+    if with_checksum {
+        return Ok(read(store.clone(), key).await?.map(|(stat, _)| stat));
+    }
+    let bytes = store.size(&key).await.map_err(storage_failure)?;
+    Ok(bytes.map(|bytes| v1::ObjectStat { key, bytes, sha256: Vec::new() }))
+}
+
+/// Reads an object and computes its checksum. Returns `None` if it does not exist.
+async fn read(store: Store, key: String) -> Result<Option<(v1::ObjectStat, Bytes)>, Status> {
+    let Some(content) = store.get_optional(&key).await.map_err(storage_failure)? else { return Ok(None) };
+    blocking(move || {
+        let sha256 = Digest::of(&content).as_bytes().to_vec();
+        Some((v1::ObjectStat { key, bytes: content.len() as u64, sha256 }, content))
+    })
+    .await
+}
+
+/// Splits an object into at least one part.
+fn split((stat, content): (v1::ObjectStat, Bytes)) -> impl Iterator<Item = v1::ObjectPart> {
+    let mut start = Some(stat);
+    (0..content.len().max(1)).step_by(MAX_PART_BYTES).map(move |offset| {
+        let end = content.len().min(offset + MAX_PART_BYTES);
+        v1::ObjectPart { start: start.take(), data: content[offset..end].to_vec() }
+    })
+}

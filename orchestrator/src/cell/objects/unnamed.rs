@@ -1,0 +1,72 @@
+//! Finds the lists of rule failures whose keys the state does not have.
+//!
+//! The state records an attempt's lease only if it had findings, and results of older releases do not record that a
+//! rule failed at all.
+
+use futures::{
+    StreamExt as _, TryStreamExt as _,
+    stream::{self, BoxStream},
+};
+use protocol::v1;
+use scheduling::{Coverage, Phase, State};
+use store::{Store, keys};
+use tonic::Status;
+use types::{SegmentOrdinal, Tenant};
+
+use super::{CONCURRENT_READS, MAX_KEYS};
+use crate::cell::{Cell, MoveId, blocking, storage_failure};
+
+impl Cell {
+    pub(crate) async fn list_unnamed_objects(
+        &self,
+        request: v1::ListUnnamedObjectsRequest,
+    ) -> Result<BoxStream<'static, Result<v1::StatObjectsResponse, Status>>, Status> {
+        let id = MoveId::parse(request.id)?;
+        let (_, state) = self.current_state().await?;
+        // Listing everything would prolong the write fence. Results that arrive during a move record failed rules.
+        let only_recorded = id.check(&state, Phase::is_owner)?.phase == Phase::Frozen;
+        let (dirs, state) = blocking(move || (directories(&state, &id.tenant, only_recorded), state)).await?;
+        let listings = stream::iter(dirs).map(|dir| list(&self.store, &state, dir)).buffered(CONCURRENT_READS);
+        let objects: Vec<_> = listings.try_concat().await?;
+        let pages = stream::iter(objects).chunks(MAX_KEYS).map(|objects| v1::StatObjectsResponse { objects });
+        Ok(pages.map(Ok).boxed())
+    }
+}
+
+/// Returns the directories of the tenant's results, or only of those for which the state records a failed rule.
+fn directories(state: &State, tenant: &Tenant, only_recorded: bool) -> Vec<String> {
+    let mut dirs = Vec::new();
+    for (id, corpus) in state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant) {
+        for (ruleset, coverage) in state.coverage_of(id) {
+            let Some(ruleset) = state.ruleset(ruleset) else { continue };
+            let has_failures = |segment| coverage.rule_failures_of(SegmentOrdinal(segment)) > 0;
+            for version in ruleset.versions.iter().map(|version| version.number) {
+                let mut done = coverage.done_at(version).into_iter().flatten();
+                if done.any(|segment| !only_recorded || has_failures(segment)) {
+                    dirs.push(keys::attempts(&ruleset.key, version, &corpus.key));
+                }
+            }
+        }
+    }
+    dirs
+}
+
+async fn list(store: &Store, state: &State, dir: String) -> Result<Vec<v1::ObjectStat>, Status> {
+    let is_wanted = |key: &str| {
+        let attempt = keys::Attempt::parse(key)?;
+        let coverage = state.coverage(state.corpus_id(&attempt.corpus)?, state.ruleset_id(&attempt.ruleset)?)?;
+        Some(is_unnamed(coverage, &attempt))
+    };
+    let listed = store.list(&dir).await.map_err(storage_failure)?.into_iter();
+    let wanted = listed.filter(|object| is_wanted(&object.key) == Some(true));
+    Ok(wanted.map(|object| v1::ObjectStat { key: object.key, bytes: object.bytes, sha256: Vec::new() }).collect())
+}
+
+fn is_unnamed(coverage: &Coverage, attempt: &keys::Attempt) -> bool {
+    let keys::Attempt { version, segment, lease, is_findings, .. } = *attempt;
+    !is_findings
+        && match coverage.findings_of(segment) {
+            Some(found) => (found.version, found.lease) == (version, lease) && coverage.rule_failures_of(segment) == 0,
+            None => coverage.done_version(segment) == Some(version),
+        }
+}

@@ -1,0 +1,155 @@
+//! Stores the objects of an arriving tenant.
+//!
+//! Tenants share the objects that are named by a digest, so an import must not be able to damage them. Manifests and
+//! rulesets are checked against their keys and never replaced. Hashes and change times are replaced only if no other
+//! tenant uses them.
+
+use std::pin::pin;
+
+use bytes::Bytes;
+use corpus::{Hashes, Manifest};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use protocol::{ConvertError, v1};
+use scheduling::Phase;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tonic::Status;
+use types::{Digest, RulesetArtifact};
+
+use super::{MAX_PART_BYTES, key::ObjectKey};
+use crate::cell::{Cell, MoveId, blocking, parse_digest, storage_failure};
+
+/// Maximum total size of the objects that all calls hold in memory, and therefore of one object.
+const MAX_BUFFERED_KIB: u32 = 1 << 20;
+/// Maximum number of objects that one call writes at a time.
+const CONCURRENT_WRITES: usize = 16;
+
+/// Limits the memory of received objects. A permit stands for 1 KiB.
+pub(in crate::cell) struct WriteBudget(Semaphore);
+
+impl Default for WriteBudget {
+    fn default() -> Self {
+        Self(Semaphore::new(MAX_BUFFERED_KIB as usize))
+    }
+}
+
+/// An object whose parts have all arrived.
+struct Received<'b> {
+    key: String,
+    kind: ObjectKey,
+    sha256: Digest,
+    content: Bytes,
+    _memory: SemaphorePermit<'b>,
+}
+
+impl Cell {
+    pub(crate) async fn write_objects(
+        &self,
+        requests: impl Stream<Item = Result<v1::WriteObjectsRequest, Status>> + Send,
+    ) -> Result<v1::WriteObjectsResponse, Status> {
+        self.replica.ensure_leader().await?;
+        let mut requests = pin!(requests);
+        let v1::WriteObjectsRequest { id, overwrite, part } = requests.try_next().await?.unwrap_or_default();
+        let id = &MoveId::parse(id)?;
+        self.check_importing(id)?;
+        self.deletions.wait_for_batch().await;
+
+        let rest = requests.map(|request| Ok(request?.part.ok_or_else(ConvertError::missing("part"))?));
+        let parts = stream::iter(part).map(Ok).chain(rest).boxed();
+        let objects = stream::try_unfold(parts, |mut parts| async move {
+            Ok::<_, Status>(self.receive(id, &mut parts).await?.map(|object| (object, parts)))
+        });
+        let writes = objects.map_ok(|object| self.write(id, object, overwrite));
+        let mut writes = writes.try_buffer_unordered(CONCURRENT_WRITES).boxed();
+        let mut response = v1::WriteObjectsResponse::default();
+        while let Some(is_written) = writes.try_next().await? {
+            *(if is_written { &mut response.written } else { &mut response.kept }) += 1;
+        }
+        Ok(response)
+    }
+
+    fn check_importing(&self, id: &MoveId) -> Result<(), Status> {
+        self.replica.view.read(|state| id.check(state, |phase| phase == Phase::Importing).map(drop))
+    }
+
+    /// Reads the parts of the next object. Returns `None` at the end of the stream.
+    async fn receive(
+        &self,
+        id: &MoveId,
+        parts: &mut stream::BoxStream<'_, Result<v1::ObjectPart, Status>>,
+    ) -> Result<Option<Received<'_>>, Status> {
+        let Some(mut part) = parts.try_next().await? else { return Ok(None) };
+        let v1::ObjectStat { key, bytes, sha256 } = part.start.take().ok_or_else(ConvertError::missing("start"))?;
+        let (kind, sha256) = (ObjectKey::parse(&key, &id.tenant)?, parse_digest("sha256", &sha256)?);
+        let invalid = |problem: String| Status::invalid_argument(format!("the object {key} {problem}"));
+        let kib = u32::try_from(bytes.div_ceil(1 << 10)).ok().filter(|kib| *kib <= MAX_BUFFERED_KIB);
+        let kib = kib.ok_or_else(|| invalid(format!("exceeds the limit of {MAX_BUFFERED_KIB} KiB")))?;
+        let memory = self.write_budget.0.acquire_many(kib).await;
+        let memory = memory.map_err(|closed| Status::internal(closed.to_string()))?;
+        let wrong_size = || invalid(format!("does not have its declared size of {bytes} bytes"));
+        let mut content = Vec::new();
+        loop {
+            if part.data.len() > MAX_PART_BYTES {
+                return Err(invalid(format!("has a part that exceeds the limit of {MAX_PART_BYTES} bytes")));
+            }
+            content.extend_from_slice(&part.data);
+            if content.len() as u64 >= bytes {
+                break;
+            }
+            let next = parts.try_next().await?.filter(|part| part.start.is_none() && !part.data.is_empty());
+            part = next.ok_or_else(wrong_size)?;
+        }
+        if content.len() as u64 > bytes {
+            return Err(wrong_size());
+        }
+        Ok(Some(Received { key, kind, sha256, content: content.into(), _memory: memory }))
+    }
+
+    /// Verifies and stores an object. Returns `false` if the existing one was kept.
+    async fn write(&self, id: &MoveId, object: Received<'_>, overwrite: bool) -> Result<bool, Status> {
+        let Received { key, kind, sha256, content, _memory } = object;
+        let verified = blocking(move || verify(kind, sha256, &content).map(|()| content)).await?;
+        let content = verified.map_err(|problem| Status::data_loss(format!("the object {key} {problem}")))?;
+        let is_mutable = matches!(kind, ObjectKey::Hashes(_) | ObjectKey::Ctimes(_));
+        let replaces = overwrite && is_mutable;
+        if replaces {
+            self.replica.ensure_leader().await?; // under another leader, the tenant may be served already
+        }
+        self.check_importing(id)?;
+        let is_shared = is_mutable && self.replica.view.read(|state| kind.is_shared(state, &id.tenant));
+        if replaces && !is_shared {
+            return self.store.put(&key, content).await.map(|()| true).map_err(storage_failure);
+        }
+        let is_new = self.store.put_new(&key, content.clone()).await.map_err(storage_failure)?;
+        if !is_new && is_shared && matches!(kind, ObjectKey::Hashes(_)) {
+            self.complete_hashes(&key, &content).await.map_err(storage_failure)?;
+        }
+        Ok(is_new)
+    }
+
+    /// Adds the hashes of files that only the arriving tenant has read.
+    async fn complete_hashes(&self, key: &str, arriving: &[u8]) -> Result<(), store::Error> {
+        let Some((stored, version)) = self.store.get_versioned(key).await? else { return Ok(()) };
+        let (Ok(stored), Ok(arriving)) = (Hashes::decode(&stored), Hashes::decode(arriving)) else { return Ok(()) };
+        let completed = Hashes(stored.0.iter().zip(&arriving.0).map(|(stored, new)| stored.or(*new)).collect());
+        if arriving.0.len() == stored.0.len() && completed != stored {
+            // After a conflict, the object has the hashes of a newer scan.
+            let _ = self.store.compare_and_swap(key, Some(&version), completed.encode()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Checks an object against its checksum and against the digest in its key.
+fn verify(kind: ObjectKey, sha256: Digest, content: &[u8]) -> Result<(), &'static str> {
+    if Digest::of(content) != sha256 {
+        return Err("does not match its checksum; send it again");
+    }
+    let matches_key = match kind {
+        _ if cfg!(test) => true, // the simulator's objects are placeholders
+        ObjectKey::Manifest(digest) => Manifest::decode(&digest, content).is_ok(),
+        ObjectKey::Ruleset(digest) => serde_json::from_slice::<RulesetArtifact>(content)
+            .is_ok_and(|artifact| artifact.validate().is_ok() && artifact.digest() == digest),
+        ObjectKey::Attempt | ObjectKey::Hashes(_) | ObjectKey::Ctimes(_) => true,
+    };
+    if matches_key { Ok(()) } else { Err("is corrupt; repair it in the source cell before moving the tenant") }
+}

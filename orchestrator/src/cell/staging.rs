@@ -1,0 +1,93 @@
+//! Exports a tenant's state as chunks at the source, and stages them at the target.
+
+use std::collections::BTreeSet;
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use protocol::{
+    ConvertError,
+    v1::{self, state_part::Part},
+};
+use scheduling::{CellCommand, Chunk, Command, MAX_STAGE_BYTES, Phase, State, StateManifest};
+use tonic::Status;
+use types::Digest;
+
+use super::{Cell, MoveId, blocking, parse_digest};
+use crate::leader::rejection_status;
+
+impl Cell {
+    /// Streams the manifest of the tenant's current state, followed by each chunk that the caller lacks.
+    pub(crate) async fn export_state(
+        &self,
+        request: v1::ExportStateRequest,
+    ) -> Result<BoxStream<'static, Result<v1::StatePart, Status>>, Status> {
+        let MoveId { tenant, epoch } = MoveId::parse(request.id)?;
+        let mut known: BTreeSet<_> = parse_digests("known_chunks", &request.known_chunks)?.into_iter().collect();
+        let (index, state) = self.current_state().await?;
+        let exported = blocking(move || state.export_move(&tenant, epoch, index)).await?;
+        let (manifest, mut chunks) = exported.map_err(|rejection| rejection_status(&rejection))?;
+        chunks.retain(|chunk| known.insert(chunk.digest()));
+        let manifest = Part::Manifest(v1::StateManifest {
+            source_index: manifest.source_index,
+            chunks: to_bytes(&manifest.chunks),
+            digest: manifest.digest().as_bytes().to_vec(),
+            frozen: manifest.frozen,
+        });
+        let chunks = chunks.into_iter().map(|chunk| Part::Chunk(chunk.bytes().to_vec()));
+        let parts = [manifest].into_iter().chain(chunks);
+        Ok(stream::iter(parts.map(|part| v1::StatePart { part: Some(part) }).map(Ok)).boxed())
+    }
+
+    /// Stages a manifest and chunks. A request with neither only reports what is staged. Staging is not audited.
+    pub(crate) async fn import_state(
+        &self,
+        request: v1::ImportStateRequest,
+    ) -> Result<v1::ImportStateResponse, Status> {
+        let id = MoveId::parse(request.id)?;
+        let manifest = request.manifest.map(parse_manifest).transpose()?;
+        if request.chunks.iter().map(Vec::len).sum::<usize>() > MAX_STAGE_BYTES {
+            let text = format!("the chunks exceed the limit of {MAX_STAGE_BYTES} bytes per call; send them in parts");
+            return Err(Status::invalid_argument(text));
+        }
+        if manifest.is_none() && request.chunks.is_empty() {
+            self.replica.ensure_leader().await?;
+        } else {
+            let chunks = request.chunks.into_iter().map(Chunk::new).collect();
+            let stage = CellCommand::Stage { tenant: id.tenant.clone(), epoch: id.epoch, manifest, chunks };
+            self.proposer.propose(Command::Cell(stage), None).await?;
+        }
+        self.replica.view.read(|state| staged(state, &id))
+    }
+}
+
+fn staged(state: &State, id: &MoveId) -> Result<v1::ImportStateResponse, Status> {
+    id.check(state, Phase::is_importing)?;
+    let staged = state.staging(&id.tenant).and_then(|staging| {
+        let manifest = staging.manifest()?;
+        Some(v1::ImportStateResponse {
+            digest: manifest.digest().as_bytes().to_vec(),
+            source_index: manifest.source_index,
+            missing_chunks: to_bytes(&staging.missing_chunks()),
+        })
+    });
+    Ok(staged.unwrap_or_default())
+}
+
+fn parse_manifest(wire: v1::StateManifest) -> Result<StateManifest, Status> {
+    let chunks = parse_digests("chunks", &wire.chunks)?;
+    let manifest = StateManifest { source_index: wire.source_index, chunks, frozen: wire.frozen };
+    if manifest.digest() != parse_digest("digest", &wire.digest)? {
+        return Err(Status::invalid_argument("the manifest's digest does not match its chunks"));
+    }
+    Ok(manifest)
+}
+
+fn parse_digests(field: &'static str, digests: &[Vec<u8>]) -> Result<Vec<Digest>, ConvertError> {
+    digests.iter().map(|digest| parse_digest(field, digest)).collect()
+}
+
+fn to_bytes(digests: &[Digest]) -> Vec<Vec<u8>> {
+    digests.iter().map(|digest| digest.as_bytes().to_vec()).collect()
+}

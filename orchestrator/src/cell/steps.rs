@@ -1,0 +1,62 @@
+//! Performs the steps of a move, each with an audit record.
+
+use protocol::{ConvertError, v1};
+use scheduling::{AuditAction, CellCommand, MoveStep};
+use tonic::Status;
+
+use super::{Cell, MoveId, parse_digest, parse_name};
+
+impl Cell {
+    pub(crate) async fn advance(
+        &self,
+        request: v1::AdvanceRequest,
+        action: AuditAction,
+    ) -> Result<v1::TenancyResponse, Status> {
+        let step = parse_step(&request)?;
+        let MoveId { tenant, epoch } = MoveId::parse(request.id)?;
+        let mut change = describe(&step, epoch);
+        if !request.requested_by.is_empty() {
+            change += &format!("; requested by {}", request.requested_by);
+        }
+        let command = CellCommand::Advance { tenant: tenant.clone(), epoch, step };
+        self.change_tenancy(&tenant, command, action.with_change(change)).await
+    }
+}
+
+fn parse_step(request: &v1::AdvanceRequest) -> Result<MoveStep, ConvertError> {
+    let peer = || parse_name("peer", &request.peer);
+    let digest = || parse_digest("digest", &request.digest);
+    Ok(match request.step() {
+        v1::MoveStep::Unspecified => return Err(ConvertError::Unknown { field: "step", value: request.step }),
+        v1::MoveStep::BeginImport => MoveStep::BeginImport { peer: peer()? },
+        v1::MoveStep::BeginExport => MoveStep::BeginExport { peer: peer()? },
+        v1::MoveStep::Drain => MoveStep::Drain,
+        v1::MoveStep::Revoke => MoveStep::Revoke,
+        v1::MoveStep::Freeze => MoveStep::Freeze,
+        v1::MoveStep::Prepare => MoveStep::Prepare { digest: digest()? },
+        v1::MoveStep::Handoff => MoveStep::Handoff { digest: digest()? },
+        v1::MoveStep::Activate => MoveStep::Activate { digest: digest()?, lease_floor: request.lease_floor },
+        v1::MoveStep::Abort => MoveStep::Abort,
+        v1::MoveStep::Discard => MoveStep::Discard,
+        v1::MoveStep::Confirm => MoveStep::Confirm,
+        v1::MoveStep::Relinquish => MoveStep::Relinquish { peer: peer()? },
+    })
+}
+
+/// Describes a step for its audit record.
+pub(super) fn describe(step: &MoveStep, epoch: u64) -> String {
+    let detail = match step {
+        MoveStep::BeginImport { peer } => format!("; from cell {peer}"),
+        MoveStep::BeginExport { peer } | MoveStep::Relinquish { peer } => format!("; to cell {peer}"),
+        MoveStep::Prepare { digest } | MoveStep::Handoff { digest } | MoveStep::Activate { digest, .. } => {
+            format!("; state {}", digest.short())
+        }
+        MoveStep::Drain
+        | MoveStep::Revoke
+        | MoveStep::Freeze
+        | MoveStep::Abort
+        | MoveStep::Discard
+        | MoveStep::Confirm => String::new(),
+    };
+    format!("{} at epoch {epoch}{detail}", step.name())
+}

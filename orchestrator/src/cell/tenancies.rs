@@ -1,0 +1,116 @@
+//! Joins a site, lists and claims tenants, and restricts the locations of their corpora.
+
+use std::collections::BTreeSet;
+
+use protocol::v1;
+use scheduling::{AuditAction, CellCommand, Command, Phase, State, Tenancy};
+use tonic::Status;
+use types::Tenant;
+
+use super::{Cell, parse_name};
+
+impl Cell {
+    pub(crate) async fn join_site(
+        &self,
+        request: v1::JoinSiteRequest,
+        action: AuditAction,
+    ) -> Result<v1::JoinSiteResponse, Status> {
+        let (site_id, cell) = (request.site_id, parse_name("cell", &request.cell)?);
+        let action = action.about_cluster(cell.as_str()).with_change(format!("joined the site {site_id}"));
+        self.proposer.propose(Command::Cell(CellCommand::JoinSite { site_id, cell }), Some(action)).await?;
+        Ok(v1::JoinSiteResponse {})
+    }
+
+    pub(crate) async fn list_tenancies(
+        &self,
+        request: v1::ListTenanciesRequest,
+    ) -> Result<v1::ListTenanciesResponse, Status> {
+        let wanted = Some(request.tenant).filter(|tenant| !tenant.is_empty());
+        let wanted = wanted.map(|tenant| parse_name("tenant", &tenant).map(Tenant)).transpose()?;
+        let format = self.log_versions.common_format().await;
+        let (_, state) = self.current_state().await?;
+        let mut tenants: BTreeSet<_> = match state.site() {
+            Some(_) => state.tenancies().map(|(tenant, _)| tenant).collect(),
+            None => state.tenants(),
+        };
+        tenants.retain(|tenant| wanted.as_ref().is_none_or(|wanted| wanted == *tenant));
+        Ok(v1::ListTenanciesResponse {
+            site_id: state.site().map(|site| site.id.clone()).unwrap_or_default(),
+            cell: state.site().map(|site| site.cell.to_string()).unwrap_or_default(),
+            tenancies: tenants.into_iter().map(|tenant| to_wire(&state, tenant)).collect(),
+            format,
+            now_ms: self.replica.view.time().0,
+            storage_url: self.store.url().to_owned(),
+        })
+    }
+
+    pub(crate) async fn claim_tenant(
+        &self,
+        request: v1::ClaimTenantRequest,
+        action: AuditAction,
+    ) -> Result<v1::TenancyResponse, Status> {
+        let (tenant, epoch) = (Tenant(parse_name("tenant", &request.tenant)?), request.epoch);
+        let allowed_prefixes = request.allowed_prefixes.map(|prefixes| prefixes.urls);
+        let change = format!("claimed at epoch {epoch}; allowed prefixes {}", describe(allowed_prefixes.as_deref()));
+        let command = CellCommand::ClaimTenant { tenant: tenant.clone(), epoch, allowed_prefixes };
+        self.change_tenancy(&tenant, command, action.with_change(change)).await
+    }
+
+    pub(crate) async fn set_allowed_prefixes(
+        &self,
+        request: v1::SetAllowedPrefixesRequest,
+        action: AuditAction,
+    ) -> Result<v1::TenancyResponse, Status> {
+        let tenant = Tenant(parse_name("tenant", &request.tenant)?);
+        let allowed_prefixes = request.allowed_prefixes.map(|prefixes| prefixes.urls);
+        let before = self.replica.view.read(|state| describe(state.allowed_prefixes(&tenant)));
+        let change = format!("allowed prefixes {before} -> {}", describe(allowed_prefixes.as_deref()));
+        let command = CellCommand::SetAllowedPrefixes { tenant: tenant.clone(), allowed_prefixes };
+        self.change_tenancy(&tenant, command, action.with_change(change)).await
+    }
+
+    /// Commits a command with its audit record, and returns the tenancy afterwards.
+    pub(super) async fn change_tenancy(
+        &self,
+        tenant: &Tenant,
+        command: CellCommand,
+        action: AuditAction,
+    ) -> Result<v1::TenancyResponse, Status> {
+        self.proposer.propose(Command::Cell(command), Some(action.about(tenant, &tenant.0))).await?;
+        Ok(v1::TenancyResponse { tenancy: Some(self.replica.view.read(|state| to_wire(state, tenant))) })
+    }
+}
+
+fn describe(allowed_prefixes: Option<&[String]>) -> String {
+    allowed_prefixes.map_or_else(|| "any".to_owned(), |urls| format!("[{}]", urls.join(", ")))
+}
+
+fn to_wire(state: &State, tenant: &Tenant) -> v1::Tenancy {
+    let absent = Tenancy::default();
+    let tenancy = state.tenancy(tenant).unwrap_or(&absent);
+    let phase = match tenancy.phase {
+        Phase::Absent if state.site().is_none() => v1::TenancyPhase::Serving,
+        Phase::Absent => v1::TenancyPhase::Unspecified,
+        Phase::Serving => v1::TenancyPhase::Serving,
+        Phase::Exporting => v1::TenancyPhase::Exporting,
+        Phase::Draining => v1::TenancyPhase::Draining,
+        Phase::Frozen => v1::TenancyPhase::Frozen,
+        Phase::Moved => v1::TenancyPhase::Moved,
+        Phase::Importing => v1::TenancyPhase::Importing,
+        Phase::Prepared => v1::TenancyPhase::Prepared,
+    };
+    v1::Tenancy {
+        tenant: tenant.to_string(),
+        phase: phase.into(),
+        epoch: tenancy.epoch,
+        move_epoch: tenancy.move_epoch,
+        aborted_through: tenancy.aborted_through,
+        peer: tenancy.peer.as_ref().map(ToString::to_string).unwrap_or_default(),
+        digest: tenancy.digest.map(|digest| digest.as_bytes().to_vec()).unwrap_or_default(),
+        lease_floor: tenancy.lease_floor,
+        suspended: tenancy.suspended,
+        leases: state.leases_of(tenant).count() as u64,
+        files: state.files_of(tenant),
+        allowed_prefixes: state.allowed_prefixes(tenant).map(|urls| v1::AllowedPrefixes { urls: urls.to_vec() }),
+    }
+}

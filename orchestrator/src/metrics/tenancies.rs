@@ -1,0 +1,25 @@
+//! Metrics of a cell's tenancies.
+
+use std::fmt;
+
+use scheduling::{Phase, State, Tenancy};
+
+use super::exposition::MetricWriter;
+
+/// The label that replaces the phase of a tenancy that a restore has suspended.
+const SUSPENDED: &str = "suspended";
+
+/// Writes the metrics. In a cluster that is not a cell, they have no series.
+pub(super) fn encode(state: &State, out: &mut MetricWriter<'_>) -> fmt::Result {
+    let label = |tenancy: &Tenancy| if tenancy.suspended { SUSPENDED } else { tenancy.phase.as_str() };
+    let count = |phase| state.tenancies().filter(|(_, tenancy)| label(tenancy) == phase).count() as u64;
+    let phases = Phase::ALL.into_iter().filter(|phase| *phase != Phase::Absent).map(Phase::as_str).chain([SUSPENDED]);
+    let phases = phases.filter(|_| state.site().is_some());
+    let by_phase: Vec<_> = phases.map(|phase| ([("phase", phase)], count(phase))).collect();
+    out.family("tenancies", "Tenants that this cell serves, receives or has handed off, by phase", &by_phase)?;
+
+    let moving = state.tenancies().filter(|(_, tenancy)| tenancy.move_epoch > 0);
+    let moves: Vec<_> =
+        moving.map(|(tenant, tenancy)| ([("tenant", tenant.0.as_str()), ("phase", label(tenancy))], 1)).collect();
+    out.family("tenant_move", "1 for each tenant that is moving to or from this cell, with its phase", &moves)
+}

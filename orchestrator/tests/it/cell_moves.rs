@@ -1,0 +1,140 @@
+//! Tests the steps of a move between two cells, and a cell's restore.
+
+use std::sync::{Arc, Mutex};
+
+use protocol::{
+    MOVED_METADATA, MOVING,
+    v1::{self, MoveStep, TenancyPhase},
+};
+use tonic::Code;
+
+use crate::{
+    cell::{Cell, Move, TENANT},
+    cluster::{Cluster, eventually},
+    faults::script,
+    worker::{FakeWorker, JobHolder, Ledger, Script},
+};
+
+/// Scans until nothing is pending, and returns the workers' ledger.
+async fn scan(cell: &Cell) -> Ledger {
+    let ledger: Arc<Mutex<Ledger>> = Arc::default();
+    let _worker = FakeWorker::start(Script { segments: 20, ..script(&cell.cluster, "w", &ledger) });
+    eventually("20 results are accepted", async || (ledger.lock().unwrap().accepted.len() == 20).then_some(())).await;
+    std::mem::take(&mut ledger.lock().unwrap())
+}
+
+/// Returns each hunt's version, outcomes and pending files.
+async fn receipts(cell: &Cell) -> Vec<(Option<v1::RulesetVersion>, Option<v1::OutcomeCounts>, u64)> {
+    cell.cluster.hunts().await.into_iter().map(|hunt| (hunt.version, hunt.outcomes, hunt.pending_files)).collect()
+}
+
+/// Returns the cell that a refused write names.
+async fn redirect(cell: &Cell) -> String {
+    let status = cell.put_corpus(TENANT, "file:///corpora/files").await.unwrap_err();
+    assert_eq!(status.code(), Code::FailedPrecondition, "{status:?}");
+    status.metadata().get(MOVED_METADATA).unwrap().to_str().unwrap().to_owned()
+}
+
+#[tokio::test]
+async fn tenant_moves_there_and_back_with_its_receipts_and_increasing_leases() {
+    let (a, b) = Cell::start_pair().await;
+    a.cluster.put_corpus("files").await;
+    a.cluster.put_ruleset("rules", "rule one {condition: true}").await;
+    let mut leases = scan(&a).await.leases;
+
+    for (source, target, name, epoch) in [(&a, &b, "b", 100), (&b, &a, "a", 200)] {
+        let before = receipts(source).await;
+        Move::begin(source, target, epoch).await.cut_over().await;
+
+        assert_eq!(receipts(target).await, before);
+        assert_eq!((receipts(source).await, redirect(source).await), (Vec::new(), name.to_owned()));
+        target.cluster.put_ruleset("rules", &format!("rule {name} {{condition: true}}")).await;
+        let ledger = scan(target).await;
+        assert!(ledger.leases.first() > leases.last(), "{:?} after {leases:?}", ledger.leases);
+        assert_eq!(ledger.refused, 0);
+        leases = ledger.leases;
+    }
+    let steps = a.audited_steps().await;
+    assert!(steps[0].1.ends_with("at epoch 100; to cell b; requested by ada"), "{steps:?}");
+    let (_, metrics) = b.cluster.wait_for_page(0, "/metrics").await;
+    assert!(metrics.contains("dragnet_orchestrator_tenancies{phase=\"moved\"} 1"), "{metrics}");
+}
+
+#[tokio::test]
+async fn export_omits_known_chunks_and_import_reports_missing_ones() {
+    let (a, b) = Cell::start_pair().await;
+    a.cluster.put_corpus("files").await;
+    let moving = Move::begin(&a, &b, 2).await;
+    let chunks = moving.export(Vec::new()).await.unwrap().manifest.unwrap().chunks;
+
+    let mut import = moving.export(chunks.clone()).await.unwrap();
+    assert_eq!(b.client().import_state(import.clone()).await.unwrap().into_inner().missing_chunks, chunks);
+    let verified = b.client().verify_import(v1::VerifyImportRequest { id: moving.id(), thorough: false }).await;
+    assert!(verified.unwrap().into_inner().problems[0].starts_with("the staged state is unusable"));
+    let (_, metrics) = b.cluster.wait_for_page(0, "/metrics").await;
+    assert!(metrics.contains("tenant_move{tenant=\"default\",phase=\"importing\"} 1"), "{metrics}");
+
+    import.manifest.as_mut().unwrap().chunks.push(vec![0; 32]);
+    assert_eq!(b.client().import_state(import).await.unwrap_err().code(), Code::InvalidArgument);
+    assert_eq!(Move { epoch: 3, ..moving }.export(Vec::new()).await.unwrap_err().code(), Code::Aborted);
+}
+
+#[tokio::test]
+async fn leader_revokes_a_listing_and_aborts_an_abandoned_move() {
+    let (a, b) = Cell::start_pair().await;
+    a.cluster.put_corpus("files").await;
+    let listing = JobHolder::start(a.cluster.address(0)).await;
+    let moving = Move::begin(&a, &b, 2).await;
+
+    assert_eq!(moving.step(&a, MoveStep::Drain).await.leases, 0);
+    listing.wait_for_revocation().await;
+    moving.step(&a, MoveStep::Freeze).await;
+
+    let tenancy = eventually("the move is aborted", async || Some(a.tenancy().await).filter(|it| it.move_epoch == 0));
+    let tenancy = tenancy.await;
+    assert_eq!((tenancy.phase(), tenancy.aborted_through), (TenancyPhase::Serving, 2));
+    let steps = a.audited_steps().await;
+    let automatic: Vec<_> = steps.iter().filter(|(caller, _)| caller == "dragnet").collect();
+    assert!(matches!(automatic[..], [(_, change)] if change.ends_with("timed out in the phase frozen")), "{steps:?}");
+    a.put_corpus(TENANT, "file:///corpora/files").await.unwrap();
+}
+
+#[tokio::test]
+async fn restored_cell_serves_nothing_until_it_is_confirmed() {
+    let mut a = Cell::start("a").await;
+    a.claim(TENANT).await;
+    a.cluster.put_corpus("files").await;
+    let url = format!("file://{}/backups", a.cluster.dir.path().display());
+    a.cluster.node(0).backup(v1::BackupRequest { url: url.clone(), keep: 0 }).await.unwrap();
+    a.cluster.kill(0);
+    std::fs::remove_dir_all(a.cluster.member_dir(0)).unwrap();
+
+    a.cluster.spawn(0, &["--restore", &url]);
+    eventually("the cell is ready", async || a.cluster.status(0).await.filter(|status| status.ready)).await;
+
+    assert!(a.tenancy().await.suspended);
+    assert_eq!(redirect(&a).await, MOVING);
+    assert!(!Move { source: &a, target: &a, epoch: 1 }.step(&a, MoveStep::Confirm).await.suspended);
+    assert_eq!(a.cluster.corpora().await.len(), 1);
+}
+
+#[tokio::test]
+async fn standalone_cluster_lists_its_tenants_and_restricts_their_locations() {
+    let cluster = Cluster::start(1).await;
+    cluster.put_corpus("files").await;
+    let channel = cluster.dialer.channel(cluster.address(0)).unwrap();
+    let mut client = v1::tenancies_client::TenanciesClient::new(channel.clone());
+    let listed = client.list_tenancies(v1::ListTenanciesRequest::default()).await.unwrap().into_inner();
+    let tenancies: Vec<_> = listed.tenancies.iter().map(|it| (it.tenant.as_str(), it.phase(), it.epoch)).collect();
+    assert_eq!((listed.site_id.as_str(), tenancies), ("", vec![(TENANT, TenancyPhase::Serving, 0)]));
+
+    let allowed_prefixes = Some(v1::AllowedPrefixes { urls: vec!["file:///corpora".to_owned()] });
+    let request = v1::SetAllowedPrefixesRequest { tenant: TENANT.to_owned(), allowed_prefixes };
+    client.set_allowed_prefixes(request).await.unwrap();
+
+    let key = Some(crate::cluster::key("outside"));
+    let outside = v1::PutCorpusRequest { key, url: "file:///other".to_owned(), ..Default::default() };
+    let refused = v1::scan_client::ScanClient::new(channel).put_corpus(outside).await.unwrap_err();
+    assert_eq!(refused.code(), Code::PermissionDenied, "{refused:?}");
+    assert_eq!(JobHolder::start(cluster.address(0)).await.corpus.approved_url, "file:///corpora");
+}

@@ -9,7 +9,7 @@ use client::{
     Notice,
     text::{cause_message, error_chain},
 };
-use protocol::client::Error as CallError;
+use protocol::client::{Error as CallError, Moved, moved_hint};
 use sql::QueryError;
 use telemetry::exit;
 
@@ -67,6 +67,9 @@ pub fn print_notice(notice: Notice) {
     notify(match notice {
         Notice::WaitingForLeader { timeout } => {
             format!("note: no leader is reachable; waiting up to {} s", timeout.as_secs())
+        }
+        Notice::WaitingForMove { timeout } => {
+            format!("note: no cell serves the tenant at the moment; waiting up to {} s", timeout.as_secs())
         }
         Notice::StaleRead => "note: no leader is reachable; the result may be out of date".to_owned(),
         Notice::ReadingThroughLeader { cause } => {
@@ -150,6 +153,9 @@ fn call_help(error: &CallError, is_tls_failure: bool) -> Option<&'static str> {
         CallError::Rejected(status) if status.code() == tonic::Code::Unimplemented => {
             Some("the cluster runs an older release than this client; upgrade the cluster first")
         }
+        CallError::Rejected(status) if moved_hint(status).is_some_and(|moved| moved != Moved::Pending) => {
+            Some("set --cluster or DRAGNET_CLUSTER to the router's address")
+        }
         CallError::Rejected(_) => None,
     }
 }
@@ -162,6 +168,7 @@ fn client_help(error: &client::Error) -> Option<&'static str> {
             "active hunts rescan those segments automatically (see `dragnet cluster storage`); to run a whole hunt \
              again, use `dragnet hunt rescan RULESET`",
         ),
+        client::Error::MissingCells { .. } => Some("`dragnet tenant list` shows the tenants of each cell"),
         _ => None,
     }
 }

@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
+use client::site::require_all_cells;
 use protocol::{
     client::Error as CallError,
     v1::{self, approvals_client::ApprovalsClient},
@@ -150,15 +151,14 @@ async fn call<Request: Clone, Reply, Fut: Future<Output = Result<Response<Reply>
     request: Request,
     method: impl Fn(ApprovalsClient<Channel>, Request) -> Fut,
 ) -> Result<Reply> {
-    let response = ctx.cluster.leader().call(TIMEOUT, |channel| {
+    let response = ctx.cluster.call(TIMEOUT, |channel| {
         let client = ApprovalsClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-        let response = method(client, request.clone());
-        async move { response.await.map(Response::into_inner) }
+        method(client, request.clone())
     });
     match response.await {
         Err(CallError::Rejected(status)) if status.code() == Code::Unimplemented => {
             bail!("the leader runs a release without approvals; upgrade every orchestrator first")
         }
-        response => Ok(response?),
+        response => Ok(require_all_cells(response?)?),
     }
 }

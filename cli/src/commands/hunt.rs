@@ -330,7 +330,7 @@ fn select_hunts(hunts: Vec<v1::Hunt>, names: &BTreeSet<&str>) -> Result<Vec<v1::
 /// The output mode of `hunt watch`: progress bars on a terminal, one line per second for each changed hunt, or JSON.
 enum View {
     Bars(HuntBars),
-    Lines { last_printed: BTreeMap<(u32, u32), (v1::Hunt, Speed)>, started: Instant },
+    Lines { last_printed: BTreeMap<[String; 2], (v1::Hunt, Speed)>, started: Instant },
     Objects,
 }
 
@@ -357,7 +357,9 @@ impl View {
             Self::Objects => hunts.iter().try_for_each(|hunt| out.object(&row(hunt)?))?,
             Self::Lines { last_printed, started } => {
                 for hunt in hunts {
-                    let (last, speed) = last_printed.entry((hunt.ruleset_id, hunt.corpus_id)).or_default();
+                    // IDs change when the tenant moves to another cell.
+                    let names = [&hunt.ruleset, &hunt.corpus].map(|key| key_name(key.as_ref()).to_owned());
+                    let (last, speed) = last_printed.entry(names).or_default();
                     speed.sample(now, hunt.done_bytes);
                     if last == hunt {
                         continue;

@@ -13,7 +13,9 @@ use types::{Name, Tenant};
 
 use crate::{
     Error, ErrorKind, HuntWatch, Notice, Result,
+    names::key_name,
     notice::NoticeHandler,
+    site::require_all_cells,
     stream::{ChunkBuffer, next_message},
 };
 
@@ -194,7 +196,10 @@ impl Cluster {
     pub async fn read_findings(&self, object: &v1::FindingsObject) -> Result<Vec<u8>> {
         let version = object.version.as_ref().map_or(0, |version| version.number);
         let request = v1::ReadFindingsRequest {
-            tenant: self.tenant.to_string(),
+            tenant: object.corpus.as_ref().map_or_else(|| self.tenant.to_string(), |key| key.tenant.clone()),
+            corpus: key_name(object.corpus.as_ref()).to_owned(),
+            ruleset: key_name(object.ruleset.as_ref()).to_owned(),
+            // Older releases ignore the names.
             corpus_id: object.corpus_id,
             ruleset_id: object.ruleset_id,
             segment: object.segment.as_ref().map_or(0, |segment| segment.ordinal),
@@ -240,19 +245,22 @@ impl Cluster {
         &self,
         request: v1::ReadExceptionsRequest,
     ) -> Result<Streaming<v1::ReadExceptionsResponse>> {
-        let response = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), |channel| {
+        let response = self.call(self.dialer.timeout(REQUEST_TIMEOUT), |channel| {
             let mut client = ReceiptsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
             let request = request.clone();
             async move { client.read_exceptions(request).await }
         });
-        Ok(response.await.map_err(Error::request("list exceptions"))?.into_inner())
+        require_all_cells(response.await.map_err(Error::request("list exceptions"))?)
     }
 
     /// Returns the leader's brief status. Followers also answer status requests, so a follower's response is treated as
     /// a redirect to the leader.
     pub async fn find_leader(&self, time_limit: Duration) -> Result<v1::StatusResponse> {
         let probe = |channel| async move {
-            let status = ClusterClient::new(channel).status(v1::StatusRequest { brief: true }).await?.into_inner();
+            let status = ClusterClient::new(channel)
+                .status(v1::StatusRequest { brief: true, tenant: String::new() })
+                .await?
+                .into_inner();
             if status.node_id != 0 && status.node_id == status.leader_id {
                 return Ok(status);
             }
@@ -261,9 +269,10 @@ impl Cluster {
         self.leader.call(time_limit, probe).await.map_err(Error::request("find the leader"))
     }
 
-    /// Returns the full status, including worker sessions and the backlog.
+    /// Returns the full status, including worker sessions and the backlog. A router reports on the tenant's cell.
     pub async fn leader_status(&self) -> Result<v1::StatusResponse> {
-        let probe = |channel| async { ClusterClient::new(channel).status(v1::StatusRequest { brief: false }).await };
+        let request = || v1::StatusRequest { brief: false, tenant: self.tenant.to_string() };
+        let probe = |channel| async { ClusterClient::new(channel).status(request()).await };
         let response = self.leader.call(self.dialer.timeout(REQUEST_TIMEOUT), probe).await;
         Ok(response.map_err(Error::request("get the cluster's status"))?.into_inner())
     }
@@ -304,14 +313,13 @@ impl Cluster {
         Request: Clone,
         Fut: Future<Output = Result<Response<Reply>, Status>>,
     {
-        let response = self.leader.call(time_limit, |channel| {
+        let response = self.call(time_limit, |channel| {
             let client = ScanClient::new(channel)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_MESSAGE_BYTES);
-            let response = call(client, request.clone());
-            async move { response.await.map(Response::into_inner) }
+            call(client, request.clone())
         });
-        response.await.map_err(Error::request(operation))
+        require_all_cells(response.await.map_err(Error::request(operation))?)
     }
 }
 

@@ -2,11 +2,14 @@
 
 use std::time::Duration;
 
-use protocol::{ConvertError, client::Error as CallError};
+use protocol::{
+    ConvertError,
+    client::{Error as CallError, Moved},
+};
 use tonic::{Code, Status};
 use types::Name;
 
-use crate::{storage::OpenError, text::plural};
+use crate::{site::whereabouts, storage::OpenError, text::plural};
 
 /// A result whose error is an [`Error`].
 pub type Result<T, E = Error> = std::result::Result<T, E>;
@@ -58,6 +61,9 @@ pub enum Error {
         plural(*.objects, "object")
     )]
     Incomplete { findings: u64, objects: u64 },
+    /// A router's response lacks the tenants of these cells.
+    #[error("the result is incomplete: {} did not respond ({})", plural(.cells.len() as u64, "cell"), .cells.join(", "))]
+    MissingCells { cells: Vec<String> },
 }
 
 /// The category of an error, with the corresponding HTTP status.
@@ -85,6 +91,7 @@ impl Error {
     /// Returns the category of this error.
     pub fn kind(&self) -> ErrorKind {
         match self {
+            Self::Request { .. } if self.tenant_whereabouts() == Some(Moved::Pending) => ErrorKind::Unavailable,
             Self::Request { source: CallError::Rejected(status), .. } | Self::AccessDenied(status) => {
                 ErrorKind::from_code(status.code())
             }
@@ -94,6 +101,7 @@ impl Error {
                 ..
             }
             | Self::Member { .. }
+            | Self::MissingCells { .. }
             | Self::Timeout(_)
             | Self::Interrupted { .. }
             | Self::Truncated { .. }
@@ -113,6 +121,12 @@ impl Error {
     /// Returns whether the leader rejected the request, in which case a retry will not help.
     pub fn is_rejected(&self) -> bool {
         matches!(self, Self::Request { source: CallError::Rejected(_), .. })
+    }
+
+    /// Returns the tenant's whereabouts if the request failed because the cell does not serve the tenant.
+    pub fn tenant_whereabouts(&self) -> Option<Moved> {
+        let Self::Request { source, .. } = self else { return None };
+        whereabouts(source)
     }
 
     /// Returns a constructor of [`Error::Request`], for use with `map_err`.

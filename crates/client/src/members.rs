@@ -25,6 +25,8 @@ pub struct Members {
     pub leader: Option<String>,
     /// The leader's applied index. If there is no leader, it is the applied index of the member that responded.
     pub log_index: u64,
+    /// True if the addresses are those of a site's routers.
+    pub are_routers: bool,
 }
 
 impl Members {
@@ -34,12 +36,21 @@ impl Members {
         if cluster.dialer().has_tunnel()
             && let Ok(status) = cluster.find_leader(SEARCH_TIMEOUT).await
         {
-            return Ok(Self { leader: cluster.leader().known_leader().await, ..Self::from_status(cluster, &status) });
+            let leader = cluster.leader().known_leader().await;
+            if status.router {
+                return Ok(Self::routers(leader.into_iter().collect()));
+            }
+            return Ok(Self { leader, ..Self::from_status(cluster, &status) });
         }
         let started = Instant::now();
         loop {
             let mut responses =
                 join_all(cluster.addresses().iter().map(|address| brief_status(cluster.dialer(), address))).await;
+            let is_router = |response: &Result<v1::StatusResponse, _>| response.as_ref().is_ok_and(|it| it.router);
+            if responses.iter().any(is_router) {
+                let routers = cluster.addresses().iter().zip(&responses).filter(|(_, response)| is_router(response));
+                return Ok(Self::routers(routers.map(|(address, _)| address.clone()).collect()));
+            }
             let with_leader = responses.iter().flatten().find(|status| !status.leader_address.is_empty());
             if let Some(leader) = with_leader.map(|status| status.leader_address.clone())
                 && current_leader(responses.iter().flatten()).is_none()
@@ -74,7 +85,12 @@ impl Members {
         let configured = cluster.addresses().iter().filter(|address| !addresses.contains(address)).cloned();
         addresses.extend(configured.collect::<Vec<_>>());
         let leader = Some(status.leader_address.clone()).filter(|address| !address.is_empty());
-        Self { addresses, leader, log_index: status.applied_index }
+        Self { addresses, leader, log_index: status.applied_index, are_routers: false }
+    }
+
+    /// Each cell has its own log, so there is no index to wait for. Routers read from the leaders instead.
+    fn routers(addresses: Vec<String>) -> Self {
+        Self { addresses, leader: None, log_index: 0, are_routers: true }
     }
 }
 

@@ -9,6 +9,8 @@ use crate::Error;
 pub enum Notice {
     /// A watch found no leader, and keeps retrying for at most the duration `timeout`.
     WaitingForLeader { timeout: Duration },
+    /// A watch found that no cell serves its tenant, and keeps retrying for at most the duration `timeout`.
+    WaitingForMove { timeout: Duration },
     /// No leader is reachable, so the state comes from a member that may be behind.
     StaleRead,
     /// The object storage cannot be read directly, so findings are read through the leader.

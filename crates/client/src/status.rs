@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::select_ok;
 use protocol::{
     DOMAIN_METADATA,
-    client::is_retryable,
+    client::{is_retryable, missing_cells},
     dialer::Dialer,
     v1::{self, cluster_client::ClusterClient},
 };
@@ -17,13 +17,28 @@ use crate::{Error, Result};
 /// Timeout for a status request, which a member serves from memory.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The status of a member or a router.
+#[derive(Debug)]
+pub struct StatusReport {
+    pub status: v1::StatusResponse,
+    /// The cells that a router's status does not cover.
+    pub missing_cells: Vec<String>,
+}
+
 /// Returns the status of one member, which need not be the leader.
 pub async fn member_status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse> {
+    Ok(status_report(dialer, address).await?.status)
+}
+
+/// Like [`member_status`], for an address that may be a router's.
+pub async fn status_report(dialer: &Dialer, address: &str) -> Result<StatusReport> {
     let mut client = ClusterClient::new(dialer.channel(address).map_err(Error::request("connect"))?);
     let time_limit = dialer.timeout(STATUS_TIMEOUT);
-    let response = timeout(time_limit, client.status(v1::StatusRequest { brief: false })).await;
+    let response = timeout(time_limit, client.status(v1::StatusRequest { brief: false, tenant: String::new() })).await;
     match response.map_err(|_| Error::Timeout(time_limit))? {
-        Ok(response) => Ok(response.into_inner()),
+        Ok(response) => {
+            Ok(StatusReport { missing_cells: missing_cells(response.metadata()), status: response.into_inner() })
+        }
         Err(status) if matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated) => {
             Err(Error::AccessDenied(Box::new(status)))
         }
@@ -35,7 +50,11 @@ pub async fn member_status(dialer: &Dialer, address: &str) -> Result<v1::StatusR
 pub(crate) async fn brief_status(dialer: &Dialer, address: &str) -> Result<v1::StatusResponse, Status> {
     let channel = dialer.channel(address).map_err(|error| Status::invalid_argument(error.to_string()))?;
     let mut client = ClusterClient::new(channel);
-    let response = timeout(dialer.timeout(STATUS_TIMEOUT), client.status(v1::StatusRequest { brief: true })).await;
+    let response = timeout(
+        dialer.timeout(STATUS_TIMEOUT),
+        client.status(v1::StatusRequest { brief: true, tenant: String::new() }),
+    )
+    .await;
     Ok(response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")))?.into_inner())
 }
 
@@ -49,7 +68,10 @@ pub async fn required_trust_domain(addresses: &[String]) -> Option<String> {
 /// Returns one member's trust domain if that member requires a client certificate. Fails if the member is unreachable.
 async fn probe_trust_domain(address: &str) -> Result<Option<String>, ()> {
     let mut client = ClusterClient::new(Dialer::default().channel(address).map_err(drop)?);
-    match timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true })).await.map_err(drop)? {
+    match timeout(STATUS_TIMEOUT, client.status(v1::StatusRequest { brief: true, tenant: String::new() }))
+        .await
+        .map_err(drop)?
+    {
         Err(status) if status.code() == Code::Unauthenticated => {
             let domain = status.metadata().get(DOMAIN_METADATA).and_then(|domain| domain.to_str().ok());
             Ok(domain.map(str::to_owned))

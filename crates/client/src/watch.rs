@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures::{Stream, stream};
 use protocol::{
-    client::{Error as CallError, is_connection_refused, is_transport_error},
+    client::{Error as CallError, Moved, is_connection_refused, is_transport_error},
     v1,
 };
 use tokio::time::{Instant, sleep, timeout};
@@ -20,7 +20,7 @@ const WATCH_INTERVAL_MS: u64 = 250;
 /// cannot be told apart from a dead one.
 const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A watch on hunts that reconnects after connection failures and elections.
+/// A watch on hunts that reconnects after connection failures, elections and moves of the tenant.
 #[derive(Debug)]
 pub struct HuntWatch<'a> {
     cluster: &'a Cluster,
@@ -76,7 +76,10 @@ impl<'a> HuntWatch<'a> {
                         && disconnected_at.is_some_and(|at| at.elapsed() < WATCH_RETRY_TIMEOUT) =>
                 {
                     if !std::mem::replace(&mut has_warned, true) {
-                        self.cluster.notify(Notice::WaitingForLeader { timeout: WATCH_RETRY_TIMEOUT });
+                        self.cluster.notify(match error.tenant_whereabouts() {
+                            Some(_) => Notice::WaitingForMove { timeout: WATCH_RETRY_TIMEOUT },
+                            None => Notice::WaitingForLeader { timeout: WATCH_RETRY_TIMEOUT },
+                        });
                     }
                 }
                 Err(error) => return Err(error),
@@ -87,6 +90,9 @@ impl<'a> HuntWatch<'a> {
     /// Returns whether the error may be transient, as during startup or an election. Other failures of the first
     /// connection, such as an untrusted certificate, are permanent.
     fn may_recover(&self, error: &Error) -> bool {
+        if error.tenant_whereabouts() == Some(Moved::Pending) {
+            return true;
+        }
         let Error::Request { source: CallError::NoLeader { source, .. }, .. } = error else { return false };
         self.has_connected || is_connection_refused(source) || !is_transport_error(source)
     }

@@ -251,11 +251,23 @@ impl Database {
 
     /// Returns the manifests that rows of `exceptions` refer to, and prepares for [`Database::set_exception_names`].
     pub(crate) fn exception_manifests(&self) -> Result<BTreeSet<Digest>> {
-        self.connection.execute_batch("create index exceptions_by_manifest on exceptions (manifest, file)")?;
+        self.index_exceptions()?;
         let mut select =
             self.connection.prepare("select distinct manifest from exceptions where manifest is not null")?;
         let manifests = select.query_map([], |row| row.get::<_, String>(0))?;
         manifests.map(|digest| digest?.parse().map_err(|_| Error::InvalidResponse)).collect()
+    }
+
+    /// Returns the tenants that have exceptions.
+    pub(crate) fn exception_tenants(&self) -> Result<Vec<String>> {
+        self.index_exceptions()?;
+        let mut select = self.connection.prepare("select distinct tenant from exceptions")?;
+        Ok(select.query_map([], |row| row.get(0))?.collect::<Result<_, _>>()?)
+    }
+
+    /// Creates the index that [`Self::set_exception_names`] needs.
+    fn index_exceptions(&self) -> Result<()> {
+        Ok(self.connection.execute_batch("create index exceptions_by_manifest on exceptions (manifest, file)")?)
     }
 
     /// Fills in the names of the exceptions in one segment. `key_of` returns a file's path by its index in the segment.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use client::{Cluster, Members, next_message};
 use protocol::{
     MAX_MESSAGE_BYTES,
-    client::Error as CallError,
+    client::{Error as CallError, missing_cells, moved_hint},
     dialer::Dialer,
     v1::{self, read_tables_response::Part, tables_client::TablesClient},
 };
@@ -17,12 +17,17 @@ use crate::{Error, Result};
 /// Timeout for the first response. A follower may wait several seconds to catch up.
 const FIRST_PART_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Starts a read on the first member that accepts it. Returns the table schemas and the stream of the remaining parts.
-pub(crate) async fn read(
-    cluster: &Cluster,
-    members: &Members,
-    request: v1::ReadTablesRequest,
-) -> Result<(v1::FrozenTables, Streaming<v1::ReadTablesResponse>)> {
+/// A read that has started.
+pub(crate) struct Read {
+    pub(crate) head: v1::FrozenTables,
+    /// The parts that follow the head.
+    pub(crate) parts: Streaming<v1::ReadTablesResponse>,
+    /// The cells whose tenants a router left out.
+    pub(crate) missing_cells: Vec<String>,
+}
+
+/// Starts a read on the first member that accepts it.
+pub(crate) async fn read(cluster: &Cluster, members: &Members, request: v1::ReadTablesRequest) -> Result<Read> {
     let mut last_error = Status::unavailable("the cluster has no members");
     // Findings are read from the leader, which records the read in the audit log.
     let leader_first = members.leader.as_ref().filter(|_| request.findings || cluster.dialer().has_tunnel());
@@ -32,20 +37,20 @@ pub(crate) async fn read(
             Ok(Err(error)) => error,
             Err(_) => Status::deadline_exceeded(format!("no response from {address}")),
         };
+        // The other members belong to the same cell, and their connection errors would hide this one.
+        if moved_hint(&last_error).is_some() {
+            break;
+        }
     }
     Err(client::Error::request("read the tables from any member")(CallError::Rejected(Box::new(last_error))).into())
 }
 
-async fn start_read(
-    dialer: &Dialer,
-    address: &str,
-    request: v1::ReadTablesRequest,
-) -> Result<(v1::FrozenTables, Streaming<v1::ReadTablesResponse>), Status> {
+async fn start_read(dialer: &Dialer, address: &str, request: v1::ReadTablesRequest) -> Result<Read, Status> {
     let channel = dialer.channel(address).map_err(|error| Status::unavailable(error.to_string()))?;
     let mut client = TablesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let mut parts = client.read_tables(request).await?.into_inner();
+    let (metadata, mut parts, _) = client.read_tables(request).await?.into_parts();
     match parts.message().await?.and_then(|first| first.part) {
-        Some(Part::Tables(head)) => Ok((head, parts)),
+        Some(Part::Tables(head)) => Ok(Read { head, parts, missing_cells: missing_cells(&metadata) }),
         _ => Err(Status::data_loss(format!("{address} sent no table schemas"))),
     }
 }

@@ -29,6 +29,16 @@ pub(crate) async fn fill(
     Ok(first_error.map(|error| error_chain(&error)))
 }
 
+/// Like [`fill`], for rows that a router merged. Their manifests are in the storages of several cells.
+pub(crate) async fn fill_by_tenant(database: &mut Database, cluster: &Cluster) -> Result<Option<String>> {
+    let mut first_error = None;
+    for tenant in database.exception_tenants()? {
+        let error = from_leader(database, cluster, tenant).await.unwrap_or_else(|error| Some(error_chain(&error)));
+        first_error = first_error.or(error);
+    }
+    Ok(first_error)
+}
+
 async fn from_storage(database: &mut Database, store: &Store, digest: &Digest) -> Result<()> {
     let manifest = storage::read_manifest(store, digest).await?;
     database.set_exception_names(digest, |file| Some(manifest.files.get(file as usize)?.key.as_slice()))

@@ -24,7 +24,7 @@ pub enum Scope {
 /// Returns the names, descriptions and columns of all tables.
 pub async fn tables(cluster: &Cluster, scope: Scope) -> Result<Vec<v1::Table>> {
     let members = Members::find(cluster).await?;
-    let (head, _) = member::read(cluster, &members, schema_request(cluster, &members, scope)).await?;
+    let head = member::read(cluster, &members, schema_request(cluster, &members, scope)).await?.head;
     Ok(database::tables(head.tables))
 }
 
@@ -41,8 +41,11 @@ fn schema_request(cluster: &Cluster, members: &Members, scope: Scope) -> v1::Rea
 pub struct Query {
     text: String,
     database: Database,
-    /// The Raft log index of the snapshot.
-    pub log_index: u64,
+    /// The Raft log index of the snapshot, or `None` if a router merged the snapshots of several tenants.
+    pub log_index: Option<u64>,
+    /// Cells of a site that did not respond. The query's result omits their tenants, so the caller must check this
+    /// field.
+    pub missing_cells: Vec<String>,
     /// Findings objects that could not be read. The query's result omits their findings, so the caller must check this
     /// field.
     pub skipped: SkippedObjects,
@@ -55,11 +58,12 @@ impl Query {
     pub async fn load(cluster: &Cluster, scope: Scope, text: &str) -> Result<Self> {
         let members = Members::find(cluster).await?;
         let request = schema_request(cluster, &members, scope);
-        let (head, _) = member::read(cluster, &members, request.clone()).await?;
+        let head = member::read(cluster, &members, request.clone()).await?.head;
         let mut database = Database::new(database::tables(head.tables))?;
         let reads = database.reads(text)?;
         let (text, skipped) = (text.to_owned(), SkippedObjects::default());
-        let mut query = Self { text, database, log_index: head.log_index, skipped, missing_names: None };
+        let log_index = (!members.are_routers || scope == Scope::Tenant).then_some(head.log_index);
+        let mut query = Self { text, database, log_index, missing_cells: Vec::new(), skipped, missing_names: None };
         let request =
             v1::ReadTablesRequest { tables: reads.member_tables(), findings: reads.has("findings"), ..request };
         if !request.tables.is_empty() || request.findings {
@@ -76,8 +80,8 @@ impl Query {
         reads: &Reads,
     ) -> Result<()> {
         let tenant = request.tenant.clone();
-        let (head, mut parts) = member::read(cluster, members, request).await?;
-        self.log_index = head.log_index;
+        let member::Read { head, mut parts, missing_cells } = member::read(cluster, members, request).await?;
+        (self.log_index, self.missing_cells) = (self.log_index.and(Some(head.log_index)), missing_cells);
         // Drain the stream first, because fetching findings would exceed the member's timeout.
         let mut findings_objects = Vec::new();
         loop {
@@ -94,7 +98,10 @@ impl Query {
             self.database.insert_findings(&findings, &object.gone, reads)?;
         }
         if reads.has_column("exceptions", "name") {
-            self.missing_names = names::fill(&mut self.database, cluster, &head.storage_url, tenant).await?;
+            self.missing_names = match self.log_index {
+                Some(_) => names::fill(&mut self.database, cluster, &head.storage_url, tenant).await?,
+                None => names::fill_by_tenant(&mut self.database, cluster).await?,
+            };
         }
         Ok(())
     }

@@ -293,5 +293,9 @@ async fn find_member(ctx: &Context, node: &str) -> Result<(v1::StatusResponse, v
 
 /// Returns the leader's status, which includes the member list.
 async fn leader_status(ctx: &Context) -> Result<v1::StatusResponse> {
-    Ok(ctx.cluster.find_leader(REQUEST_TIMEOUT).await?)
+    let status = ctx.cluster.find_leader(REQUEST_TIMEOUT).await?;
+    if status.router {
+        bail!("this address is a router; to administer a cell, select one of its members with --cluster HOST:PORT");
+    }
+    Ok(status)
 }

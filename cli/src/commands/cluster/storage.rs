@@ -1,11 +1,14 @@
 //! `dragnet cluster storage`: lists missing and corrupt objects, or adopts new storage after the old storage was lost.
 
 use anyhow::{Context as _, Result, bail};
-use client::names::key_name;
-use protocol::v1::{self, storage_client::StorageClient};
+use client::{names::key_name, site::check_missing_cells};
+use protocol::{
+    client::missing_cells,
+    v1::{self, storage_client::StorageClient},
+};
 use serde_json::json;
 
-use super::{REQUEST_TIMEOUT, leader_status};
+use super::REQUEST_TIMEOUT;
 use crate::{
     commands::Context,
     render::{Align, Table, one_line, plural},
@@ -52,7 +55,7 @@ async fn adopt(ctx: &mut Context) -> Result<()> {
 }
 
 async fn show(ctx: &mut Context) -> Result<()> {
-    let status = leader_status(ctx).await?;
+    let status = ctx.cluster.find_leader(REQUEST_TIMEOUT).await?;
     if let Some(error) = status.storage_trouble.filter(|error| !error.is_empty()) {
         bail!("{}", one_line(&error));
     }
@@ -61,6 +64,7 @@ async fn show(ctx: &mut Context) -> Result<()> {
         client.list_damage(v1::ListDamageRequest::default()).await
     };
     let response = ctx.cluster.leader().call(REQUEST_TIMEOUT, call).await.context("failed to list damaged objects")?;
+    let completeness = check_missing_cells(missing_cells(response.metadata()));
     let v1::ListDamageResponse { objects, total } = response.into_inner();
     let mut table = Table::new(
         &["problem", "kind", "tenant", "corpus", "segment", "ruleset", "repair"].map(|it| (it, Align::Left)),
@@ -79,11 +83,14 @@ async fn show(ctx: &mut Context) -> Result<()> {
             table.row([problem, kind, tenant, cell(corpus), cell(segment), cell(ruleset), remedy]);
         }
     }
-    match (total, ctx.out.is_json()) {
-        (0, true) => return Ok(()),
-        (0, false) => return ctx.out.line(format!("no damaged objects found in {}", status.storage_url)),
-        (_, true) => {}
-        (_, false) => ctx.out.line(table)?,
+    if total > 0 && !ctx.out.is_json() {
+        ctx.out.line(table)?;
     }
-    bail!("{} in {}", plural(total, "damaged object"), status.storage_url)
+    completeness?;
+    let location = if status.router { "the site's cells" } else { &status.storage_url };
+    match (total, ctx.out.is_json()) {
+        (0, true) => Ok(()),
+        (0, false) => ctx.out.line(format!("no damaged objects found in {location}")),
+        _ => bail!("{} in {location}", plural(total, "damaged object")),
+    }
 }

@@ -78,7 +78,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             file: Some(file),
             archives: (!stored).then(|| limits.into()),
         };
-        let response = ctx.cluster.leader().call(SCAN_TIMEOUT, |channel| {
+        let response = ctx.cluster.call(SCAN_TIMEOUT, |channel| {
             let mut client = OnDemandClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
             let request = request(parameters.clone(), content.clone());
             async move { Ok(client.scan_file(request).await?.into_inner()) }

@@ -10,6 +10,7 @@ use std::{
 };
 
 use anyhow::Result;
+use client::site::check_missing_cells;
 use sql::{Query, Scope};
 
 use self::{command::Command, print::Format};
@@ -26,6 +27,9 @@ The tables are tenants, corpora, segments, rulesets, versions, hunts, leases, se
 findings; .tables lists their columns, and .help the other commands. A query sees a consistent snapshot, and the \
 output shows its Raft log index. Any SQLite SELECT works. Without a query, a shell opens, or queries that end with a \
 semicolon are read from standard input.
+
+Through a router, --all-tenants reads one snapshot per tenant, and IDs are unique only within a tenant. If a cell does \
+not respond, the rows of the other cells are printed and the exit code is 1.
 
 Examples:
   dragnet sql .tables
@@ -97,7 +101,8 @@ async fn run_query(text: &str, options: &Options, interrupt: Option<Arc<Interrup
     if let Some(&interrupted) = received.get() {
         return Err(interrupted.into());
     }
-    let (rows, snapshot) = (rows?, format!("log index {}", query.log_index));
+    let rows = rows?;
+    let snapshot = query.log_index.map_or("one snapshot per tenant".to_owned(), |index| format!("log index {index}"));
     match options.format {
         Format::Table => ctx.out.line(format!("\n{}, {snapshot}", plural(rows, "row")))?,
         Format::Json | Format::Csv => {
@@ -105,5 +110,6 @@ async fn run_query(text: &str, options: &Options, interrupt: Option<Arc<Interrup
             notify(format!("note: {snapshot}"));
         }
     }
+    check_missing_cells(query.missing_cells)?;
     Ok(query.skipped.check()?)
 }

@@ -5,7 +5,7 @@ mod survey;
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Result, bail};
-use client::RuleFailures;
+use client::{RuleFailures, site::check_missing_cells};
 use protocol::v1;
 use serde::Serialize;
 use types::Digest;
@@ -46,6 +46,15 @@ struct Row {
 #[derive(Debug, Serialize)]
 struct Summary<'a> {
     cluster_id: &'a str,
+    /// The cluster's name in its site, if it is a cell.
+    #[serde(skip_serializing_if = "str::is_empty")]
+    cell: &'a str,
+    /// True if a router reports on a site.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    router: bool,
+    /// The cells that the router's report leaves out.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    missing_cells: Vec<String>,
     leader_id: Option<u64>,
     leader_address: &'a str,
     /// True if the leader is reachable. Followers keep reporting a failed leader for several seconds.
@@ -79,7 +88,7 @@ struct Session<'a> {
 }
 
 pub(super) async fn run(ctx: &mut Context) -> Result<()> {
-    let Survey { responses, reachable_by_leader } = survey::run(&ctx.cluster).await;
+    let Survey { responses, reachable_by_leader, missing_cells } = survey::run(&ctx.cluster).await;
     let Some(reference) = most_recent_status(&responses) else {
         let mut errors = responses.values().filter_map(|response| response.as_ref().err());
         let is_denied = |error: &&anyhow::Error| matches!(error.downcast_ref(), Some(client::Error::AccessDenied(_)));
@@ -96,7 +105,7 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         );
     };
     let rows = rows(&responses, reference, &reachable_by_leader);
-    let summary = summary(reference, &rows);
+    let summary = Summary { missing_cells, ..summary(reference, &rows) };
     if ctx.out.is_json() {
         ctx.out.object(&serde_json::json!({ "cluster": &summary }))?;
         rows.iter().try_for_each(|row| ctx.out.object(&serde_json::json!({ "member": row })))?;
@@ -104,7 +113,7 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
         show(&summary, &rows, &mut ctx.out)?;
     }
     match (summary.leader_id, summary.leader_answers) {
-        (Some(_), true) => Ok(()),
+        (Some(_), true) => Ok(check_missing_cells(summary.missing_cells)?),
         (Some(_), false) => bail!("the leader is unreachable"),
         (None, _) => {
             bail!("the cluster has no leader: {} of {} voters reachable", summary.reachable_voters, summary.voters)
@@ -221,6 +230,9 @@ fn summary<'a>(reference: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
     };
     Summary {
         cluster_id: &reference.cluster_id,
+        cell: &reference.cell,
+        router: reference.router,
+        missing_cells: Vec::new(),
         leader_id: Some(reference.leader_id).filter(|id| *id != 0),
         leader_address: &reference.leader_address,
         leader_answers: rows.iter().any(|row| row.reachable && row.role == "leader"),
@@ -240,7 +252,13 @@ fn summary<'a>(reference: &'a v1::StatusResponse, rows: &[Row]) -> Summary<'a> {
     }
 }
 
-fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
+fn show_site(summary: &Summary<'_>, out: &mut Out) -> Result<()> {
+    out.line("site     reached through a router; `dragnet tenant list` shows its cells")?;
+    let missing = |cell: &String| out.line(format!("cell     {} did not respond and is left out", one_line(cell)));
+    summary.missing_cells.iter().try_for_each(missing)
+}
+
+fn show_cluster(summary: &Summary<'_>, out: &mut Out) -> Result<()> {
     let leader = match (summary.leader_id, summary.leader_answers) {
         (Some(id), true) => format!("node {id} at {}, term {}", summary.leader_address, summary.term),
         (Some(id), false) => {
@@ -250,8 +268,19 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
     };
     let Summary { voters, reachable_voters, .. } = summary;
     out.line(format!("cluster  {}, {reachable_voters} of {voters} voters reachable", summary.cluster_id))?;
+    if !summary.cell.is_empty() {
+        out.line(format!("cell     {}", one_line(summary.cell)))?;
+    }
     out.line(format!("leader   {leader}"))?;
-    out.line(format!("storage  {}", summary.storage_url))?;
+    out.line(format!("storage  {}", summary.storage_url))
+}
+
+fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
+    if summary.router {
+        show_site(summary, out)?;
+    } else {
+        show_cluster(summary, out)?;
+    }
     match (summary.storage_trouble, summary.worker_storage_trouble) {
         (Some(error), _) => out.line(format!("storage  unavailable, so jobs wait: {}", one_line(error)))?,
         (None, Some(error)) => out.line(format!("storage  was unavailable to a worker: {}", one_line(error)))?,
@@ -291,6 +320,10 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
             }
         }
     }
+    if summary.router { Ok(()) } else { show_members(rows, out) }
+}
+
+fn show_members(rows: &[Row], out: &mut Out) -> Result<()> {
     out.line("")?;
     let (left, right) = (Align::Left, Align::Right);
     let mut table = Table::new(&[

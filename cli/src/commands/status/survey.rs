@@ -6,7 +6,7 @@ use std::{
 };
 
 use anyhow::Result;
-use client::{Cluster, member_status};
+use client::{Cluster, StatusReport, member_status, status_report};
 use futures::future::join_all;
 use protocol::v1;
 use tokio::time::{Instant, sleep};
@@ -24,19 +24,26 @@ pub(super) struct Survey {
     pub(super) responses: Responses,
     /// Members that are in contact with the leader, but that this client did not query or could not reach.
     pub(super) reachable_by_leader: BTreeSet<u64>,
+    /// Cells that did not respond to a router.
+    pub(super) missing_cells: Vec<String>,
 }
 
 pub(super) async fn run(cluster: &Cluster) -> Survey {
     // Each member that is contacted through a tunnel needs its own kubectl process.
     if cluster.dialer().has_tunnel()
         && let Some((address, status)) = query_leader(cluster).await
+        && !status.router
     {
         let reachable_by_leader = contacted_within(&status, MAX_SILENCE).collect();
-        return Survey { responses: Responses::from([(address, Ok(status))]), reachable_by_leader };
+        return Survey {
+            responses: Responses::from([(address, Ok(status))]),
+            reachable_by_leader,
+            missing_cells: Vec::new(),
+        };
     }
-    let responses = query_all(cluster).await;
+    let (responses, missing_cells) = query_all(cluster).await;
     let reachable_by_leader = confirm_with_leader(cluster, &responses).await;
-    Survey { responses, reachable_by_leader }
+    Survey { responses, reachable_by_leader, missing_cells }
 }
 
 pub(super) fn is_leader(status: &v1::StatusResponse) -> bool {
@@ -55,19 +62,24 @@ async fn query_leader(cluster: &Cluster) -> Option<(String, v1::StatusResponse)>
     Some((address, status))
 }
 
-/// Queries the configured addresses, then any other members that the responses list.
-async fn query_all(cluster: &Cluster) -> Responses {
-    let mut responses = Responses::new();
+/// Queries the configured addresses, then any other members that the responses list. Also returns the missing cells.
+async fn query_all(cluster: &Cluster) -> (Responses, Vec<String>) {
+    let (mut responses, mut missing) = (Responses::new(), BTreeSet::new());
     let mut next: BTreeSet<String> = cluster.addresses().iter().cloned().collect();
     while !next.is_empty() {
-        let results = join_all(next.iter().map(|address| member_status(cluster.dialer(), address))).await;
-        responses.extend(next.into_iter().zip(results.into_iter().map(|result| Ok(result?))));
+        let results = join_all(next.iter().map(|address| status_report(cluster.dialer(), address))).await;
+        let statuses = results.into_iter().map(|result| {
+            let StatusReport { status, missing_cells } = result?;
+            missing.extend(missing_cells);
+            Ok(status)
+        });
+        responses.extend(next.into_iter().zip(statuses));
         let responded = responding_ids(&responses);
         let members = responses.values().flatten().flat_map(|status| &status.members);
         let unqueried = members.filter(|it| !responded.contains(&it.node_id) && !responses.contains_key(&it.address));
         next = unqueried.map(|member| member.address.clone()).collect();
     }
-    responses
+    (responses, missing.into_iter().collect())
 }
 
 /// Returns the members that did not respond to this client but have since responded to the leader.

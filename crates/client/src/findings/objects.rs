@@ -1,7 +1,9 @@
 //! Fetches findings objects, either directly from object storage or through the leader.
 //!
-//! A local directory is read directly. A bucket is read through the leader unless the client has bucket access. A
-//! cluster has one object store, so the choice made for the first object applies to all.
+//! A local directory is read directly. A bucket is read through the leader unless the client has bucket access. Each
+//! cell has one object store, so the choice made for its first object applies to the others.
+
+use std::collections::BTreeMap;
 
 use protocol::v1;
 use store::Store;
@@ -11,24 +13,20 @@ use crate::{Cluster, Error, Notice, Result, storage};
 /// A reader for the findings objects that the leader lists.
 pub struct ObjectReader<'a> {
     cluster: &'a Cluster,
-    /// The way in which objects are fetched. `None` until one has been chosen.
-    route: Option<Route>,
-}
-
-enum Route {
-    Storage(Store),
-    Leader,
+    reads_storage: bool,
+    /// The storages by URL. `None` if a storage could not be opened.
+    stores: BTreeMap<String, Option<Store>>,
 }
 
 impl<'a> ObjectReader<'a> {
     /// Reads the storage directly if that is allowed and works, and otherwise through the leader.
     pub fn new(cluster: &'a Cluster) -> Self {
-        Self { cluster, route: None }
+        Self { cluster, reads_storage: true, stores: BTreeMap::new() }
     }
 
     /// Reads every object through the leader.
     pub fn through_leader(cluster: &'a Cluster) -> Self {
-        Self { cluster, route: Some(Route::Leader) }
+        Self { reads_storage: false, ..Self::new(cluster) }
     }
 
     pub(super) fn cluster(&self) -> &'a Cluster {
@@ -36,22 +34,34 @@ impl<'a> ObjectReader<'a> {
     }
 
     pub(super) async fn get(&mut self, object: &v1::FindingsObject, key: &str) -> Result<Vec<u8>> {
-        let route = match self.route.take() {
-            Some(route) => route,
-            None if !self.cluster.may_read_storage(&object.storage_url) => Route::Leader,
-            None => match storage::open(self.cluster, &object.storage_url, key).await {
-                Ok(store) => Route::Storage(store),
-                Err(cause) => {
-                    self.cluster.notify(Notice::ReadingThroughLeader { cause });
-                    Route::Leader
-                }
-            },
+        let cluster = self.cluster;
+        let Some(store) = self.store(&object.storage_url, key).await else {
+            return cluster.read_findings(object).await;
         };
-        match self.route.insert(route) {
-            Route::Storage(store) => {
-                store.get(key).await.map(Vec::from).map_err(|source| Error::ReadObject { object: "findings", source })
+        let source = match store.get(key).await {
+            Ok(bytes) => return Ok(bytes.into()),
+            Err(source) => source,
+        };
+        // The tenant may have moved since the object was listed, and its old cell may have deleted its copy.
+        if matches!(source, store::Error::NotFound { .. }) {
+            match cluster.read_findings(object).await {
+                Err(error) if error.tenant_whereabouts().is_none() => {}
+                result => return result,
             }
-            Route::Leader => self.cluster.read_findings(object).await,
         }
+        Err(Error::ReadObject { object: "findings", source })
+    }
+
+    /// Returns the storage at `url`, which should have the object `key`, or `None` to read through the leader.
+    async fn store(&mut self, url: &str, key: &str) -> Option<&Store> {
+        if !self.reads_storage || !self.cluster.may_read_storage(url) {
+            return None;
+        }
+        if !self.stores.contains_key(url) {
+            let opened = storage::open(self.cluster, url, key).await;
+            let store = opened.map_err(|cause| self.cluster.notify(Notice::ReadingThroughLeader { cause })).ok();
+            self.stores.insert(url.to_owned(), store);
+        }
+        self.stores.get(url)?.as_ref()
     }
 }

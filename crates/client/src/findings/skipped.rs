@@ -51,7 +51,8 @@ async fn report(cluster: &Cluster, object: &v1::FindingsObject, cause: Error) {
     let (ruleset, corpus) = (key_name(object.ruleset.as_ref()).to_owned(), key_name(object.corpus.as_ref()).to_owned());
     let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
     cluster.notify(Notice::SkippedFindings { ruleset, corpus, segment, findings: object.findings, cause });
-    let request = v1::VerifySegmentRequest { tenant: String::new(), corpus_id: object.corpus_id, segment };
+    let v1::Key { tenant, name: corpus } = object.corpus.clone().unwrap_or_default();
+    let request = v1::VerifySegmentRequest { tenant, corpus, corpus_id: object.corpus_id, segment };
     let verify = |channel| {
         let request = request.clone();
         async move { StorageClient::new(channel).verify_segment(request).await }

@@ -1,0 +1,78 @@
+//! Calls to a site, where a tenant can be between two cells and a response can lack the tenants of a cell.
+
+use std::time::Duration;
+
+use protocol::client::{Error as CallError, Moved, missing_cells, moved_hint};
+use tokio::time::{Instant, sleep};
+use tonic::{Response, Status, transport::Channel};
+
+use crate::{Cluster, Error, Result};
+
+/// How long a call is retried while its tenant is between two cells. A source cell ends its write fence after 2 s.
+const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
+const MOVE_BACKOFF: Duration = Duration::from_millis(100);
+
+impl Cluster {
+    /// Runs an idempotent tenant-level `call` against the leader, and retries it while the tenant is being cut over to
+    /// another cell. `time_limit` applies to each such try.
+    pub async fn call<T, Fut>(&self, time_limit: Duration, call: impl Fn(Channel) -> Fut) -> Result<T, CallError>
+    where
+        Fut: Future<Output = Result<T, Status>>,
+    {
+        let started = Instant::now();
+        loop {
+            match self.leader().call(time_limit, &call).await {
+                Err(error) if whereabouts(&error) == Some(Moved::Pending) && started.elapsed() < MOVE_TIMEOUT => {}
+                result => return result,
+            }
+            sleep(MOVE_BACKOFF).await;
+        }
+    }
+}
+
+/// Returns the tenant's whereabouts if a call failed because the cell does not serve the tenant.
+pub(crate) fn whereabouts(error: &CallError) -> Option<Moved> {
+    let CallError::Rejected(status) = error else { return None };
+    moved_hint(status)
+}
+
+/// Returns the message of a response, or an error if a router has marked the response as incomplete.
+pub fn require_all_cells<T>(response: Response<T>) -> Result<T> {
+    check_missing_cells(missing_cells(response.metadata())).map(|()| response.into_inner())
+}
+
+/// Returns [`Error::MissingCells`] unless `cells` is empty.
+pub fn check_missing_cells(cells: Vec<String>) -> Result<()> {
+    if cells.is_empty() { Ok(()) } else { Err(Error::MissingCells { cells }) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{future::ready, sync::Mutex};
+
+    use protocol::client::{moved, moving, set_missing_cells};
+
+    use super::*;
+
+    async fn call(responses: Vec<Result<u32, Status>>) -> Result<u32> {
+        let (cluster, responses) =
+            (Cluster::new(vec!["127.0.0.1:1".to_owned()], Default::default()), Mutex::new(responses.into_iter()));
+        let response = cluster.call(MOVE_TIMEOUT, |_| ready(responses.lock().unwrap().next().unwrap())).await;
+        response.map_err(Error::request("list hunts"))
+    }
+
+    #[tokio::test]
+    async fn call_waits_for_a_cut_over_but_not_for_a_tenant_that_has_left() {
+        assert_eq!(call(vec![Err(moving("red")), Ok(7)]).await.unwrap(), 7);
+        let error = call(vec![Err(moving("red")), Err(moved("red", "b")), Ok(7)]).await.unwrap_err();
+        assert_eq!(error.tenant_whereabouts(), Some(Moved::To("b".to_owned())));
+    }
+
+    #[test]
+    fn response_with_missing_cells_is_an_error() {
+        let mut response = Response::new(());
+        set_missing_cells(response.metadata_mut(), &["a", "b"]);
+        let error = require_all_cells(response).unwrap_err();
+        assert_eq!(error.to_string(), "the result is incomplete: 2 cells did not respond (a, b)");
+    }
+}

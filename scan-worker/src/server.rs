@@ -1,6 +1,6 @@
 //! Wires the session, jobs and scanners together, and shuts them down in order.
 
-use std::{future::Future, path::PathBuf, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, future::Future, path::PathBuf, sync::Arc, time::Duration};
 
 use enrichment::Datasets;
 use protocol::{client::LeaderClient, dialer::Dialer, v1};
@@ -148,6 +148,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         storage_marker: String::new(),
         scans: CancellationToken::new(),
         listings: CancellationToken::new(),
+        leases: BTreeMap::new(),
         stolen: CancellationToken::new(),
     };
     let work = async {
@@ -194,6 +195,8 @@ struct Worker {
     /// Cancels scan jobs when the session ends.
     scans: CancellationToken,
     listings: CancellationToken,
+    /// Cancels single jobs. The token of a job that has ended is cancelled too.
+    leases: BTreeMap<LeaseId, CancellationToken>,
     /// Cancels the scan of files stolen from another worker.
     stolen: CancellationToken,
 }
@@ -239,6 +242,7 @@ impl Worker {
             Event::StorageMarker(marker) => (self.storage_marker, self.runners) = (marker, None),
             Event::Ended => self.cancel_jobs(),
             Event::Granted(grant) => self.start_job(*grant),
+            Event::Revoked(lease) => self.revoke(lease),
             Event::Steal(event) => self.handle_steal_event(event),
         }
     }
@@ -272,23 +276,46 @@ impl Worker {
         let Some(lease) = lease.map(LeaseId::from) else { return };
         let runners = self.runners();
         let session = self.session.clone();
-        let metrics = self.metrics.clone();
         match job {
             Some(v1::grant::Job::Scan(job)) => {
-                let cancel = self.scans.clone();
-                let span = info_span!("scan", %lease, attempt);
-                self.jobs.spawn(
-                    with_job_metrics("scan", metrics, scan(runners, session, lease, job, cancel)).instrument(span),
-                );
+                let cancel = self.scans.child_token();
+                let job = scan(runners, session, lease, job, cancel.clone());
+                self.spawn_job("scan", lease, cancel, job.instrument(info_span!("scan", %lease, attempt)));
             }
             Some(v1::grant::Job::List(job)) => {
-                let cancel = self.listings.clone();
-                let span = info_span!("list", %lease, attempt);
-                self.jobs.spawn(
-                    with_job_metrics("list", metrics, list(runners, session, lease, job, cancel)).instrument(span),
-                );
+                let cancel = self.listings.child_token();
+                let job = list(runners, session, lease, job, cancel.clone());
+                self.spawn_job("list", lease, cancel, job.instrument(info_span!("list", %lease, attempt)));
             }
             None => warn!(%lease, "ignoring grant with an unknown job type"),
+        }
+    }
+
+    /// Runs a job that stops when `cancel` is cancelled, and frees its slot if it ends without a result.
+    fn spawn_job(
+        &mut self,
+        kind: &'static str,
+        lease: LeaseId,
+        cancel: CancellationToken,
+        job: impl Future<Output = JobEnd> + Send + 'static,
+    ) {
+        self.leases.retain(|_, job| !job.is_cancelled());
+        self.leases.insert(lease, cancel.clone());
+        let (session, job) = (self.session.clone(), Box::pin(job));
+        self.jobs.spawn(with_job_metrics(kind, self.metrics.clone(), async move {
+            let _ended = cancel.drop_guard();
+            let end = job.await;
+            if matches!(end, JobEnd::Dropped) {
+                session.release(lease).await;
+            }
+            end
+        }));
+    }
+
+    fn revoke(&mut self, lease: LeaseId) {
+        if let Some(job) = self.leases.remove(&lease) {
+            info!(%lease, "lease revoked");
+            job.cancel();
         }
     }
 
@@ -355,6 +382,7 @@ impl Worker {
                     Some(event) = self.events.recv() => match event {
                         Event::Steal(event @ (StealEvent::OfferRequested(_) | StealEvent::Completed(_))) => self.handle_steal_event(event),
                         Event::Steal(StealEvent::Assigned(_) | StealEvent::Cancelled) => {}
+                        Event::Revoked(lease) => self.revoke(lease),
                         event @ (Event::Opened { .. } | Event::StorageMarker(_) | Event::Granted(_) | Event::Ended) => {
                             debug!(?event, "ignored while draining");
                         }

@@ -82,6 +82,11 @@ impl Ledger {
         !self.draining && self.holding.insert(lease)
     }
 
+    /// Forgets a lease whose job ended without a result. Returns the request for the job that replaces it.
+    pub(super) fn release(&mut self, lease: LeaseId) -> Option<Message> {
+        (self.holding.remove(&lease) && !self.draining).then_some(Message::Ask(v1::Ask { jobs: 1 }))
+    }
+
     /// Assigns a number to a request and retains it until the response arrives.
     pub(super) fn request(&mut self, request: Request) -> (u64, Message) {
         self.last_request += 1;
@@ -182,6 +187,16 @@ mod tests {
         assert!(is_new);
         assert_eq!((messages.len(), jobs_requested(&messages)), (1, 2));
         assert!(!ledger.on_response(number), "requests of the old session are no longer outstanding");
+    }
+
+    #[test]
+    fn released_lease_frees_its_slot_once() {
+        let mut ledger = Ledger::new("w".to_owned(), String::new(), 2);
+        ledger.welcome(FIRST);
+        ledger.on_grant(lease(10));
+        assert_eq!(ledger.release(lease(10)), Some(Message::Ask(v1::Ask { jobs: 1 })));
+        assert_eq!(ledger.release(lease(10)), None);
+        assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 2);
     }
 
     #[test]

@@ -67,6 +67,8 @@ pub enum Event {
     /// markers during a session.
     StorageMarker(String),
     Granted(Box<v1::Grant>),
+    /// The lease was revoked, so its job must stop.
+    Revoked(LeaseId),
     Steal(StealEvent),
     /// The session ended, and all its leases are lost.
     Ended,
@@ -106,6 +108,7 @@ enum Command {
     Request(Request, oneshot::Sender<RequestOutcome>),
     /// A best-effort message, dropped while disconnected.
     Send(Message),
+    Release(LeaseId),
     Drain,
     Goodbye(oneshot::Sender<()>),
 }
@@ -150,6 +153,11 @@ impl Handle {
 
     pub async fn piece_done(&self, done: v1::PieceDone) {
         let _ = self.commands.send(Command::Send(Message::PieceDone(done))).await;
+    }
+
+    /// Frees the slot of a job that lost its lease and ended without a result.
+    pub async fn release(&self, lease: LeaseId) {
+        let _ = self.commands.send(Command::Release(lease)).await;
     }
 
     /// Stops requesting jobs.
@@ -304,6 +312,7 @@ impl Session {
                         self.waiting.insert(number, reply);
                     }
                     Some(Command::Send(_)) => {}
+                    Some(Command::Release(lease)) => drop(self.ledger.release(lease)), // the next stream requests jobs
                     Some(Command::Drain) => self.ledger.drain(),
                     Some(Command::Goodbye(ack)) => {
                         let _ = ack.send(());
@@ -374,6 +383,10 @@ impl Session {
                         send(&outbox, message).await
                     }
                     Some(Command::Send(message)) => send(&outbox, message).await,
+                    Some(Command::Release(lease)) => match self.ledger.release(lease) {
+                        Some(message) => send(&outbox, message).await,
+                        None => Ok(()),
+                    },
                     Some(Command::Drain) => {
                         self.ledger.drain();
                         Ok(())
@@ -423,6 +436,11 @@ impl Session {
             Some(leader_message::Message::PieceDone(done)) => self.forward(StealEvent::Completed(done)).await,
             Some(leader_message::Message::Piece(piece)) => self.forward(StealEvent::Assigned(Box::new(piece))).await,
             Some(leader_message::Message::DropPiece(_)) => self.forward(StealEvent::Cancelled).await,
+            Some(leader_message::Message::Revoke(v1::Revoke { lease })) => {
+                if let Some(lease) = lease {
+                    let _ = self.events.send(Event::Revoked(lease.into())).await;
+                }
+            }
             Some(leader_message::Message::SessionEnded(_)) => return ControlFlow::Break(Disconnect::SessionEnded),
             Some(leader_message::Message::Welcome(_)) | None => debug!("ignoring unexpected message from the leader"),
         }

@@ -81,6 +81,23 @@ async fn an_ended_session_drops_its_jobs_and_a_new_one_is_opened() {
 }
 
 #[tokio::test]
+async fn revoked_job_is_dropped_and_its_slot_is_reused() {
+    let fixture = Fixture::new(&[]).await;
+    fixture.write("a", "x");
+    let segment = fixture.segment(0).await;
+    let rules = fixture.rules(1, FOREVER).await;
+    let leases = [(); 4].map(|()| fixture.grant_scan(&segment, vec![target(1, &rules)]));
+    fixture.leader.until("three grants", |state| (state.granted.len() == 3).then_some(())).await;
+    fixture.leader.state().send(v1::leader_message::Message::Revoke(v1::Revoke { lease: Some(leases[1]) }));
+    fixture.leader.until("the fourth grant", |state| (state.granted.len() == 4).then_some(())).await;
+    fixture.leader.drop_stream();
+    fixture.leader.until("a resumed session", |state| (state.hellos.len() == 2).then_some(())).await;
+    let state = fixture.leader.state();
+    assert_eq!(state.hellos[1].holding, [leases[0], leases[2], leases[3]]);
+    assert_eq!(state.settled.len(), 0);
+}
+
+#[tokio::test]
 async fn a_worker_follows_the_hint_to_the_leader() {
     let fixture = Fixture::new(&[]).await;
     fixture.write("a", "x");

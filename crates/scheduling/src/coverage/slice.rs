@@ -1,0 +1,60 @@
+//! Copies the results of some segments into a smaller coverage.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use roaring::RoaringBitmap;
+use types::SegmentOrdinal;
+
+use super::{Coverage, Hunt};
+use crate::{Attempts, Corpus};
+
+/// Segments, each with its new ordinal.
+pub(crate) trait Renumbering: Iterator<Item = (SegmentOrdinal, SegmentOrdinal)> + Clone {}
+
+impl<I: Iterator<Item = (SegmentOrdinal, SegmentOrdinal)> + Clone> Renumbering for I {}
+
+impl Coverage {
+    /// Returns the coverage of `corpus`, which consists of `segments`. Each hunt counts only their latest results.
+    pub(crate) fn slice(&self, segments: impl Renumbering, first_fresh: u32, corpus: &Corpus) -> Self {
+        let done = self.done.iter().map(|(version, done)| (*version, copy_bits(done, segments.clone())));
+        let hunts = self.hunts.iter().map(|(version, it)| (*version, Hunt::new(it.started_at, it.archives.enabled)));
+        let attempts = segments.clone().map(|(segment, position)| (position, self.attempts.get(segment)));
+        let attempts: BTreeMap<_, _> = attempts.filter(|(_, attempts)| *attempts != Attempts::default()).collect();
+        let mut sliced = Self {
+            done: done.filter(|(_, done)| !done.is_empty()).collect(),
+            first_fresh: SegmentOrdinal(first_fresh),
+            findings: Arc::new(copy_rows(&self.findings, segments.clone())),
+            excepted: Arc::new(copy_rows(&self.excepted, segments.clone())),
+            attempts: attempts.into(),
+            abandoned: copy_rows(&self.abandoned, segments.clone()),
+            hunts: hunts.collect(),
+            marked_for_rescan: copy_bits(&self.marked_for_rescan, segments.clone()),
+            reset_at: self.reset_at,
+            automatic_retries: self.automatic_retries,
+            rule_failures: copy_rows(&self.rule_failures, segments.clone()),
+            first_started_at: self.first_started_at,
+            missing: copy_rows(&self.missing, segments.clone()),
+            reasons: Arc::new(copy_rows(&self.reasons, segments.clone())),
+            opens_archives: self.opens_archives,
+            archives: Arc::new(copy_rows(&self.archives, segments.clone())),
+            archive_rescans: copy_rows(&self.archive_rescans, segments),
+        };
+        for (version, done) in sliced.done.clone() {
+            for segment in done - &sliced.marked_for_rescan {
+                sliced.adjust_totals(SegmentOrdinal(segment), version, corpus, true);
+            }
+        }
+        for (version, hunt) in &self.hunts {
+            sliced.update_progress(*version, corpus, hunt.started_at);
+        }
+        sliced
+    }
+}
+
+fn copy_bits(bits: &RoaringBitmap, segments: impl Renumbering) -> RoaringBitmap {
+    segments.filter(|(segment, _)| bits.contains(segment.0)).map(|(_, position)| position.0).collect()
+}
+
+fn copy_rows<T: Clone>(rows: &BTreeMap<SegmentOrdinal, T>, segments: impl Renumbering) -> BTreeMap<SegmentOrdinal, T> {
+    segments.filter_map(|(segment, position)| Some((position, rows.get(&segment)?.clone()))).collect()
+}

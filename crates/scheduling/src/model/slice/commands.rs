@@ -1,0 +1,104 @@
+//! Restricts commands to the segments of a slice.
+
+use types::{CorpusId, SegmentOrdinal, SessionId};
+
+use super::Slice;
+use crate::{Command, Event, Grant, SegmentGrant, State, Work};
+
+/// A session that never exists. Grants of other slices go to it, so that they are rejected but keep their ID slots.
+const NO_SESSION: SessionId = SessionId { index: u64::MAX, slot: u32::MAX };
+
+/// The effect of a command on the whole state.
+#[derive(Clone, Copy)]
+pub(super) struct Effect<'a> {
+    pub(super) events: &'a [Event],
+    /// The whole state after the command's log entry.
+    pub(super) state: &'a State,
+}
+
+impl Slice {
+    /// Returns the command that has the same effect on `own`, the slice's state, or `None` if there is no effect.
+    pub(super) fn restrict(self, command: &Command, own: &State, effect: Effect<'_>) -> Option<Command> {
+        match command {
+            Command::GrantLeases { grants } => {
+                let grants: Vec<_> = grants.iter().map(|grant| self.restrict_grant(grant)).collect();
+                grants.iter().any(|grant| grant.session != NO_SESSION).then_some(Command::GrantLeases { grants })
+            }
+            Command::GrantSegments { grants } => {
+                let grants: Vec<_> = grants.iter().map(|grant| self.restrict_segment_grant(grant)).collect();
+                grants.iter().any(|grant| grant.session != NO_SESSION).then_some(Command::GrantSegments { grants })
+            }
+            Command::SettleAttempt { lease, .. } | Command::SettleCompact { lease, .. } => {
+                own.lease(*lease).map(|_| command.clone())
+            }
+            Command::AppendSegments { lease, segments: _, gone } => {
+                // Only the whole state knows which segments are duplicates, and so which ordinals the others get.
+                let &Event::SegmentsAppended { corpus, first, count } = effect.events.first()? else { return None };
+                let stored = effect.state.corpus(corpus)?;
+                let appended = self.segments(corpus, first.0..first.0.saturating_add(count));
+                let segments = appended.filter_map(|(segment, _)| stored.segment(segment).copied()).collect();
+                Some(Command::AppendSegments { lease: *lease, segments, gone: self.restrict_rows(corpus, gone) })
+            }
+            Command::Repair { corpus, rescan, list_now } => {
+                let positions = |all: &[_]| all.iter().filter_map(|it| self.position(*corpus, *it)).collect();
+                let rescan = rescan.iter().map(|(ruleset, segments)| (*ruleset, positions(segments))).collect();
+                Some(Command::Repair { corpus: *corpus, rescan, list_now: *list_now })
+            }
+            Command::RescanArchives { corpus, ruleset, segments } => {
+                let segments = self.restrict_rows(*corpus, segments);
+                Some(Command::RescanArchives { corpus: *corpus, ruleset: *ruleset, segments })
+            }
+            Command::DeleteExpired { .. } => Some(deletions(effect.events)),
+            // A job in another slice may be the reason for the rejection.
+            Command::Cell(_) if matches!(effect.events, [Event::Rejected { .. }]) => None,
+            Command::Cell(_)
+            | Command::PutCorpus { .. }
+            | Command::DeleteCorpus { .. }
+            | Command::Approvals(_)
+            | Command::PutRuleset { .. }
+            | Command::SetRulesetState { .. }
+            | Command::OpenSession { .. }
+            | Command::EndSessions { .. }
+            | Command::SettleListing { .. }
+            | Command::AllocateNode
+            | Command::Rescan { .. }
+            | Command::SetShare { .. }
+            | Command::RecordEnded { .. } => Some(command.clone()),
+        }
+    }
+
+    fn restrict_grant(self, grant: &Grant) -> Grant {
+        let Work::Scan { corpus, segment, targets } = &grant.work else { return grant.clone() };
+        match self.position(*corpus, *segment) {
+            Some(segment) => Grant {
+                session: grant.session,
+                work: Work::Scan { corpus: *corpus, segment, targets: targets.clone() },
+            },
+            None => Grant { session: NO_SESSION, work: Work::List { corpus: *corpus } },
+        }
+    }
+
+    fn restrict_segment_grant(self, grant: &SegmentGrant) -> SegmentGrant {
+        match self.position(grant.corpus, grant.segment) {
+            Some(segment) => SegmentGrant { segment, ..grant.clone() },
+            None => SegmentGrant { session: NO_SESSION, rulesets: Vec::new(), ..*grant },
+        }
+    }
+
+    fn restrict_rows<T: Clone>(self, corpus: CorpusId, rows: &[(SegmentOrdinal, T)]) -> Vec<(SegmentOrdinal, T)> {
+        rows.iter().filter_map(|(segment, row)| Some((self.position(corpus, *segment)?, row.clone()))).collect()
+    }
+}
+
+/// Returns a command that deletes what the whole state deleted. Anything else may be in use in another slice.
+fn deletions(events: &[Event]) -> Command {
+    let (mut hunts, mut versions) = (Vec::new(), Vec::new());
+    for event in events {
+        if let Event::HuntDeleted { corpus, ruleset } = event {
+            hunts.push((*corpus, *ruleset));
+        } else if let Event::VersionDeleted { ruleset, version } = event {
+            versions.push((*ruleset, *version));
+        }
+    }
+    Command::DeleteExpired { hunts, versions }
+}

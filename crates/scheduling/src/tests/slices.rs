@@ -1,0 +1,131 @@
+//! Tests the comparison with the reference model in slices.
+
+use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
+use types::{CorpusId, SegmentOrdinal};
+
+use super::{
+    history::{Kind, Leader},
+    properties::steps,
+};
+use crate::{
+    AttemptResult, Command, Event, Stamp, State,
+    model::{Slice, SliceCheck, SliceTotals},
+};
+
+/// Runs a history. Returns the state after the first `skipped` steps, and the commands of the others.
+fn history(steps: &[(Kind, u64)], skipped: usize) -> (State, Vec<(Stamp, Command)>) {
+    let (mut state, mut leader) = (State::default(), Leader::new());
+    let (mut start, mut log) = (State::default(), Vec::new());
+    for (at, (kind, seed)) in steps.iter().enumerate() {
+        let (stamp, command) = leader.step(&state, *kind, *seed);
+        let events = state.apply(stamp, command.clone());
+        leader.on_event(&state, &events);
+        if at < skipped || !SliceCheck::can_follow(&command) {
+            (start, log) = (state.clone(), Vec::new());
+        } else {
+            log.push((stamp, command));
+        }
+    }
+    (start, log)
+}
+
+/// Checks `log` in `count` slices. The whole state applies each command through `apply`.
+fn differences(
+    start: &State,
+    log: &[(Stamp, Command)],
+    count: u64,
+    apply: impl Fn(&mut State, Stamp, Command) -> Vec<Event>,
+) -> Vec<String> {
+    let (mut differences, mut totals, mut whole) = (Vec::new(), SliceTotals::default(), start.clone());
+    for slice in Slice::divide(count, 1) {
+        let (mut check, initial) = SliceCheck::start(start, slice);
+        differences.extend(initial);
+        whole = start.clone();
+        for (stamp, command) in log {
+            let events = apply(&mut whole, *stamp, command.clone());
+            differences.extend(check.apply(*stamp, command, &events, &whole));
+        }
+        differences.extend(check.finish(&whole, &mut totals));
+    }
+    differences.extend(totals.differences(&whole));
+    differences
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
+
+    #[test]
+    fn correct_state_has_no_differences(steps in steps(), skipped in 0..200_usize, count in 1..5_u64) {
+        let (start, log) = history(&steps, skipped);
+        prop_assert_eq!(differences(&start, &log, count, State::apply), Vec::<String>::new());
+    }
+}
+
+/// Returns fixed histories that end with at least one result.
+fn histories_with_results() -> Vec<(State, Vec<(Stamp, Command)>)> {
+    let mut runner = TestRunner::deterministic();
+    let all = (0..40).map(|_| history(&steps().new_tree(&mut runner).unwrap().current(), 0));
+    let histories: Vec<_> = all.filter(|(start, log)| has_results(&replay(start, log))).collect();
+    assert!(histories.len() >= 10, "only {} histories", histories.len());
+    histories
+}
+
+fn replay(start: &State, log: &[(Stamp, Command)]) -> State {
+    let mut state = start.clone();
+    log.iter().for_each(|(stamp, command)| drop(state.apply(*stamp, command.clone())));
+    state
+}
+
+fn has_results(state: &State) -> bool {
+    state.hunts().any(|hunt| hunt.state != crate::HuntState::Superseded && hunt.findings > 0)
+}
+
+#[test]
+fn wrong_result_in_the_whole_state_is_detected() {
+    let miscount = |state: &mut State, stamp, mut command| {
+        let outcomes: Vec<_> = match &mut command {
+            Command::SettleAttempt { results, .. } => results.iter_mut().map(|it| &mut it.outcome).collect(),
+            Command::SettleCompact { outcome, others, .. } => {
+                others.iter_mut().map(|it| &mut it.outcome).chain([outcome]).collect()
+            }
+            _ => Vec::new(),
+        };
+        for outcome in outcomes {
+            if let AttemptResult::Done(done) = outcome {
+                done.findings = done.findings.saturating_mul(2);
+            }
+        }
+        state.apply(stamp, command)
+    };
+    for (start, log) in histories_with_results() {
+        let found = differences(&start, &log, 3, miscount);
+        assert!(found.iter().any(|it| it.contains("the results in corpus")), "{found:?}");
+    }
+}
+
+#[test]
+fn totals_that_differ_from_the_sum_of_the_slices_are_detected() {
+    for (start, log) in histories_with_results() {
+        let (state, mut totals) = (replay(&start, &log), SliceTotals::default());
+        for slice in Slice::divide(2, 1).chain(Slice::divide(2, 1)) {
+            assert_eq!(SliceCheck::start(&state, slice).0.finish(&state, &mut totals), Vec::<String>::new());
+        }
+        let found = totals.differences(&state);
+        assert!(found.iter().any(|it| it.starts_with("totals of hunt")), "{found:?}");
+    }
+}
+
+#[test]
+fn slices_divide_each_corpus_evenly() {
+    for corpus in [1, 2, u32::MAX].map(CorpusId) {
+        let mut all = Vec::new();
+        for slice in Slice::divide(700, 100) {
+            let segments: Vec<_> = slice.segments(corpus, 3..1_000).collect();
+            assert!((142..=143).contains(&segments.len()), "{slice:?} has {} segments", segments.len());
+            assert!(segments.iter().all(|(segment, position)| slice.position(corpus, *segment) == Some(*position)));
+            all.extend(segments.into_iter().map(|(segment, _)| segment));
+        }
+        all.sort();
+        assert_eq!(all, (3..1_000).map(SegmentOrdinal).collect::<Vec<_>>());
+    }
+}

@@ -9,7 +9,7 @@ use types::parse;
 use crate::maintenance::backup;
 
 const MIN_SESSION_TTL: Duration = Duration::from_millis(500);
-/// Lower bound for the intervals between backups and between snapshots.
+/// Lower bound for the intervals between backups, snapshots and consistency checks.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Run an orchestrator, which schedules scan jobs on workers and records their results in a Raft log
@@ -118,6 +118,11 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_VERIFY_OBJECTS_PER_S", default_value_t = 5)]
     verify_objects_per_s: u32,
 
+    /// Time between consistency checks, which a follower or the only member runs at low priority. 0 disables them
+    #[arg(long, env = "DRAGNET_CHECK_INTERVAL", value_name = "DURATION", default_value = "15m")]
+    #[arg(value_parser = parse::duration_or_secs)]
+    check_interval: Duration,
+
     /// Retention period for superseded versions and for the hunts and findings of retired rulesets. Backups
     /// younger than this can be restored completely. 0 keeps everything
     #[arg(long, alias = "forget-after-s", value_name = "DURATION", default_value = "0")]
@@ -194,6 +199,8 @@ pub(crate) struct Config {
     pub(crate) retry_failed_after: Option<Duration>,
     /// Objects per second that the leader verifies in the background.
     pub(crate) verify_objects_per_s: u32,
+    /// Time between scheduled consistency checks. `None` disables them.
+    pub(crate) check_interval: Option<Duration>,
     /// Retention period. `None` disables automatic garbage collection.
     pub(crate) retention: Option<Duration>,
     pub(crate) snapshot_log_bytes: u64,
@@ -242,6 +249,7 @@ impl Config {
             session_ttl,
             retry_failed_after,
             verify_objects_per_s,
+            check_interval,
             retention,
             snapshot_log_mib,
             snapshot_interval,
@@ -294,6 +302,7 @@ impl Config {
             session_ttl,
             retry_failed_after: Some(retry_failed_after).filter(|delay| !delay.is_zero()),
             verify_objects_per_s,
+            check_interval: (!check_interval.is_zero()).then(|| check_interval.max(MIN_INTERVAL)),
             retention: Some(retention).filter(|period| !period.is_zero()),
             snapshot_log_bytes: snapshot_log_mib.max(1) << 20,
             snapshot_interval: snapshot_interval.max(MIN_INTERVAL),
@@ -347,9 +356,9 @@ mod tests {
     }
 
     #[test]
-    fn zero_disables_retries_and_retention() {
-        let config = config(&["--retry-failed-after=0", "--retention=0s"]).unwrap();
-        assert_eq!((config.retry_failed_after, config.retention), (None, None));
+    fn zero_disables_retries_retention_and_checks() {
+        let config = config(&["--retry-failed-after=0", "--retention=0s", "--check-interval=0"]).unwrap();
+        assert_eq!((config.retry_failed_after, config.retention, config.check_interval), (None, None, None));
     }
 
     #[test]

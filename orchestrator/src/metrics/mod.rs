@@ -5,6 +5,7 @@
 
 mod exposition;
 mod sessions;
+mod tenancies;
 
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ pub(crate) struct Metrics {
     sessions_ended: Counter,
     checked_commands: Counter,
     disagreements: Counter,
+    last_check: Gauge,
+    check_interval: Gauge,
     backups: Family<Outcome, Counter>,
     last_backup: Gauge,
     last_backup_bytes: Gauge,
@@ -66,6 +69,8 @@ impl Default for Metrics {
             sessions_ended: Counter::default(),
             checked_commands: Counter::default(),
             disagreements: Counter::default(),
+            last_check: Gauge::default(),
+            check_interval: Gauge::default(),
             backups: Family::default(),
             last_backup: Gauge::default(),
             last_backup_bytes: Gauge::default(),
@@ -90,6 +95,8 @@ impl Metrics {
             sessions_ended,
             checked_commands,
             disagreements,
+            last_check,
+            check_interval,
             backups,
             last_backup,
             last_backup_bytes,
@@ -116,6 +123,10 @@ impl Metrics {
         registry.register("checked_commands", help, checked_commands.clone());
         let help = "Differences from the reference model found by consistency checks";
         registry.register("disagreements", help, disagreements.clone());
+        let help = "Unix time of this node's last consistency check of its whole state, or 0 if there is none";
+        registry.register_with_unit("last_check_timestamp", help, seconds(), last_check.clone());
+        let help = "Time between scheduled consistency checks, or 0 if they are disabled";
+        registry.register_with_unit("check_interval", help, seconds(), check_interval.clone());
         registry.register("backups", "Backup attempts, by outcome", backups.clone());
         let help = "Unix time of this node's last successful backup, or 0 if there is none";
         registry.register_with_unit("last_backup_timestamp", help, seconds(), last_backup.clone());
@@ -158,6 +169,7 @@ impl Metrics {
             | Event::NodeAllocated { .. }
             | Event::RescanScheduled { .. }
             | Event::ShareSet { .. }
+            | Event::TenancyChanged { .. }
             | Event::HuntDeleted { .. }
             | Event::VersionDeleted { .. } => 0,
         };
@@ -166,6 +178,11 @@ impl Metrics {
     pub(crate) fn record_check(&self, commands: u64, disagreements: u64) {
         self.checked_commands.inc_by(commands);
         self.disagreements.inc_by(disagreements);
+        self.last_check.set(jiff::Timestamp::now().as_second());
+    }
+
+    pub(crate) fn set_check_interval(&self, interval: Duration) {
+        self.check_interval.set(i64::try_from(interval.as_secs()).unwrap_or(i64::MAX));
     }
 
     pub(crate) fn record_backup(&self, backup: Option<&Backup>) {

@@ -37,3 +37,33 @@ async fn follower_replays_its_log_from_the_start_or_a_snapshot() {
     let (_, metrics) = cluster.wait_for_page(follower, "/metrics").await;
     assert!(metrics.contains("dragnet_orchestrator_disagreements_total 0"), "{metrics}");
 }
+
+/// Returns the value of one of a member's metrics.
+async fn metric(cluster: &Cluster, member: usize, name: &str) -> u64 {
+    let (_, page) = cluster.wait_for_page(member, "/metrics").await;
+    let prefix = format!("dragnet_orchestrator_{name} ");
+    page.lines().find_map(|line| line.strip_prefix(&prefix)).unwrap().parse().unwrap()
+}
+
+#[tokio::test]
+async fn followers_check_on_a_schedule_and_skip_an_unchanged_log() {
+    let cluster = Cluster::start_with(3, &["--check-interval", "1s"]).await;
+    cluster.put_corpus("files").await;
+    let follower = (cluster.wait_for_leader().await + 1) % 3;
+    let read = async |name| metric(&cluster, follower, name).await;
+    let next_check = async || {
+        let before = read("last_check_timestamp_seconds").await;
+        eventually("another check", async || (read("last_check_timestamp_seconds").await > before).then_some(())).await;
+        read("checked_commands_total").await
+    };
+
+    let replayed = eventually("a check replays nothing", async || {
+        let before = next_check().await;
+        (before > 0 && next_check().await == before).then_some(before)
+    })
+    .await;
+    cluster.put_ruleset("one", "rule one {condition: true}").await;
+    eventually("the new entry is checked", async || (next_check().await > replayed).then_some(())).await;
+
+    assert_eq!((read("disagreements_total").await, read("check_interval_seconds").await), (0, 1));
+}

@@ -1,0 +1,113 @@
+//! Checks consistency by replaying the log against an independent reference model.
+//!
+//! ```text
+//! log from the start or the latest snapshot ─┬─► scheduling::State ─┐
+//!                                            └─► scheduling::Model ─┴─► compare events and final state
+//! ```
+//! The check occupies a core at low priority. It runs on request, and on a schedule on followers.
+
+mod replay;
+#[cfg(test)]
+mod tests;
+
+use std::{io, sync::Arc, time::Duration};
+
+use protocol::v1;
+use scheduling::State;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep, timeout},
+};
+use tonic::Status;
+
+use crate::{cluster::Replica, low_priority::spawn_low_priority, metrics::Metrics, raft::snapshot};
+pub(crate) use replay::{ReplayStart, replay};
+
+const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(60);
+const MAX_TIME_LIMIT: Duration = Duration::from_secs(3600);
+/// Time that a request waits for a running check, which is usually a short scheduled one.
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum delay of the first scheduled check, so that a member that often restarts is still checked.
+const MAX_FIRST_DELAY: Duration = Duration::from_secs(3600);
+/// Minimum pause after a scheduled check, as a multiple of its duration. Limits the checks to 10% of a core.
+const COOLDOWN_FACTOR: u32 = 9;
+
+/// Runs consistency checks on this member.
+pub(crate) struct ConsistencyCheck {
+    replica: Arc<Replica>,
+    metrics: Arc<Metrics>,
+    /// Allows one check at a time, because each check keeps a second copy of the state and the reference model in
+    /// memory.
+    permit: Arc<Semaphore>,
+}
+
+impl ConsistencyCheck {
+    pub(crate) fn new(replica: Arc<Replica>, metrics: Arc<Metrics>) -> Self {
+        Self { replica, metrics, permit: Arc::new(Semaphore::new(1)) }
+    }
+
+    /// Runs a consistency check for about `time_limit` (zero means 60 s). Entries not replayed by then are not checked,
+    /// but the whole state always is.
+    pub(crate) async fn run(&self, time_limit: Duration) -> Result<v1::CheckResponse, Status> {
+        let Ok(Ok(permit)) = timeout(QUEUE_TIMEOUT, Arc::clone(&self.permit).acquire_owned()).await else {
+            let message = "a consistency check is already running on this member; try again later";
+            return Err(Status::resource_exhausted(message));
+        };
+        let time_limit = if time_limit.is_zero() { DEFAULT_TIME_LIMIT } else { time_limit.min(MAX_TIME_LIMIT) };
+        let checked = self.check(permit, time_limit).await;
+        checked.map_err(|error| Status::internal(format!("the consistency check failed: {error}")))
+    }
+
+    /// Runs a check every `interval`. A leader leaves this to the other members, if there are any.
+    pub(crate) async fn check_loop(&self, interval: Duration) {
+        self.metrics.set_check_interval(interval);
+        let (mut pause, mut checked_through) = (interval.min(MAX_FIRST_DELAY), None);
+        loop {
+            sleep(pause).await;
+            pause = interval;
+            let Some(applied) = self.replica.view.last_applied() else { continue };
+            if self.replica.raft.is_leader() && self.replica.members().len() > 1 {
+                continue;
+            }
+            if checked_through == Some(applied.index) {
+                self.metrics.record_check(0, 0); // nothing has changed, so the last result still holds
+                continue;
+            }
+            let Ok(permit) = Arc::clone(&self.permit).try_acquire_owned() else { continue };
+            let started = Instant::now();
+            match self.check(permit, DEFAULT_TIME_LIMIT).await {
+                Ok(checked) => checked_through = Some(checked.applied_index),
+                Err(error) => tracing::warn!(%error, "scheduled consistency check failed"),
+            }
+            pause = interval.max(started.elapsed() * COOLDOWN_FACTOR);
+        }
+    }
+
+    async fn check(&self, permit: OwnedSemaphorePermit, time_limit: Duration) -> io::Result<v1::CheckResponse> {
+        let start = self.replay_start().await?;
+        let (applied_index, state) = self.replica.view.freeze();
+        let (log, deadline) = (self.replica.log.clone(), Instant::now() + time_limit);
+        let checked = spawn_low_priority(move || {
+            let _permit = permit; // hold the permit even if the caller disconnects
+            replay(&log, start, (applied_index, &state), deadline)
+        });
+        let checked = checked.await?;
+        self.metrics.record_check(checked.commands, checked.disagreements);
+        if checked.disagreements > 0 {
+            let (disagreements, first) = (checked.disagreements, checked.examples.first());
+            tracing::error!(disagreements, first, "the state differs from the reference model");
+        }
+        Ok(checked)
+    }
+
+    async fn replay_start(&self) -> io::Result<ReplayStart> {
+        if !self.replica.log.is_purged()? {
+            return Ok(ReplayStart { next_index: 0, state: State::default() });
+        }
+        let newest = self.replica.raft.get_snapshot().await.map_err(io::Error::other)?;
+        let newest = newest.ok_or_else(|| io::Error::other("the log is purged and there is no snapshot"))?;
+        let next_index = newest.meta.last_log_id.map_or(0, |id| id.index + 1);
+        let state = spawn_low_priority(move || snapshot::unpack(&newest.snapshot)).await?;
+        Ok(ReplayStart { next_index, state })
+    }
+}

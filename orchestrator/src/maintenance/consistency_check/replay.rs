@@ -1,0 +1,191 @@
+//! Replays the log in bounded memory: a window of entries at a time, and for each window a slice of the state at a time.
+
+use std::{
+    io,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
+
+use openraft::EntryPayload;
+use protocol::v1;
+use scheduling::{
+    Command, State,
+    model::{Slice, SliceCheck, SliceTotals},
+};
+use tokio::time::Instant;
+
+use crate::raft::{LogEntry, log_store::LogStore};
+
+/// Maximum number of differences to describe. All are counted.
+const MAX_EXAMPLES: usize = 20;
+
+/// Bounds on the memory of a replay, apart from its copies of the state.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// Rows of the reference model.
+    pub(super) rows: u64,
+    /// Estimated size of the commands in a window.
+    pub(super) window_bytes: usize,
+}
+
+/// 100,000 rows of 300 bytes and the window take about 60 MB.
+const LIMITS: Limits = Limits { rows: 100_000, window_bytes: 32 << 20 };
+
+/// The starting point of a replay: the empty state or the latest snapshot.
+pub(crate) struct ReplayStart {
+    pub(crate) next_index: u64,
+    pub(crate) state: State,
+}
+
+/// Replays the log from `start` and compares the results. `applied` is this member's applied index and state.
+pub(crate) fn replay(
+    log: &LogStore,
+    start: ReplayStart,
+    applied: (u64, &State),
+    deadline: Instant,
+) -> io::Result<v1::CheckResponse> {
+    replay_within(LIMITS, log, start, applied, deadline)
+}
+
+pub(super) fn replay_within(
+    limits: Limits,
+    log: &LogStore,
+    start: ReplayStart,
+    (applied_index, applied): (u64, &State),
+    deadline: Instant,
+) -> io::Result<v1::CheckResponse> {
+    let ReplayStart { next_index: next, state } = start;
+    let response = v1::CheckResponse { first_index: next, applied_index, ..v1::CheckResponse::default() };
+    let mut replay = Replay { limits, deadline, next, state, response };
+    match catch_unwind(AssertUnwindSafe(|| replay.run(log))) {
+        Ok(result) => result?,
+        Err(_) => {
+            replay.response.record(replay.next, ["the reference model panicked on this or a later entry".to_owned()]);
+            return Ok(replay.response);
+        }
+    }
+    let Replay { next, state, mut response, .. } = replay;
+    response.last_index = next.checked_sub(1).filter(|last| *last >= response.first_index);
+    if next > applied_index && state != *applied {
+        response.record(applied_index, ["this member's state differs from the replay of its log".to_owned()]);
+    }
+    Ok(response)
+}
+
+struct Replay {
+    limits: Limits,
+    deadline: Instant,
+    /// Index of the first entry that `state` does not include.
+    next: u64,
+    state: State,
+    response: v1::CheckResponse,
+}
+
+/// Consecutive log entries. Entries without commands are `None`.
+#[derive(Default)]
+struct Window {
+    entries: Vec<Option<LogEntry>>,
+    /// The entry after them, if the slices cannot follow it.
+    barrier: Option<LogEntry>,
+}
+
+impl Replay {
+    fn run(&mut self, log: &LogStore) -> io::Result<()> {
+        loop {
+            let Window { entries, barrier } = self.read_window(log)?;
+            let end = self.next + entries.len() as u64;
+            self.check_window(&entries);
+            if self.next < end || Instant::now() > self.deadline {
+                return Ok(());
+            }
+            match barrier {
+                Some(entry) => {
+                    entry.apply(end, &mut self.state, |_, _| {}); // the next window checks the resulting state
+                    self.next += 1;
+                }
+                None if entries.is_empty() || end > self.response.applied_index => return Ok(()),
+                None => {}
+            }
+        }
+    }
+
+    /// Reads the next entries. Returns none if the log was purged during the check.
+    fn read_window(&self, log: &LogStore) -> io::Result<Window> {
+        let (mut window, mut next, mut bytes) = (Window::default(), self.next, 0);
+        while next <= self.response.applied_index {
+            let batch = log.read_batch(next, self.response.applied_index + 1)?;
+            if batch.is_empty() {
+                break;
+            }
+            for entry in batch {
+                if entry.log_id.index != next || bytes >= self.limits.window_bytes {
+                    return Ok(window);
+                }
+                let entry = if let EntryPayload::Normal(entry) = entry.payload { Some(entry) } else { None };
+                let commands = || entry.iter().flat_map(|entry| &entry.commands);
+                if !commands().all(SliceCheck::can_follow) {
+                    return Ok(Window { barrier: entry, ..window });
+                }
+                bytes += size_of::<LogEntry>() + commands().map(Command::estimated_size).sum::<usize>();
+                window.entries.push(entry);
+                next += 1;
+            }
+        }
+        Ok(window)
+    }
+
+    /// Checks every slice against as many of the entries as the deadline allows, and advances past those.
+    fn check_window(&mut self, mut entries: &[Option<LogEntry>]) {
+        let added: u64 = entries.iter().flatten().flat_map(|entry| &entry.commands).map(Slice::rows_added_by).sum();
+        let slices = Slice::divide(Slice::rows_in(&self.state) + added, self.limits.rows);
+        // The first slice gets its share of the time, and the others replay as far as it did.
+        let share = u32::try_from(slices.len()).unwrap_or(u32::MAX);
+        let mut time_limit = Some(self.deadline.saturating_duration_since(Instant::now()) / share);
+        let (mut totals, mut whole) = (SliceTotals::default(), State::default());
+        for slice in slices {
+            whole = self.state.clone();
+            let (mut check, differences) = SliceCheck::start(&whole, slice);
+            self.response.record(self.next, differences);
+            let (deadline, mut replayed) = (time_limit.take().map(|limit| Instant::now() + limit), 0);
+            for (index, entry) in (self.next..).zip(entries) {
+                if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                    break;
+                }
+                if let Some(entry) = entry {
+                    self.response.record(index, follow(index, entry, &mut whole, &mut check));
+                }
+                replayed += 1;
+            }
+            entries = &entries[..replayed];
+            self.response.record(self.next + replayed as u64, check.finish(&whole, &mut totals));
+        }
+        self.next += entries.len() as u64;
+        self.response.record(self.next, totals.differences(&whole));
+        self.response.commands += entries.iter().flatten().map(|entry| entry.commands.len() as u64).sum::<u64>();
+        self.state = whole;
+    }
+}
+
+/// Applies an entry to the whole state and to the slice, and describes each command whose events differ.
+fn follow(index: u64, entry: &LogEntry, whole: &mut State, check: &mut SliceCheck) -> Vec<String> {
+    let mut stamps = Vec::with_capacity(entry.commands.len());
+    let events = entry.clone().apply(index, whole, |stamp, _| stamps.push(stamp));
+    let steps = stamps.into_iter().zip(&entry.commands).zip(&events);
+    steps.filter_map(|((stamp, command), events)| check.apply(stamp, command, events, whole)).collect()
+}
+
+trait RecordDifferences {
+    /// Counts the differences, and keeps the first few as examples.
+    fn record(&mut self, index: u64, differences: impl IntoIterator<Item = String>);
+}
+
+impl RecordDifferences for v1::CheckResponse {
+    fn record(&mut self, index: u64, differences: impl IntoIterator<Item = String>) {
+        for difference in differences {
+            self.disagreements += 1;
+            if self.examples.len() < MAX_EXAMPLES {
+                let difference: String = difference.chars().take(1_000).collect();
+                self.examples.push(format!("log index {index}: {difference}"));
+            }
+        }
+    }
+}

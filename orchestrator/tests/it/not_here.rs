@@ -227,3 +227,20 @@ async fn names_identify_objects_after_their_ids_have_changed() {
     let verify = v1::VerifySegmentRequest { tenant, corpus, corpus_id, segment };
     StorageClient::new(channel(&target)).verify_segment(verify).await.unwrap();
 }
+
+#[tokio::test]
+async fn approvals_keep_their_authors_in_cells_without_certificates() {
+    let (source, target) = tokio::join!(Cluster::start(1), Cluster::start(1));
+    source.put_corpus("older").await;
+    tokio::join!(join_site(&source, "a"), join_site(&target, "b"));
+    source.put_corpus("newer").await;
+    let approvals = async |cell: &Cluster| {
+        let listed = ApprovalsClient::new(channel(cell)).list_approvals(v1::ListApprovalsRequest::default()).await;
+        listed.unwrap().into_inner().approvals
+    };
+    let before = approvals(&source).await;
+    assert_eq!(before.iter().map(|approval| &*approval.approved_by).collect::<Vec<_>>(), ["anyone"; 2]);
+    let (mut attempt, ()) = hand_off(&source, &target, async || {}).await;
+    attempt.on_target(MoveStep::Activate).await.unwrap();
+    assert_eq!(approvals(&target).await, before);
+}

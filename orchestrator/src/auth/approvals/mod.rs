@@ -1,7 +1,7 @@
 //! Checks corpus changes against the approved locations, and proposes them in a format that every member can read.
 //!
-//! Until all members are upgraded, and in clusters without certificates, authors are not written to the log. The leader
-//! then applies the same rules to a copy of the state in which the authors are inferred.
+//! Until all members are upgraded, and in standalone clusters without certificates, authors are not written to the log.
+//! The leader then applies the same rules to a copy of the state in which the authors are inferred.
 
 mod adoption;
 
@@ -90,8 +90,9 @@ impl Approvals {
     }
 
     /// Returns whether authors are recorded. A cluster without certificates has no analysts and does not need them.
+    /// A cell does, because it cannot infer the authors of a tenant that arrives without its audit log.
     fn uses_approvals(&self) -> bool {
-        self.has_certificates || self.replica.view.read(State::has_approvals)
+        self.has_certificates || self.replica.view.read(|state| state.has_approvals() || state.site().is_some())
     }
 
     /// Records the authors of all corpora that have none.

@@ -318,3 +318,111 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, kind: Corpus}
             exp_annotations: {summary: "The operator fails to reconcile resources of kind Corpus"}
+
+  - name: one follower finds a difference
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_disagreements_total{namespace="red",pod="main-orchestrator-0"}', values: 0x200}
+      - {series: 'dragnet_orchestrator_disagreements_total{namespace="red",pod="main-orchestrator-1"}', values: 0x9 2x190}
+    alert_rule_test:
+      - {alertname: DragnetStateInconsistent, eval_time: 9m, exp_alerts: []}
+      - alertname: DragnetStateInconsistent
+        eval_time: 3h
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, pod: main-orchestrator-1}
+            exp_annotations: {summary: "The state of red/main-orchestrator-1 failed a consistency check: receipts may be wrong"}
+
+  - name: checks never complete in red, run on a follower in blue, and are disabled in green
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_check_interval_seconds{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 900x420}
+      - {series: 'dragnet_orchestrator_last_check_timestamp_seconds{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 0x420}
+      - {series: 'dragnet_orchestrator_check_interval_seconds{namespace="blue",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 900x420}
+      - {series: 'dragnet_orchestrator_last_check_timestamp_seconds{namespace="blue",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 0x420}
+      - {series: 'dragnet_orchestrator_last_check_timestamp_seconds{namespace="blue",app_kubernetes_io_instance="main",pod="main-orchestrator-1"}', values: 0+60x420}
+      - {series: 'dragnet_orchestrator_check_interval_seconds{namespace="green",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 0x420}
+      - {series: 'dragnet_orchestrator_last_check_timestamp_seconds{namespace="green",app_kubernetes_io_instance="main",pod="main-orchestrator-0"}', values: 0x420}
+    alert_rule_test:
+      - {alertname: DragnetConsistencyCheckOverdue, eval_time: 6h, exp_alerts: []}
+      - alertname: DragnetConsistencyCheckOverdue
+        eval_time: 7h
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main}
+            exp_annotations: {summary: "No member of red/main has completed a consistency check for over 6 hours"}
+
+  - name: red is handed off and not activated, while blue is copied and then cut over
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_tenant_move{job="cell-b",instance="b-0:9090",tenant="red",phase="prepared"}', values: _x5 1x20}
+      - {series: 'dragnet_orchestrator_tenant_move{job="cell-b",instance="b-1:9090",tenant="red",phase="prepared"}', values: _x5 1x20}
+      - {series: 'dragnet_orchestrator_tenant_move{job="cell-b",instance="b-0:9090",tenant="blue",phase="importing"}', values: 1x7 stale}
+      - {series: 'dragnet_orchestrator_tenant_move{job="cell-b",instance="b-0:9090",tenant="blue",phase="prepared"}', values: _x8 1 stale}
+      - {series: 'dragnet_site_tenant_unavailable{job="site",instance="one:9090",tenant="red"}', values: 0x4 1x20}
+      - {series: 'dragnet_site_tenant_unavailable{job="site",instance="two:9090",tenant="red"}', values: 0x4 1x20}
+      - {series: 'dragnet_site_tenant_unavailable{job="site",instance="one:9090",tenant="blue"}', values: 0x7 1 0x16}
+    alert_rule_test:
+      - {alertname: DragnetTenantNotActivated, eval_time: 5m, exp_alerts: []}
+      - alertname: DragnetTenantNotActivated
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: cell-b, tenant: red, phase: prepared}
+            exp_annotations: {summary: "Tenant red was copied to its new cell but not activated: it may be unavailable"}
+      - {alertname: DragnetTenantUnavailable, eval_time: 6m, exp_alerts: []}
+      - alertname: DragnetTenantUnavailable
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: site, tenant: red}
+            exp_annotations: {summary: "No cell serves tenant red: its calls fail and its files are not scanned"}
+
+  - name: one move is blocked, one cannot finish aborting, and one copies for a long time
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_site_move_blocked{job="site",instance="one:9090",tenant="red"}', values: 1x30}
+      - {series: 'dragnet_site_move_age_seconds{job="site",instance="one:9090",tenant="green",stage="aborting"}', values: 0+60x30}
+      - {series: 'dragnet_site_move_blocked{job="site",instance="one:9090",tenant="blue"}', values: 0x9 1 0x20}
+      - {series: 'dragnet_site_move_age_seconds{job="site",instance="one:9090",tenant="blue",stage="copying"}', values: 0+60x30}
+    alert_rule_test:
+      - {alertname: DragnetMoveStuck, eval_time: 14m, exp_alerts: []}
+      - alertname: DragnetMoveStuck
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: site, tenant: red}
+            exp_annotations: {summary: "The move of tenant red has been stuck for 15 minutes"}
+          - exp_labels: {severity: warning, job: site, tenant: green}
+            exp_annotations: {summary: "The move of tenant green has been stuck for 15 minutes"}
+
+  - name: a tenant outgrows its cell, and a spare is added later
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_site_tenant_needs_spare_cell{job="site",instance="one:9090",tenant="red"}', values: 1x20 stale}
+    alert_rule_test:
+      - {alertname: DragnetNoSpareCell, eval_time: 14m, exp_alerts: []}
+      - alertname: DragnetNoSpareCell
+        eval_time: 16m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: site, tenant: red}
+            exp_annotations: {summary: "Tenant red has outgrown its shared cell, and the site has no spare cell"}
+      - {alertname: DragnetNoSpareCell, eval_time: 22m, exp_alerts: []}
+
+  - name: three sites each have a problem, and in a fourth only one of two controllers does
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_site_cell_up{job="north",instance="one:9090",cell="a"}', values: 1x20}
+      - {series: 'dragnet_site_cell_up{job="north",instance="one:9090",cell="b"}', values: 0x20}
+      - {series: 'dragnet_site_placement_readable{job="east",instance="one:9090"}', values: 0x20}
+      - {series: 'dragnet_site_problems{job="south",instance="one:9090"}', values: 1x20}
+      - {series: 'dragnet_site_cell_up{job="west",instance="one:9090",cell="a"}', values: 0x20}
+      - {series: 'dragnet_site_cell_up{job="west",instance="two:9090",cell="a"}', values: 1x20}
+      - {series: 'dragnet_site_placement_readable{job="west",instance="one:9090"}', values: 0x20}
+      - {series: 'dragnet_site_placement_readable{job="west",instance="two:9090"}', values: 1x20}
+    alert_rule_test:
+      - {alertname: DragnetSiteDegraded, eval_time: 9m, exp_alerts: []}
+      - alertname: DragnetSiteDegraded
+        eval_time: 11m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: north}
+            exp_annotations: {summary: "A site has an unreachable cell, an unreadable placement or a conflict between its cells"}
+          - exp_labels: {severity: warning, job: east}
+            exp_annotations: {summary: "A site has an unreachable cell, an unreadable placement or a conflict between its cells"}
+          - exp_labels: {severity: warning, job: south}
+            exp_annotations: {summary: "A site has an unreachable cell, an unreadable placement or a conflict between its cells"}

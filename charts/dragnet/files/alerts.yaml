@@ -56,6 +56,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Volume {{ $labels.namespace }}/{{ $labels.persistentvolumeclaim }} has {{ $value | humanizePercentage }} left"
+      - alert: DragnetStateInconsistent
+        expr: dragnet_orchestrator_disagreements_total > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "The state of {{ $labels.namespace }}/{{ $labels.pod }} failed a consistency check: receipts may be wrong"
+      - alert: DragnetConsistencyCheckOverdue
+        expr: >-
+          time() - max by (namespace, app_kubernetes_io_instance) (dragnet_orchestrator_last_check_timestamp_seconds)
+          > 2 * max by (namespace, app_kubernetes_io_instance) (dragnet_orchestrator_check_interval_seconds > 0)
+        for: 6h
+        labels: {severity: warning}
+        annotations:
+          summary: "No member of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} has completed a consistency check for over 6 hours"
   - name: dragnet-work
     rules:
       - alert: DragnetBacklogWithoutWorkers
@@ -144,6 +157,44 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The two sources of dataset {{ $labels.namespace }}/{{ $labels.dataset }} have served different versions for an hour"
+  # Every member and every controller exports these metrics. Other target labels are kept, to tell sites apart.
+  - name: dragnet-cells
+    rules:
+      - alert: DragnetTenantNotActivated
+        expr: max without (instance, pod) (dragnet_orchestrator_tenant_move{phase="prepared"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} was copied to its new cell but not activated: it may be unavailable"
+      - alert: DragnetTenantUnavailable
+        expr: max without (instance, pod) (dragnet_site_tenant_unavailable) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No cell serves tenant {{ $labels.tenant }}: its calls fail and its files are not scanned"
+      - alert: DragnetMoveStuck
+        expr: >-
+          max without (instance, pod) (dragnet_site_move_blocked) > 0
+          or max without (instance, pod, stage) (dragnet_site_move_age_seconds{stage=~"draining|cutting_over|aborting"})
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The move of tenant {{ $labels.tenant }} has been stuck for 15 minutes"
+      - alert: DragnetNoSpareCell
+        expr: max without (instance, pod) (dragnet_site_tenant_needs_spare_cell) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Tenant {{ $labels.tenant }} has outgrown its shared cell, and the site has no spare cell"
+      - alert: DragnetSiteDegraded
+        expr: >-
+          max without (instance, pod) (dragnet_site_problems) > 0
+          or max without (instance, pod) (dragnet_site_placement_readable) == 0
+          or min without (cell) (max without (instance, pod) (dragnet_site_cell_up)) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "A site has an unreachable cell, an unreadable placement or a conflict between its cells"
   - name: dragnet-operator
     rules:
       - alert: DragnetOperatorDown

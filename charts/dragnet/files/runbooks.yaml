@@ -50,6 +50,19 @@ DragnetBackupsFailing: |
 
      kubectl -n {{ $labels.namespace }} exec NAME-orchestrator-0 -- /dragnet cluster backup \
        --to "$(kubectl -n {{ $labels.namespace }} get orchestrator NAME -o jsonpath='{.spec.backup.url}')"
+DragnetConsistencyCheckOverdue: |
+  What to look at
+
+  Followers log "scheduled consistency check failed" with the cause. A manual check shows it too:
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet cluster check
+
+  What to do
+
+  1. If a check is already running, the member may lack idle CPU time, because checks run at low priority. Raise its CPU
+     request.
+  2. If the followers restart often, fix that first. The first check starts one interval after the member does.
+  3. If a snapshot or the log cannot be read, check the member's volume.
 DragnetDarkReadsDiffer: |
   What to look at
 
@@ -168,6 +181,20 @@ DragnetMemberSilent: |
   4. If the volume is lost or its node is permanently gone (the pod is unschedulable with *volume node affinity*), delete
      the PVC and the pod. The pod returns empty, joins as a new member, copies the state and becomes a voter. The operator
      removes the old member.
+DragnetMoveStuck: |
+  What to look at
+
+  The tenant's row shows the stage and the error:
+
+  dragnet tenant list
+
+  What to do
+
+  1. If the target cannot read a corpus or reach a dataset, give its workers the same mounts, credentials and datasets as
+     the source's. The move then continues by itself.
+  2. If a cell is unreachable or cannot use its storage, repair it. Aborting a move also needs both cells.
+  3. If the cells' clocks or releases differ, synchronize or upgrade them.
+  4. To give up, run `dragnet tenant move TENANT --abort`.
 DragnetNoLeader: |
   What to look at
 
@@ -186,6 +213,18 @@ DragnetNoLeader: |
      names of `{{ $labels.app_kubernetes_io_instance }}-orchestrator-peers` resolve.
   3. If the term keeps rising in the panel *Leader and term*, the disks are too slow for Raft's flushes. See
      DragnetProposalsSlow.
+DragnetNoSpareCell: |
+  What to look at
+
+  The output has each cell's kind and each tenant's number of files:
+
+  dragnet tenant list
+
+  What to do
+
+  1. Start a new cluster with its own storage and workers, and add it to the site file with `spare: true`. The tenant then
+     moves automatically.
+  2. To keep the tenant where it is, run `dragnet tenant pin TENANT CELL`, or raise `isolate_above_files`.
 DragnetNothingScanned: |
   What to look at
 
@@ -367,6 +406,20 @@ DragnetScannersCrashing: |
      scanner's rules.
   2. If it is always the same file, keep it for a bug report and exclude it with the Corpus's `spec.exclude`.
   3. If it started with a new ruleset, pause that ruleset (`spec.paused: true`) and examine its largest rules.
+DragnetSiteDegraded: |
+  What to look at
+
+  dragnet tenant list
+
+  It names the cells that do not respond. The controller's log describes each conflict and storage error.
+
+  What to do
+
+  1. For an unreachable cell, check its members, its addresses in the site file, and the controller's certificate for it.
+  2. For an unreadable placement, check the site's storage and the controller's credentials. If `placement.json` is
+     corrupt, delete it. A controller rebuilds it from the cells, without the pins.
+  3. If two cells use the same storage, or a cell belongs to another site, remove the wrong cell from the site file.
+  4. If a joining cluster has a tenant whose name the site already uses, remove that cluster from the site file.
 DragnetSnapshotsFailing: |
   What to look at
 
@@ -379,6 +432,22 @@ DragnetSnapshotsFailing: |
   2. If the disk reports errors, replace the volume: delete the PVC and the pod, one member at a time, and wait until the
      member is a voter again.
   3. If `spec.snapshots.interval` is deliberately longer than 2 hours, disable this alert with `prometheusRule.disabled`.
+DragnetStateInconsistent: |
+  What to look at
+
+  The first command describes the differences, and the second compares the members' states:
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.pod }} -- /dragnet cluster check --member 127.0.0.1:7601
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.pod }} -- /dragnet status
+
+  The member also logged the first one, as "the state differs from the reference model".
+
+  What to do
+
+  1. Keep that output and a backup (`dragnet cluster backup`), and report the bug with them.
+  2. If only this member's state differs, delete its volume and its pod. It rejoins with a copy of the leader's state.
+  3. If every member reports differences for a hunt, do not rely on its receipt. `dragnet hunt rescan` replaces its
+     results.
 DragnetStorageUnavailable: |
   What to look at
 
@@ -391,6 +460,32 @@ DragnetStorageUnavailable: |
   1. For a 403 or a timeout, check `spec.storage`, its credentials, and the network path. Work continues by itself.
   2. If the marker is missing, bring the original bucket back, or restore a copy of it.
   3. If the storage is lost for good, follow Replacing lost storage.
+DragnetTenantNotActivated: |
+  What to look at
+
+  dragnet tenant list
+
+  Check that `dragnet site control` is running, and read its log.
+
+  What to do
+
+  1. Start a controller if none is running. It completes or aborts the move by itself.
+  2. A controller needs the leaders of both cells. Restore a cell that has none: see DragnetNoLeader.
+  3. Do not delete the target's volumes or storage. After the handoff, they hold the only current copy of the tenant.
+DragnetTenantUnavailable: |
+  What to look at
+
+  dragnet tenant list
+
+  The controller's log names the step that fails.
+
+  What to do
+
+  1. Bring back every unreachable cell. The controller needs both cells to finish a move, and the other cells to confirm
+     the tenants of a restored one.
+  2. If the tenant is moving, continue with DragnetTenantNotActivated.
+  3. If its cell was restored from a backup that predates the tenant's arrival, restore a newer backup. If there is
+     none, restore the tenant's previous cell from a backup that was taken before the move.
 DragnetVolumeFillingUp: |
   What to look at
 

@@ -8,8 +8,8 @@ use charts::{Helm, files_below};
 use serde_json::{Value, json};
 use testcluster::Checkout;
 
-/// The programs that the chart monitors, named as in the metrics reference.
-pub(crate) const PROGRAMS: [&str; 4] = ["orchestrator", "scan-worker", "kv-server", "operator"];
+/// The programs whose metrics the chart uses, named as in the metrics reference.
+pub(crate) const PROGRAMS: [&str; 5] = ["orchestrator", "scan-worker", "kv-server", "operator", "site controller"];
 /// Metrics exported by Kubernetes.
 const KUBERNETES_METRICS: &[&str] = &["kubelet_volume_stats_available_bytes", "kubelet_volume_stats_capacity_bytes"];
 

@@ -20,7 +20,7 @@ pub use tenancy::{Phase, Redirect, Tenancy};
 /// The log format that introduced [`CellCommand`].
 pub const CELLS_FORMAT: u32 = 8;
 
-/// The time after which the source aborts a move whose tenant is still frozen.
+/// The time after which the source aborts a move whose tenant is still frozen. A large tenant gets longer.
 pub const FREEZE_TIMEOUT_MS: u64 = 2_000;
 /// The time after which the source aborts a move whose tenant is still draining.
 pub const DRAIN_TIMEOUT_MS: u64 = 120_000;

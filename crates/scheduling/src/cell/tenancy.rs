@@ -5,8 +5,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use types::{Digest, Name, Timestamp};
 
-use super::{DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS};
-
 /// The phase of a tenant in one cell.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Phase {
@@ -127,18 +125,5 @@ impl Tenancy {
             }
         }
         .filter(|_| !self.suspended)
-    }
-
-    /// Returns the time at which the move counts as stalled. A suspended tenancy has none, because the lost cell may
-    /// have committed the move.
-    pub(crate) fn deadline(&self) -> Option<Timestamp> {
-        let timeout_ms = match self.phase {
-            Phase::Draining => DRAIN_TIMEOUT_MS,
-            Phase::Frozen => FREEZE_TIMEOUT_MS,
-            Phase::Absent | Phase::Serving | Phase::Exporting | Phase::Moved | Phase::Importing | Phase::Prepared => {
-                return None;
-            }
-        };
-        (!self.suspended).then(|| self.since.plus_ms(timeout_ms))
     }
 }

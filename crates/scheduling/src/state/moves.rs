@@ -6,12 +6,15 @@ use types::{Digest, Tenant, Timestamp};
 
 use super::{State, cell::conflict, malformed};
 use crate::{
-    CellCommand, Chunk, Command, Event, MAX_STAGED_BYTES, MoveStep, Phase, Rejection, Staging, Stamp, StateManifest,
-    TenantState, Work, cell::MAX_LEASE_FLOOR,
+    CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, MAX_STAGED_BYTES, MoveStep, Phase,
+    Rejection, Staging, Stamp, StateManifest, Tenancy, TenantState, Work, cell::MAX_LEASE_FLOOR,
 };
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
 const MAX_IMPORTS: usize = 16;
+/// Number of segments and results for which a tenant may stay frozen 1 ms longer. Its state is encoded and validated
+/// behind the fence, so a fixed timeout would abort every move of a large tenant.
+const ROWS_PER_FROZEN_MS: u64 = 50;
 
 impl State {
     /// Returns the copy of a tenant that is importing or prepared.
@@ -32,7 +35,7 @@ impl State {
 
     /// Returns the commands that abort the moves whose tenants have been frozen or draining for too long.
     pub fn stalled_moves(&self, now: Timestamp) -> Vec<Command> {
-        let stalled = self.tenancies().filter(|(_, tenancy)| tenancy.deadline().is_some_and(|at| at <= now));
+        let stalled = self.tenancies().filter(|(tenant, it)| self.deadline(tenant, it).is_some_and(|at| at <= now));
         let abort = |tenant: &Tenant, epoch| {
             Command::Cell(CellCommand::Advance { tenant: tenant.clone(), epoch, step: MoveStep::Abort })
         };
@@ -41,7 +44,22 @@ impl State {
 
     /// Returns the earliest time at which a move counts as stalled.
     pub fn next_move_deadline(&self) -> Option<Timestamp> {
-        self.tenancies().filter_map(|(_, tenancy)| tenancy.deadline()).min()
+        self.tenancies().filter_map(|(tenant, tenancy)| self.deadline(tenant, tenancy)).min()
+    }
+
+    /// Returns the time at which a tenant's move counts as stalled. A suspended tenancy has none, because the lost cell
+    /// may have committed the move.
+    fn deadline(&self, tenant: &Tenant, tenancy: &Tenancy) -> Option<Timestamp> {
+        let timeout_ms = match (tenancy.phase, tenancy.suspended) {
+            (Phase::Draining, false) => DRAIN_TIMEOUT_MS,
+            (Phase::Frozen, false) => {
+                let corpora = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
+                let rows = corpora.map(|(id, corpus)| corpus.segments().len() * (1 + self.coverage_of(id).count()));
+                FREEZE_TIMEOUT_MS + rows.sum::<usize>() as u64 / ROWS_PER_FROZEN_MS
+            }
+            _ => return None,
+        };
+        Some(tenancy.since.plus_ms(timeout_ms))
     }
 
     /// Encodes the tenant of the move with this epoch. `source_index` is the index of the last applied log entry.

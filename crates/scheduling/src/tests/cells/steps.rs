@@ -167,6 +167,10 @@ fn stalled_move_is_aborted_unless_the_cell_was_restored() {
     east.wait_ms(500);
     east.freeze_for(&mut west, &own, 2);
     assert_stalls_after(&east.state, FREEZE_TIMEOUT_MS);
+    let (mut large, ..) = Scenario::with_segments(5_000);
+    large.accept(join("east"));
+    large.freeze_for(&mut west, &own, 2);
+    assert_stalls_after(&large.state, FREEZE_TIMEOUT_MS + 200);
     east.accept(Command::Cell(CellCommand::SuspendTenants));
     assert_eq!(east.state.next_move_deadline(), None);
 }

@@ -223,7 +223,12 @@ impl State {
 
     /// Returns all current and past hunts, sorted by corpus, ruleset and version.
     pub fn hunts(&self) -> impl Iterator<Item = HuntView> {
-        self.corpora().flat_map(move |(corpus_id, corpus)| {
+        self.hunts_where(|_| true)
+    }
+
+    /// Like [`Self::hunts`], for the tenants that `is_wanted` accepts.
+    pub fn hunts_where(&self, is_wanted: impl Fn(&Tenant) -> bool) -> impl Iterator<Item = HuntView> {
+        self.corpora().filter(move |(_, corpus)| is_wanted(&corpus.key.tenant)).flat_map(move |(corpus_id, corpus)| {
             self.coverage_of(corpus_id).flat_map(move |(ruleset_id, coverage)| {
                 let ruleset = self.ruleset(ruleset_id);
                 ruleset.into_iter().flat_map(move |ruleset| {

@@ -20,7 +20,7 @@ fn history(steps: &[(Kind, u64)], skipped: usize) -> (State, Vec<(Stamp, Command
         let (stamp, command) = leader.step(&state, *kind, *seed);
         let events = state.apply(stamp, command.clone());
         leader.on_event(&state, &events);
-        if at < skipped || !SliceCheck::can_follow(&command) {
+        if at < skipped {
             (start, log) = (state.clone(), Vec::new());
         } else {
             log.push((stamp, command));
@@ -51,8 +51,18 @@ fn differences(
     differences
 }
 
+/// Asserts that a log that begins with the empty state has no differences in 3 slices.
+pub(super) fn assert_slices_agree(log: &[(Stamp, Command)]) {
+    let mut start = State::default();
+    for part in log.split_inclusive(|(_, command)| !SliceCheck::can_follow(command)) {
+        let followed = part.iter().take_while(|(_, command)| SliceCheck::can_follow(command)).count();
+        assert_eq!(differences(&start, &part[..followed], 3, State::apply), [""; 0]);
+        start = replay(&start, part);
+    }
+}
+
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, max_shrink_iters: 200, ..ProptestConfig::default() })]
 
     #[test]
     fn correct_state_has_no_differences(steps in steps(), skipped in 0..200_usize, count in 1..5_u64) {

@@ -10,7 +10,7 @@ use crate::{
     CellCommand, Command, Event, MoveStep, Phase, Stamp, State, Tenancy, TenantObject, TenantState,
     invariants::{Invariants, Step},
     model::Model,
-    tests::{grantable::grantable, history::Leader, invariants::SerializationInvariants},
+    tests::{grantable::grantable, history::Leader, invariants::SerializationInvariants, slices::assert_slices_agree},
 };
 
 const HISTORIES: u64 = 120;
@@ -23,7 +23,7 @@ struct Cell {
     leader: Leader,
     invariants: Invariants,
     encoded: SerializationInvariants,
-    index: u64,
+    log: Vec<(Stamp, Command)>,
 }
 
 /// A controller's progress with one tenant, and the facts that later steps are checked against.
@@ -58,6 +58,9 @@ fn tenants_survive_random_moves() {
             assert_eq!(site.cells.iter().filter(|cell| cell.state.grants_work(&tenant)).count(), 1);
             attempts += site.moves[&tenant].epoch - 1;
         }
+        if seed.is_multiple_of(4) {
+            site.cells.iter().for_each(|cell| assert_slices_agree(&cell.log));
+        }
         activations += u64::from(site.activations);
     }
     assert!(activations > 2 * HISTORIES && attempts > activations + HISTORIES, "{activations} of {attempts}");
@@ -67,7 +70,7 @@ impl TwoCells {
     fn new(seed: u64) -> Self {
         let cells = CELLS.map(|_| {
             let (state, model, invariants, encoded) = Default::default();
-            Cell { state, model, leader: Leader::new(), invariants, encoded, index: 0 }
+            Cell { state, model, leader: Leader::new(), invariants, encoded, log: Vec::new() }
         });
         let moves = ["a", "b"].map(|it| (tenant(it), Move { epoch: 1, ..Move::default() })).into();
         let mut site = Self { cells, moves, sent: Vec::new(), rng: Rng::new(seed), activations: 0 };
@@ -141,7 +144,8 @@ impl TwoCells {
     fn copy(&mut self, tenant: &Tenant) {
         let progress = self.moves.get_mut(tenant).unwrap();
         let (source, epoch) = (&self.cells[progress.source], progress.epoch);
-        let (manifest, chunks) = source.state.export_move(tenant, epoch, source.index).unwrap();
+        let index = source.log.last().unwrap().0.index;
+        let (manifest, chunks) = source.state.export_move(tenant, epoch, index).unwrap();
         let copy = TenantState::assemble(&manifest, |digest| chunks.iter().find(|it| it.digest() == *digest)).unwrap();
         assert_eq!(copy, source.state.export(tenant));
         progress
@@ -208,7 +212,7 @@ impl Cell {
     fn apply(&mut self, stamp: Stamp, command: &Command) -> Vec<Event> {
         let before = self.state.clone();
         let events = self.state.apply(stamp, command.clone());
-        self.index = stamp.index;
+        self.log.push((stamp, command.clone()));
         self.leader.on_event(&self.state, &events);
         assert_eq!(events, self.model.apply(stamp, command.clone()), "{command:?}");
         assert_eq!(self.model.differences(&self.state), [""; 0], "{command:?}");

@@ -198,10 +198,9 @@ pub(crate) fn version(version: &Version) -> v1::RulesetVersion {
 }
 
 pub(crate) fn hunts(index: u64, state: &State, tenant: &str, include_superseded: bool) -> v1::ListHuntsResponse {
-    let wanted = |hunt: &HuntView| {
-        is_listed(state, tenant, &hunt.ruleset.tenant) && (include_superseded || hunt.state != HuntState::Superseded)
-    };
-    v1::ListHuntsResponse { hunts: state.hunts().filter(wanted).map(hunt).collect(), applied_index: index }
+    let hunts = state.hunts_where(|owner| is_listed(state, tenant, owner));
+    let hunts = hunts.filter(|hunt| include_superseded || hunt.state != HuntState::Superseded);
+    v1::ListHuntsResponse { hunts: hunts.map(hunt).collect(), applied_index: index }
 }
 
 /// Adds to each running hunt its retries and its tenant's share of the workers. Watches do not call this function,

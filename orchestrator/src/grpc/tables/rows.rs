@@ -339,7 +339,7 @@ fn versions(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 }
 
 fn hunts(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
-    for hunt in frozen.state.hunts().filter(|hunt| is_listed(frozen.state, frozen.tenant, &hunt.ruleset.tenant)) {
+    for hunt in frozen.state.hunts_where(|owner| is_listed(frozen.state, frozen.tenant, owner)) {
         let state = match hunt.state {
             HuntState::Running => "running",
             HuntState::CaughtUp => "caught_up",

@@ -1,1 +1,48 @@
-//! .
+//! A site: several cells, the placement of tenants on them, and the controller that moves tenants.
+//!
+//! ```text
+//! site file ──► Site ◄── routers: place new tenants, open and abort moves
+//!                ▲
+//!            Controller ──► cells: join, confirm, copy, cut over
+//!                │
+//!                └──► storage: placement.json, moves/<tenant>.json
+//! ```
+//!
+//! Each cell's Raft state decides which tenants it serves. The placement only records that, along with what
+//! administrators have requested, so it can be rebuilt from the cells. Any number of controllers may run.
+//!
+//! [`Site`] and [`Controller`] reach the outside only through [`Cells`], [`SiteStore`] and [`Clock`], and spawn no
+//! tasks, so that they also run in a deterministic simulation.
+
+mod cell;
+mod clock;
+mod connections;
+mod controller;
+mod file;
+mod grpc_cell;
+mod moves;
+mod operations;
+mod placement;
+mod progress;
+mod site;
+mod storage;
+mod survey;
+#[cfg(test)]
+mod testing;
+mod transfer;
+mod watched_file;
+
+pub use cell::{Cell, Cells, Reply};
+pub use clock::Clock;
+pub use connections::Connections;
+pub use controller::{Controller, Health, MoveHealth, Settings, Totals};
+pub use file::{CellConfig, SiteFile, TenantConfig};
+pub use placement::{CellKind, ClosedMove, JoinedCell, Limits, Move, Outcome, PlacedTenant, Placement};
+pub use progress::Stage;
+pub use site::{OpenError, Site};
+pub use storage::SiteStore;
+
+/// Locks a mutex whose data stays valid if a holder panics.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

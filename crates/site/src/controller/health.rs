@@ -1,0 +1,109 @@
+//! The state of a site, for metrics and alerts.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use tracing::{error, info, warn};
+use types::{Name, Tenant};
+
+use crate::{Outcome, Placement, Stage};
+
+/// The reason in [`Health::cells`] for a cluster that responds but is not a cell.
+pub(super) const NOT_JOINED: &str = "it has not joined the site";
+
+/// The state of a site, as one controller sees it.
+#[derive(Clone, Debug, Default)]
+pub struct Health {
+    pub is_placement_readable: bool,
+    /// Each cell of the site file, with the reason if it is unreachable or has not joined.
+    pub cells: BTreeMap<Name, Option<String>>,
+    /// The open moves.
+    pub moves: BTreeMap<Tenant, MoveHealth>,
+    /// Tenants that no cell serves although their cell responds: handed off but not activated, suspended, or lost.
+    pub unavailable: BTreeSet<Tenant>,
+    /// Tenants that are due for isolation, for which there is no spare cell.
+    pub needs_spare_cell: BTreeSet<Tenant>,
+    /// Descriptions of the conditions that need an administrator.
+    pub problems: BTreeSet<String>,
+    pub totals: Totals,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct MoveHealth {
+    pub stage: Stage,
+    pub time_in_stage: Duration,
+    /// The last attempts failed, or the copy does not pass its checks.
+    pub is_blocked: bool,
+}
+
+/// Sums over the moves that have been closed since the controller started.
+#[derive(Clone, Debug, Default)]
+pub struct Totals {
+    pub completed: u64,
+    pub aborted: u64,
+    pub objects: u64,
+    pub bytes: u64,
+    pub last_fence: Option<Duration>,
+    /// The epoch of each tenant's last move that has been seen.
+    seen: BTreeMap<Tenant, u64>,
+}
+
+/// The part of [`Health`] that one pass of the reconciler determines.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    pub(super) cells: BTreeMap<Name, Option<String>>,
+    pub(super) unavailable: BTreeSet<Tenant>,
+    pub(super) needs_spare_cell: BTreeSet<Tenant>,
+    pub(super) problems: BTreeSet<String>,
+}
+
+impl Health {
+    /// Replaces the findings, and logs what has changed.
+    pub(super) fn update(&mut self, findings: Findings) {
+        let Findings { cells, unavailable, needs_spare_cell, problems } = findings;
+        for (cell, error) in &cells {
+            match error {
+                _ if self.cells.get(cell).is_some_and(|before| before.is_some() == error.is_some()) => {}
+                Some(error) if error == NOT_JOINED => info!(%cell, "cell has not joined the site"),
+                Some(error) => warn!(%cell, error, "cell is unavailable"),
+                None => info!(%cell, "cell is available"),
+            }
+        }
+        for tenant in unavailable.difference(&self.unavailable) {
+            warn!(%tenant, "no cell serves the tenant");
+        }
+        for tenant in needs_spare_cell.difference(&self.needs_spare_cell) {
+            warn!(%tenant, "tenant is above the isolation threshold; add a spare cell to the site file, or pin it");
+        }
+        for problem in problems.difference(&self.problems) {
+            error!(problem, "site needs attention");
+        }
+        (self.cells, self.unavailable) = (cells, unavailable);
+        (self.needs_spare_cell, self.problems) = (needs_spare_cell, problems);
+    }
+}
+
+impl Totals {
+    /// Notes the closed moves that are new, and adds them to the sums if `counts` is set.
+    pub(super) fn count_closed_moves(&mut self, placement: &Placement, counts: bool) {
+        for (tenant, placed) in &placement.tenants {
+            let is_new = |epoch| self.seen.get(tenant).is_none_or(|seen| *seen < epoch);
+            let Some(closed) = placed.last_move.as_ref().filter(|last| is_new(last.request.epoch)) else { continue };
+            self.seen.insert(tenant.clone(), closed.request.epoch);
+            if !counts {
+                continue;
+            }
+            self.objects += closed.objects_copied;
+            self.bytes += closed.bytes_copied;
+            match closed.outcome {
+                Outcome::Completed { fence_ms } => {
+                    self.completed += 1;
+                    self.last_fence = fence_ms.map(Duration::from_millis).or(self.last_fence);
+                }
+                Outcome::Aborted { .. } => self.aborted += 1,
+            }
+        }
+    }
+}

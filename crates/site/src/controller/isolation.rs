@@ -1,0 +1,105 @@
+//! Opens automatic moves: of large tenants to spare cells, and of pinned tenants to their cells.
+
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use types::{Name, Tenant};
+
+use crate::{
+    CellKind, Outcome, PlacedTenant, Placement, SiteFile, cell::has_tenant, clock::millis, placement::MoveOrder,
+    survey::Survey,
+};
+
+/// Time between an aborted move of a pinned tenant and the next attempt.
+const PIN_RETRY: Duration = Duration::from_secs(10);
+
+/// Tracks how long tenants have been above the isolation threshold.
+#[derive(Debug, Default)]
+pub(super) struct Growth {
+    above_since: BTreeMap<Tenant, Duration>,
+}
+
+impl Growth {
+    /// Returns the tenants that have been above the threshold for long enough, the largest first.
+    pub(super) fn due(
+        &mut self,
+        file: &SiteFile,
+        placement: &Placement,
+        survey: &Survey,
+        now: Duration,
+    ) -> Vec<Tenant> {
+        let mut due = Vec::new();
+        for (tenant, placed) in &placement.tenants {
+            let Some(tenancy) = survey.tenancy(&placed.cell, tenant).filter(|it| has_tenant(it)) else { continue };
+            if tenancy.files <= file.isolate_above_files {
+                self.above_since.remove(tenant);
+            } else if now.saturating_sub(*self.above_since.entry(tenant.clone()).or_insert(now)) >= file.isolate_after {
+                due.push((Reverse(tenancy.files), tenant.clone()));
+            }
+        }
+        due.sort();
+        due.into_iter().map(|(_, tenant)| tenant).collect()
+    }
+}
+
+/// Opens a move for each pinned tenant that is not on its cell, which happens when its first move was aborted.
+pub(super) fn follow_pins(placement: &mut Placement, file: &SiteFile, survey: &Survey, now_ms: u64) {
+    let misplaced = placement.tenants.iter().filter_map(|(tenant, placed)| {
+        let pin = placed.pinned_to.as_ref().filter(|pin| **pin != placed.cell && survey.cells.contains_key(*pin))?;
+        may_start(placed, PIN_RETRY, now_ms).then(|| (tenant.clone(), pin.clone()))
+    });
+    for (tenant, pin) in misplaced.collect::<Vec<_>>() {
+        // This fails while the cell is dedicated to another tenant, and is tried again.
+        let _ = placement.open_move(file, &tenant, &MoveOrder::new(pin, "pin".to_owned(), now_ms));
+    }
+}
+
+/// Opens a move to a spare cell for the first of the `due` tenants that needs one, unless another move is running.
+pub(super) fn isolate(placement: &mut Placement, file: &SiteFile, survey: &Survey, due: &[Tenant], now_ms: u64) {
+    if placement.open_moves().any(|(_, open)| !open.hold && open.abort.is_none()) {
+        return;
+    }
+    let is_ready = |tenant: &&Tenant| {
+        needs_isolation(placement, file, tenant) && may_start(&placement.tenants[*tenant], file.isolate_after, now_ms)
+    };
+    if let Some((tenant, spare)) = due.iter().find(is_ready).zip(spares(placement, file, survey).into_iter().next()) {
+        let reason = format!("isolation above {} files", file.isolate_above_files);
+        // This fails only if the spare has not been recorded yet.
+        let _ = placement.open_move(file, tenant, &MoveOrder::new(spare, reason, now_ms));
+    }
+}
+
+/// Returns the `due` tenants that are left over when each spare cell has received one.
+pub(super) fn without_spare(
+    placement: &Placement,
+    file: &SiteFile,
+    survey: &Survey,
+    due: &[Tenant],
+) -> BTreeSet<Tenant> {
+    let waiting = due.iter().filter(|tenant| needs_isolation(placement, file, tenant));
+    waiting.skip(spares(placement, file, survey).len()).cloned().collect()
+}
+
+fn needs_isolation(placement: &Placement, file: &SiteFile, tenant: &Tenant) -> bool {
+    placement.tenants.get(tenant).is_some_and(|placed| {
+        placed.pinned_to.is_none()
+            && placed.open_move.is_none()
+            && placement.kind(file, &placed.cell) == CellKind::Shared
+    })
+}
+
+/// Returns the spare cells that respond, except those that a tenant is pinned to.
+fn spares(placement: &Placement, file: &SiteFile, survey: &Survey) -> Vec<Name> {
+    let is_reserved = |cell: &Name| placement.tenants.values().any(|placed| placed.pinned_to.as_ref() == Some(cell));
+    let cells = survey.members().map(|(cell, _)| cell);
+    cells.filter(|cell| placement.kind(file, cell) == CellKind::Spare && !is_reserved(cell)).cloned().collect()
+}
+
+/// Returns whether the tenant is not moving, and no move of it was aborted within `pause`.
+fn may_start(placed: &PlacedTenant, pause: Duration, now_ms: u64) -> bool {
+    let aborted = placed.last_move.as_ref().filter(|last| matches!(last.outcome, Outcome::Aborted { .. }));
+    placed.open_move.is_none() && aborted.is_none_or(|last| now_ms.abs_diff(last.closed_at_ms) >= millis(pause))
+}

@@ -1,0 +1,152 @@
+//! The site controller: follows the placement, reconciles it with the cells, and drives its moves.
+
+mod health;
+mod isolation;
+mod membership;
+mod reconcile;
+mod records;
+mod recovery;
+#[cfg(test)]
+mod tests;
+
+use std::{
+    collections::BTreeMap,
+    future::pending,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use futures::{StreamExt as _, future::join3, stream::FuturesUnordered};
+use types::Tenant;
+
+use crate::{
+    Placement, Site,
+    clock::race,
+    lock,
+    moves::{Driver, Tracker},
+};
+pub use health::{Health, MoveHealth, Totals};
+use reconcile::Reconciler;
+
+/// The intervals of a controller.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    /// Interval between reads of the placement.
+    pub poll: Duration,
+    /// Interval between reads of all cells.
+    pub survey: Duration,
+    /// Minimum pause between rounds of the dual write.
+    pub round: Duration,
+    /// How long jobs may keep running once a tenant is draining.
+    pub revoke_after: Duration,
+    /// How long a move's controller may be silent before another takes over.
+    pub takeover_after: Duration,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            poll: Duration::from_millis(250),
+            survey: Duration::from_secs(1),
+            round: Duration::from_millis(200),
+            revoke_after: Duration::from_secs(30),
+            takeover_after: Duration::from_secs(3),
+        }
+    }
+}
+
+/// Joins cells to a site, keeps its placement true, and moves its tenants.
+///
+/// A controller stores nothing that it needs after a restart, and any number of them may run.
+pub struct Controller {
+    pub(crate) site: Site,
+    pub(crate) id: String,
+    pub(crate) settings: Settings,
+    /// The last placement that was read. Moves continue with it while storage is down.
+    placement: Mutex<Option<Arc<Placement>>>,
+    moves: Mutex<BTreeMap<Tenant, Arc<Tracker>>>,
+    health: Mutex<Health>,
+}
+
+impl Controller {
+    /// Creates a controller. `id` must differ from those of the site's other controllers.
+    pub fn new(site: Site, id: String, settings: Settings) -> Self {
+        Self { site, id, settings, placement: Mutex::default(), moves: Mutex::default(), health: Mutex::default() }
+    }
+
+    /// Runs the controller. The future never completes, and may be dropped at any time.
+    pub async fn run(&self) {
+        join3(Box::pin(self.follow_placement()), Box::pin(self.reconcile()), Box::pin(self.drive_moves())).await;
+    }
+
+    /// Returns the state of the site, as this controller last saw it.
+    pub fn health(&self) -> Health {
+        let moves = lock(&self.moves).iter().map(|(tenant, tracker)| (tenant.clone(), tracker.health())).collect();
+        Health { moves, ..lock(&self.health).clone() }
+    }
+
+    pub(crate) fn placement(&self) -> Option<Arc<Placement>> {
+        lock(&self.placement).clone()
+    }
+
+    pub(crate) fn set_placement(&self, placement: Placement) {
+        let placement = Arc::new(placement);
+        let previous = lock(&self.placement).replace(Arc::clone(&placement));
+        let mut health = lock(&self.health);
+        health.is_placement_readable = true;
+        health.totals.count_closed_moves(&placement, previous.is_some());
+    }
+
+    async fn follow_placement(&self) {
+        loop {
+            match self.site.placement().await {
+                Ok(Some(placement)) => self.set_placement(placement),
+                // The reconciler reports the cause.
+                Ok(None) | Err(_) => lock(&self.health).is_placement_readable = false,
+            }
+            self.site.clock.sleep(self.settings.poll).await;
+        }
+    }
+
+    async fn reconcile(&self) {
+        let mut reconciler = Reconciler::new(self.site.clone(), self.id.clone());
+        loop {
+            let (findings, has_acted) = reconciler.pass().await;
+            lock(&self.health).update(findings);
+            let is_starting = self.placement().is_none();
+            self.site
+                .clock
+                .sleep(if has_acted || is_starting { self.settings.poll } else { self.settings.survey })
+                .await;
+        }
+    }
+
+    /// Runs a driver for each open move.
+    async fn drive_moves(&self) {
+        let mut drivers = FuturesUnordered::new();
+        loop {
+            for (tenant, epoch, tracker) in self.track_new_moves() {
+                drivers.push(async move {
+                    Driver { controller: self, tenant: &tenant, epoch, tracker: &tracker }.run().await;
+                    lock(&self.moves).remove(&tenant);
+                });
+            }
+            let finished =
+                async { if drivers.is_empty() { pending().await } else { drivers.next().await.unwrap_or(()) } };
+            race(finished, self.site.clock.sleep(self.settings.poll / 2)).await;
+        }
+    }
+
+    /// Starts tracking the open moves that have no driver, and returns them with their epochs.
+    fn track_new_moves(&self) -> Vec<(Tenant, u64, Arc<Tracker>)> {
+        let (placement, mut moves, mut new) = (self.placement(), lock(&self.moves), Vec::new());
+        for (tenant, open) in placement.iter().flat_map(|placement| placement.open_moves()) {
+            if !moves.contains_key(tenant) {
+                let tracker = Arc::new(Tracker::new(self.site.clone(), tenant.clone()));
+                moves.insert(tenant.clone(), Arc::clone(&tracker));
+                new.push((tenant.clone(), open.epoch, tracker));
+            }
+        }
+        new
+    }
+}

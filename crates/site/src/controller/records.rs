@@ -1,0 +1,102 @@
+//! Brings the placement in line with what the cells report.
+
+use std::collections::BTreeSet;
+
+use protocol::v1::{self, TenancyPhase};
+use types::{Name, Tenant};
+
+use crate::{
+    JoinedCell, Limits, Move, PlacedTenant, Placement,
+    cell::{has_tenant, is_staging},
+    survey::Survey,
+};
+
+/// A survey, with what is needed to judge how far it can be trusted.
+pub(super) struct Evidence<'a> {
+    /// The placement as it was before the survey began.
+    pub(super) placement: &'a Placement,
+    pub(super) survey: &'a Survey,
+    pub(super) previous: &'a Survey,
+}
+
+impl Evidence<'_> {
+    /// Returns whether 2 surveys agree on a tenant. A single one can miss a moving tenant, or see it twice.
+    pub(super) fn is_stable(&self, tenant: &Tenant) -> bool {
+        let summary = |survey: &Survey| {
+            let tenancies = survey.tenancies(tenant).into_iter();
+            tenancies
+                .map(|(cell, it)| (cell.clone(), it.phase, it.epoch, it.move_epoch, it.suspended))
+                .collect::<Vec<_>>()
+        };
+        self.survey.failures.keys().eq(self.previous.failures.keys()) && summary(self.survey) == summary(self.previous)
+    }
+
+    /// Returns whether every cell has responded.
+    pub(super) fn is_complete(&self) -> bool {
+        self.survey.failures.is_empty()
+    }
+
+    /// Returns the cells that serve a tenant.
+    pub(super) fn servers(&self, tenant: &Tenant) -> Vec<(&Name, &v1::Tenancy)> {
+        self.survey.tenancies(tenant).into_iter().filter(|(_, it)| has_tenant(it) && !it.suspended).collect()
+    }
+
+    /// Returns the tenants that the placement or any cell of the site knows.
+    pub(super) fn tenants(&self) -> BTreeSet<&Tenant> {
+        let reported = self.survey.members().flat_map(|(_, report)| report.tenancies.keys());
+        reported.chain(self.placement.tenants.keys()).collect()
+    }
+}
+
+/// Records the cells that have joined, their tenants, and moves that the placement does not know.
+pub(super) fn record(placement: &mut Placement, evidence: &Evidence<'_>, now_ms: u64) {
+    for (cell, report) in evidence.survey.members() {
+        placement.cells.insert(cell.clone(), JoinedCell { storage: report.storage.clone() });
+    }
+    for tenant in evidence.tenants() {
+        // The survey may be older than a change to this tenant.
+        if placement.tenants.get(tenant) != evidence.placement.tenants.get(tenant) {
+            continue;
+        }
+        let tenancies = evidence.survey.tenancies(tenant);
+        let Some(mut placed) = placement.tenants.get(tenant).cloned().or_else(|| adopt(&tenancies)) else { continue };
+        let epochs = tenancies.iter().flat_map(|(_, it)| [it.epoch, it.move_epoch, it.aborted_through]);
+        placed.last_epoch = epochs.fold(placed.last_epoch, u64::max);
+        if placed.open_move.is_none() {
+            if let [(cell, tenancy)] = evidence.servers(tenant)[..]
+                && (tenancy.epoch > placed.epoch || (evidence.is_complete() && evidence.is_stable(tenant)))
+            {
+                (placed.cell, placed.epoch) = (cell.clone(), tenancy.epoch);
+            }
+            placed.open_move = tenancies.iter().find_map(|(cell, tenancy)| unrecorded_move(cell, tenancy, now_ms));
+        }
+        placement.tenants.insert(tenant.clone(), placed);
+    }
+}
+
+/// Places a tenant on the cell that gained it last.
+fn adopt(tenancies: &[(&Name, &v1::Tenancy)]) -> Option<PlacedTenant> {
+    let owners = tenancies.iter().filter_map(|(cell, tenancy)| match tenancy.phase() {
+        _ if has_tenant(tenancy) => Some((tenancy.epoch, true, (*cell).clone())),
+        TenancyPhase::Moved => Some((tenancy.epoch, false, tenancy.peer.parse().ok()?)),
+        _ => None,
+    });
+    owners.max().map(|(epoch, _, cell)| PlacedTenant::new(cell, epoch))
+}
+
+/// Returns a request to end a move that a cell takes part in. It completes if it has committed. Otherwise it is
+/// aborted, because its hold and limits are unknown.
+fn unrecorded_move(cell: &Name, tenancy: &v1::Tenancy, now_ms: u64) -> Option<Move> {
+    let peer: Name = tenancy.peer.parse().ok().filter(|_| tenancy.move_epoch != 0 && !tenancy.suspended)?;
+    let (from, to) = if is_staging(tenancy) { (peer, cell.clone()) } else { (cell.clone(), peer) };
+    Some(Move {
+        from,
+        to,
+        epoch: tenancy.move_epoch,
+        hold: false,
+        limits: Limits::default(),
+        requested_by: "recovery".to_owned(),
+        opened_at_ms: now_ms,
+        abort: Some("the placement had no record of this move".to_owned()),
+    })
+}

@@ -1,0 +1,125 @@
+//! Decides what cells must be told about a tenant outside of moves: claims, allowed prefixes, and the fate of the
+//! tenants of a restored cell.
+
+use std::collections::BTreeSet;
+
+use protocol::v1::{self, TenancyPhase};
+use scheduling::location;
+use types::{Name, Tenant};
+
+use super::{health::Findings, records::Evidence};
+use crate::{
+    SiteFile,
+    cell::{has_tenant, is_staging},
+    placement::FIRST_EPOCH,
+};
+
+/// A request to one cell about one tenant.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Correction {
+    Claim,
+    Restrict(v1::AllowedPrefixes),
+    Confirm { epoch: u64 },
+    Relinquish { epoch: u64, to: Name },
+    Discard { epoch: u64 },
+}
+
+/// Returns the corrections for a tenant, each with its cell, and adds what needs attention to `findings`.
+pub(super) fn corrections(
+    file: &SiteFile,
+    evidence: &Evidence<'_>,
+    tenant: &Tenant,
+    findings: &mut Findings,
+) -> Vec<(Name, Correction)> {
+    let (tenancies, servers) = (evidence.survey.tenancies(tenant), evidence.servers(tenant));
+    let mut corrections = Vec::new();
+    if let Some(placed) = evidence.placement.tenants.get(tenant) {
+        let is_reachable = evidence.survey.members().any(|(cell, _)| *cell == placed.cell);
+        let is_unknown = tenancies.iter().all(|(_, tenancy)| tenancy.phase() == TenancyPhase::Unspecified);
+        if !file.cells.contains_key(&placed.cell) {
+            let cell = &placed.cell;
+            findings
+                .problems
+                .insert(format!("tenant {tenant} is on cell {cell}; add that cell to the site file again"));
+        } else if is_reachable && is_unknown && placed.epoch == FIRST_EPOCH {
+            corrections.push((placed.cell.clone(), Correction::Claim));
+        } else if is_reachable && servers.is_empty() && evidence.is_stable(tenant) {
+            findings.unavailable.insert(tenant.clone());
+        }
+    }
+    if let Some(wanted) = file.allowed_prefixes(tenant) {
+        let outdated = servers.iter().filter(|(_, tenancy)| {
+            tenancy.phase() != TenancyPhase::Frozen
+                && tenancy.allowed_prefixes.as_ref().map(urls) != Some(urls(&wanted))
+        });
+        corrections.extend(outdated.map(|(cell, _)| ((*cell).clone(), Correction::Restrict(wanted.clone()))));
+    }
+    if !evidence.is_stable(tenant) {
+        return corrections;
+    }
+    if let [(first, _), (second, _), ..] = servers[..] {
+        findings.problems.insert(format!("cells {first} and {second} both serve a tenant named {tenant}"));
+    }
+    for (cell, tenancy) in tenancies.iter().filter(|(_, tenancy)| tenancy.suspended) {
+        match resolve_suspension(evidence, tenant, cell, tenancy) {
+            Ok(correction) => corrections.push(correction),
+            Err(reason) => {
+                findings.problems.insert(format!("tenant {tenant} is suspended in cell {cell}: {reason}"));
+            }
+        }
+    }
+    corrections
+}
+
+fn urls(prefixes: &v1::AllowedPrefixes) -> BTreeSet<String> {
+    prefixes.urls.iter().map(|url| location::normalize(url)).collect()
+}
+
+/// Returns the next step for a tenancy that was restored from a backup, or the reason that it must stay suspended.
+fn resolve_suspension(
+    evidence: &Evidence<'_>,
+    tenant: &Tenant,
+    cell: &Name,
+    restored: &v1::Tenancy,
+) -> Result<(Name, Correction), String> {
+    let confirm = (cell.clone(), Correction::Confirm { epoch: restored.epoch });
+    let copy_epoch = match restored.phase() {
+        TenancyPhase::Prepared => restored.move_epoch,
+        _ if has_tenant(restored) => restored.epoch,
+        // Confirming this makes the cell serve nothing.
+        _ => return Ok(confirm),
+    };
+    let mut others = evidence.survey.tenancies(tenant);
+    others.retain(|(other, _)| *other != cell);
+    let owners = others.iter().filter_map(|(other, tenancy)| Some((owned_since(evidence, tenancy)?, *other)));
+    if let Some((epoch, to)) = owners.max().filter(|(epoch, _)| *epoch > copy_epoch) {
+        return Ok((cell.clone(), Correction::Relinquish { epoch, to: to.clone() }));
+    }
+
+    let placed = evidence.placement.tenants.get(tenant);
+    let is_expected = placed.is_some_and(|it| (&it.cell, it.epoch) == (cell, copy_epoch) && it.open_move.is_none());
+    if let Some(silent) = evidence.survey.failures.keys().next().filter(|_| !is_expected) {
+        return Err(format!("cell {silent} may have a newer copy, and does not respond"));
+    }
+    if !has_tenant(restored) {
+        return Ok(confirm);
+    }
+    if let Some((rival, _)) = others.iter().find(|(_, it)| has_tenant(it) && (!it.suspended || it.epoch == copy_epoch))
+    {
+        return Err(format!("cell {rival} also has it; restore one of them from a different backup"));
+    }
+    // The lost cell may have handed the tenant off after its backup. Activating and discarding exclude each other.
+    Ok(match others.iter().find(|(_, it)| is_staging(it) && it.peer == cell.as_str()) {
+        Some((target, staged)) => ((*target).clone(), Correction::Discard { epoch: staged.move_epoch }),
+        None => confirm,
+    })
+}
+
+/// Returns the epoch at which a cell gained the tenant, if it has it or has been handed it.
+fn owned_since(evidence: &Evidence<'_>, tenancy: &v1::Tenancy) -> Option<u64> {
+    if has_tenant(tenancy) {
+        return Some(tenancy.epoch);
+    }
+    let source = evidence.survey.tenancy(&tenancy.peer.parse().ok()?, &tenancy.tenant.parse().ok()?)?;
+    (tenancy.phase() == TenancyPhase::Prepared && source.epoch == tenancy.move_epoch).then_some(tenancy.move_epoch)
+}

@@ -1,0 +1,166 @@
+//! Calls a cell's `Tenancies` service over gRPC.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{TryStreamExt as _, stream};
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    client::{Error, LeaderClient},
+    v1::{self, state_part::Part, tenancies_client::TenanciesClient},
+};
+use tonic::{Code, Status, transport::Channel};
+
+use crate::{Cell, Reply};
+
+/// Time limit of a call that commits at most one log entry. The leader may first ask each member for its format.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
+/// Time limit of a call that reads or writes objects, or the tenant's whole state.
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);
+
+type Client = TenanciesClient<Channel>;
+
+pub(crate) struct GrpcCell(pub(crate) Arc<LeaderClient>);
+
+impl GrpcCell {
+    fn call<'a, Request, T, Fut>(
+        &'a self,
+        limit: Duration,
+        request: Request,
+        method: impl Fn(Client, Request) -> Fut + Send + Sync + 'a,
+    ) -> Reply<'a, T>
+    where
+        Request: Clone + Send + Sync + 'a,
+        T: Send + 'a,
+        Fut: Future<Output = Result<T, Status>> + Send + 'a,
+    {
+        let attempt = move |channel| {
+            let client = Client::new(channel)
+                .max_decoding_message_size(MAX_MESSAGE_BYTES)
+                .max_encoding_message_size(MAX_MESSAGE_BYTES);
+            let response = method(client, request.clone());
+            async move {
+                match response.await {
+                    // `LeaderClient` would retry these, but the caller must see them to decide again or report them.
+                    Err(status) if status.code() == Code::Aborted || is_storage_failure(&status) => Ok(Err(status)),
+                    result => result.map(Ok),
+                }
+            }
+        };
+        Box::pin(async move { self.0.call(limit, attempt).await.map_err(to_status)? })
+    }
+}
+
+fn is_storage_failure(status: &Status) -> bool {
+    status.metadata().contains_key(protocol::FAILING_METADATA)
+}
+
+fn to_status(error: Error) -> Status {
+    match &error {
+        Error::Rejected(status) if status.code() == Code::Unimplemented => {
+            Status::unimplemented("it runs a release without cells; upgrade every member")
+        }
+        Error::Rejected(status) => (**status).clone(),
+        // The duration is left out, so that a lasting failure is logged only once.
+        Error::NoLeader { addresses, source, .. } => {
+            Status::unavailable(format!("no leader responded at {addresses}: {}", source.message()))
+        }
+        Error::Address { .. } | Error::Busy { .. } | Error::Failing { .. } => Status::unavailable(error.to_string()),
+    }
+}
+
+impl Cell for GrpcCell {
+    fn join_site(&self, request: v1::JoinSiteRequest) -> Reply<'_, ()> {
+        self.call(
+            COMMAND_TIMEOUT,
+            request,
+            |mut client, request| async move { client.join_site(request).await.map(drop) },
+        )
+    }
+
+    fn list_tenancies(&self, request: v1::ListTenanciesRequest) -> Reply<'_, v1::ListTenanciesResponse> {
+        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
+            Ok(client.list_tenancies(request).await?.into_inner())
+        })
+    }
+
+    fn claim_tenant(&self, request: v1::ClaimTenantRequest) -> Reply<'_, ()> {
+        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
+            client.claim_tenant(request).await.map(drop)
+        })
+    }
+
+    fn set_allowed_prefixes(&self, request: v1::SetAllowedPrefixesRequest) -> Reply<'_, ()> {
+        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
+            client.set_allowed_prefixes(request).await.map(drop)
+        })
+    }
+
+    fn advance(&self, request: v1::AdvanceRequest) -> Reply<'_, v1::Tenancy> {
+        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
+            Ok(client.advance(request).await?.into_inner().tenancy.unwrap_or_default())
+        })
+    }
+
+    fn export_state(&self, request: v1::ExportStateRequest) -> Reply<'_, (v1::StateManifest, Vec<Vec<u8>>)> {
+        self.call(TRANSFER_TIMEOUT, request, |mut client, request| async move {
+            let mut parts = client.export_state(request).await?.into_inner();
+            let (mut manifest, mut chunks) = (None, Vec::new());
+            while let Some(message) = parts.message().await? {
+                match message.part {
+                    Some(Part::Manifest(received)) => manifest = Some(received),
+                    Some(Part::Chunk(chunk)) => chunks.push(chunk),
+                    None => {}
+                }
+            }
+            Ok((manifest.ok_or_else(|| Status::internal("the export has no manifest"))?, chunks))
+        })
+    }
+
+    fn import_state(&self, request: v1::ImportStateRequest) -> Reply<'_, v1::ImportStateResponse> {
+        self.call(COMMAND_TIMEOUT, request, |mut client, request| async move {
+            Ok(client.import_state(request).await?.into_inner())
+        })
+    }
+
+    fn stat_objects(&self, request: v1::StatObjectsRequest) -> Reply<'_, Vec<v1::ObjectStat>> {
+        self.call(TRANSFER_TIMEOUT, request, |mut client, request| async move {
+            Ok(client.stat_objects(request).await?.into_inner().objects)
+        })
+    }
+
+    fn list_unnamed_objects(&self, id: v1::MoveId) -> Reply<'_, Vec<v1::ObjectStat>> {
+        self.call(TRANSFER_TIMEOUT, v1::ListUnnamedObjectsRequest { id: Some(id) }, |mut client, request| async move {
+            client.list_unnamed_objects(request).await?.into_inner().map_ok(|page| page.objects).try_concat().await
+        })
+    }
+
+    fn read_objects(&self, request: v1::ReadObjectsRequest) -> Reply<'_, Vec<v1::ObjectPart>> {
+        self.call(TRANSFER_TIMEOUT, request, |mut client, request| async move {
+            client.read_objects(request).await?.into_inner().try_collect().await
+        })
+    }
+
+    fn write_objects(&self, id: v1::MoveId, overwrite: bool, parts: Vec<v1::ObjectPart>) -> Reply<'_, ()> {
+        // Each attempt copies one part at a time, so a large object is in memory only once.
+        self.call(TRANSFER_TIMEOUT, (id, Arc::new(parts)), move |mut client, (id, parts)| async move {
+            let messages = (0..parts.len()).map(move |index| v1::WriteObjectsRequest {
+                id: (index == 0).then(|| id.clone()),
+                overwrite,
+                part: Some(parts[index].clone()),
+            });
+            client.write_objects(stream::iter(messages)).await.map(drop)
+        })
+    }
+
+    fn merge_prefilter_misses(&self, misses: v1::PrefilterMisses) -> Reply<'_, v1::PrefilterMisses> {
+        self.call(TRANSFER_TIMEOUT, misses, |mut client, misses| async move {
+            Ok(client.merge_prefilter_misses(misses).await?.into_inner())
+        })
+    }
+
+    fn verify_import(&self, request: v1::VerifyImportRequest) -> Reply<'_, v1::VerifyImportResponse> {
+        self.call(TRANSFER_TIMEOUT, request, |mut client, request| async move {
+            Ok(client.verify_import(request).await?.into_inner())
+        })
+    }
+}

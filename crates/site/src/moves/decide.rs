@@ -1,0 +1,149 @@
+//! Chooses the next step of a move from the tenancies of its two cells.
+//!
+//! The tenancies may be out of date, and are not read at the same instant. That is safe because cells check each step
+//! against their own state, and the 2 steps that depend on the other cell rest on facts that never change again: the
+//! target activates only after the source's handoff, and discards only after the source has ruled that out.
+
+use protocol::v1::{self, TenancyPhase};
+
+use crate::{
+    Move,
+    cell::{has_tenant, is_staging},
+};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Action {
+    BeginImport,
+    BeginExport,
+    /// Continues with copying, verifying, draining and freezing.
+    Transfer,
+    HandOff {
+        digest: Vec<u8>,
+    },
+    Activate {
+        digest: Vec<u8>,
+        lease_floor: u64,
+    },
+    /// Aborts this attempt or an earlier one at the source.
+    Abort {
+        epoch: u64,
+    },
+    /// Drops the copy of this attempt or an earlier one at the target.
+    Discard {
+        epoch: u64,
+    },
+    CloseCompleted,
+    CloseAborted {
+        reason: String,
+    },
+    Blocked {
+        reason: String,
+    },
+}
+
+/// A cell's tenancy, or the reason that it could not be read.
+pub(super) type Reading = Result<v1::Tenancy, String>;
+
+pub(super) fn decide(open: &Move, source: &Reading, target: &Reading) -> Action {
+    let Move { from, to, epoch, .. } = open;
+    if target.as_ref().is_ok_and(|target| target.epoch == *epoch) {
+        return Action::CloseCompleted;
+    }
+    let source = match source {
+        Ok(source) => source,
+        Err(error) => return blocked(format!("cell {from} is unavailable: {error}")),
+    };
+    if source.epoch == *epoch && source.peer == to.as_str() {
+        return after_handoff(open, source, target);
+    }
+    let staged = target.as_ref().ok().filter(|target| is_copy_of(open, target));
+    if source.epoch >= *epoch || source.aborted_through >= *epoch || source.move_epoch > *epoch {
+        let timed_out = || format!("cell {from} gave up, because the cut-over stalled or another attempt replaced it");
+        // A target that cannot be reached is cleaned up when it returns.
+        return match staged {
+            Some(_) if source.epoch == *epoch && source.phase() != TenancyPhase::Moved => {
+                blocked(format!("cell {from} does not show whether it handed the tenant to cell {to}"))
+            }
+            Some(_) => Action::Discard { epoch: *epoch },
+            None => Action::CloseAborted { reason: open.abort.clone().unwrap_or_else(timed_out) },
+        };
+    }
+    if !has_tenant(source) {
+        return without_tenant(open, source, staged);
+    }
+    if (1..*epoch).contains(&source.move_epoch) {
+        return Action::Abort { epoch: source.move_epoch };
+    }
+    let has_other_target = source.move_epoch == *epoch && source.peer != to.as_str();
+    let is_refused = target.as_ref().is_ok_and(|target| {
+        target.aborted_through >= *epoch
+            || target.epoch > *epoch
+            || (target.move_epoch >= *epoch && !is_copy_of(open, target))
+    });
+    if open.abort.is_some() || has_other_target || is_refused {
+        return Action::Abort { epoch: *epoch };
+    }
+    match target {
+        Ok(target) => before_handoff(open, source, target),
+        Err(error) => blocked(format!("cell {to} is unavailable: {error}")),
+    }
+}
+
+fn before_handoff(open: &Move, source: &v1::Tenancy, target: &v1::Tenancy) -> Action {
+    let Move { from, to, epoch, .. } = open;
+    if source.suspended || target.suspended {
+        let cell = if source.suspended { from } else { to };
+        return blocked(format!("cell {cell} was restored, and its tenants are not confirmed yet"));
+    }
+    if has_tenant(target) {
+        return blocked(format!("cell {to} already serves a tenant with this name"));
+    }
+    if is_staging(target) && target.move_epoch < *epoch {
+        let earlier = target.move_epoch;
+        let may_commit = target.peer == from.as_str() && source.epoch.max(source.aborted_through) < earlier;
+        return if may_commit { Action::Abort { epoch: earlier } } else { Action::Discard { epoch: earlier } };
+    }
+    match (source.phase(), target.phase()) {
+        (_, TenancyPhase::Unspecified | TenancyPhase::Moved) => Action::BeginImport,
+        (TenancyPhase::Serving, _) => Action::BeginExport,
+        (TenancyPhase::Frozen, TenancyPhase::Prepared) => Action::HandOff { digest: target.digest.clone() },
+        _ => Action::Transfer,
+    }
+}
+
+/// Past the commit point a move only goes forward, even if an abort was requested.
+fn after_handoff(open: &Move, source: &v1::Tenancy, target: &Reading) -> Action {
+    let Move { from, to, epoch, .. } = open;
+    match target {
+        Err(error) => blocked(format!("the tenant was handed to cell {to}, which is unavailable: {error}")),
+        Ok(target) if target.epoch > *epoch => Action::CloseCompleted,
+        Ok(target) if target.suspended => blocked(format!("cell {to} was restored, and is not confirmed yet")),
+        Ok(target) if is_copy_of(open, target) && target.phase() == TenancyPhase::Prepared => {
+            Action::Activate { digest: target.digest.clone(), lease_floor: source.lease_floor }
+        }
+        Ok(_) => blocked(format!(
+            "the tenant was handed to cell {to}, which has lost it; restore {to} from a backup taken after the move, \
+             or {from} from one taken before"
+        )),
+    }
+}
+
+/// Handles a source that has not claimed the tenant yet, has lost it, or gave it away earlier.
+fn without_tenant(open: &Move, source: &v1::Tenancy, staged: Option<&v1::Tenancy>) -> Action {
+    let reason = format!("cell {} does not have the tenant", open.from);
+    match staged {
+        // This may be the only copy, so it is not discarded.
+        Some(target) if target.phase() == TenancyPhase::Prepared => blocked(reason),
+        Some(_) => Action::Abort { epoch: open.epoch },
+        None if source.phase() == TenancyPhase::Unspecified && open.abort.is_none() => blocked(reason),
+        None => Action::CloseAborted { reason: open.abort.clone().unwrap_or(reason) },
+    }
+}
+
+fn is_copy_of(open: &Move, target: &v1::Tenancy) -> bool {
+    is_staging(target) && target.move_epoch == open.epoch && target.peer == open.from.as_str()
+}
+
+fn blocked(reason: String) -> Action {
+    Action::Blocked { reason }
+}

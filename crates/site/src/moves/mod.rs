@@ -1,0 +1,182 @@
+//! Drives one move from its opening to its outcome.
+//!
+//! Each attempt reads both cells, lets [`decide`] choose an action, and performs it. After a failure it starts over.
+
+mod cut_over;
+mod decide;
+mod election;
+#[cfg(test)]
+mod tests;
+mod tracker;
+
+use std::time::Duration;
+
+use futures::future::join;
+use protocol::v1::MoveStep;
+use tonic::Status;
+use tracing::{debug, info};
+use types::{Name, Tenant};
+
+use crate::{
+    ClosedMove, Controller, Move, Outcome, Stage,
+    clock::{millis, race, within},
+    survey::CellReport,
+    transfer::{Link, Transfer},
+};
+use decide::{Action, Reading, decide};
+pub(crate) use tracker::Tracker;
+
+const MIN_BACKOFF: Duration = Duration::from_millis(50);
+/// Half of the time that a source stays frozen.
+const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// Time limit for reading a tenancy, so that a hung target does not prevent an abort.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum difference between the cells' clocks. Retries, retention and listings depend on stored times.
+const MAX_CLOCK_SKEW_MS: u128 = 5 * 60 * 1000;
+
+/// One controller's work on one move.
+pub(crate) struct Driver<'a> {
+    pub(crate) controller: &'a Controller,
+    pub(crate) tenant: &'a Tenant,
+    pub(crate) epoch: u64,
+    pub(crate) tracker: &'a Tracker,
+}
+
+/// The state of a move's two cells.
+struct Observation {
+    source: Reading,
+    target: Reading,
+    /// The reason that the tenant cannot move between these cells.
+    incompatibility: Option<String>,
+}
+
+impl Driver<'_> {
+    /// Returns when the move is closed.
+    pub(crate) async fn run(&self) {
+        while self.stand_by().await {
+            race(Box::pin(self.drive()), self.report_until_replaced()).await;
+        }
+    }
+
+    /// Returns the move as the placement last showed it, or `None` once it is closed.
+    fn request(&self) -> Option<Move> {
+        let placement = self.controller.placement()?;
+        placement.tenants.get(self.tenant)?.open_move.clone().filter(|open| open.epoch == self.epoch)
+    }
+
+    async fn drive(&self) {
+        let clock = &self.controller.site.clock;
+        let (mut transfer, mut backoff) = (None, MIN_BACKOFF);
+        while let Some(open) = self.request() {
+            match self.attempt(&open, &mut transfer).await {
+                Ok(()) => {
+                    self.tracker.set_error(None);
+                    backoff = MIN_BACKOFF;
+                }
+                Err(status) => {
+                    debug!(tenant = %self.tenant, error = status.message(), "move step failed");
+                    if backoff > 2 * MIN_BACKOFF && self.tracker.progress().error.is_none() {
+                        // The attempt made progress before it failed.
+                        backoff = MIN_BACKOFF;
+                    }
+                    // A single failure is usually a race with a cell or with another controller.
+                    if backoff > MIN_BACKOFF {
+                        self.tracker.set_error(Some(status.message().to_owned()));
+                    }
+                    clock.sleep(backoff).await;
+                    backoff = MAX_BACKOFF.min(backoff * 2);
+                }
+            }
+        }
+    }
+
+    async fn attempt(&self, open: &Move, transfer: &mut Option<Transfer>) -> Result<(), Status> {
+        let Observation { source, target, incompatibility } = self.observe(open).await;
+        let link = || Link::new(&self.controller.site, self.tenant, open);
+        match decide(open, &source, &target) {
+            Action::Blocked { reason } => Err(Status::unavailable(reason)),
+            Action::BeginImport if self.controller.placement().is_some_and(|it| it.must_wait(self.tenant, open)) => {
+                self.controller.site.clock.sleep(self.controller.settings.poll).await;
+                Ok(())
+            }
+            Action::BeginImport | Action::Transfer if incompatibility.is_some() => {
+                Err(Status::failed_precondition(incompatibility.unwrap_or_default()))
+            }
+            Action::BeginImport => link()?.step(MoveStep::BeginImport).await.map(drop),
+            Action::BeginExport => link()?.step(MoveStep::BeginExport).await.map(drop),
+            Action::Transfer => {
+                let phase = source.map_err(Status::unavailable)?.phase();
+                Box::pin(self.transfer(&link()?, open, phase, transfer)).await
+            }
+            Action::HandOff { digest } => {
+                self.tracker.set_stage(Stage::CuttingOver);
+                link()?.hand_off(digest).await
+            }
+            Action::Activate { digest, lease_floor } => {
+                self.tracker.set_stage(Stage::CuttingOver);
+                link()?.activate(digest, lease_floor).await
+            }
+            Action::Abort { epoch } => self.undo(&link()?, MoveStep::Abort, epoch).await,
+            Action::Discard { epoch } => self.undo(&link()?, MoveStep::Discard, epoch).await,
+            Action::CloseCompleted => {
+                self.close(open, Outcome::Completed { fence_ms: self.tracker.end_fence().map(millis) }).await
+            }
+            Action::CloseAborted { reason } => self.close(open, Outcome::Aborted { reason }).await,
+        }
+    }
+
+    async fn undo(&self, link: &Link, step: MoveStep, epoch: u64) -> Result<(), Status> {
+        if epoch == self.epoch {
+            self.tracker.set_stage(Stage::Aborting);
+        }
+        link.step_at(step, epoch).await.map(drop)
+    }
+
+    async fn close(&self, open: &Move, outcome: Outcome) -> Result<(), Status> {
+        let (site, progress) = (&self.controller.site, self.tracker.progress());
+        let closed = ClosedMove {
+            request: open.clone(),
+            outcome,
+            closed_at_ms: site.clock.now_ms(),
+            objects_copied: progress.objects_copied,
+            objects_total: progress.objects_total,
+            bytes_copied: progress.bytes_copied,
+        };
+        let placement = site.update(|placement| {
+            placement.close_move(self.tenant, &closed);
+            Ok(())
+        });
+        self.controller.set_placement(placement.await?);
+        let Move { from, to, epoch, .. } = open;
+        info!(tenant = %self.tenant, epoch, %from, %to, outcome = ?closed.outcome, "move closed");
+        Ok(())
+    }
+
+    async fn observe(&self, open: &Move) -> Observation {
+        let (source, target) = join(self.read(&open.from), self.read(&open.to)).await;
+        let reports = source.as_ref().ok().zip(target.as_ref().ok());
+        let incompatibility = reports.and_then(|(source, target)| incompatibility(open, source, target));
+        let tenancy = |mut report: CellReport| report.tenancies.remove(self.tenant).unwrap_or_default();
+        Observation { source: source.map(tenancy), target: target.map(tenancy), incompatibility }
+    }
+
+    async fn read(&self, cell: &Name) -> Result<CellReport, String> {
+        let (site, placement) = (&self.controller.site, self.controller.placement());
+        let site_id = placement.as_ref().map(|placement| placement.site_id.as_str());
+        match within(&*site.clock, READ_TIMEOUT, site.read_cell(cell, site_id, Some(self.tenant))).await {
+            Ok(report) if report.site_id.is_empty() => Err("it has not joined the site".to_owned()),
+            result => result.map_err(|status| status.message().to_owned()),
+        }
+    }
+}
+
+fn incompatibility(open: &Move, source: &CellReport, target: &CellReport) -> Option<String> {
+    let Move { from, to, .. } = open;
+    if target.format < source.format {
+        Some(format!("cell {to} runs an older release than cell {from}; upgrade all its members"))
+    } else if source.clock_offset_ms.abs_diff(target.clock_offset_ms) > MAX_CLOCK_SKEW_MS {
+        Some(format!("the clocks of cells {from} and {to} differ by more than 5 minutes; synchronize them"))
+    } else {
+        None
+    }
+}

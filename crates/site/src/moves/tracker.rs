@@ -1,0 +1,90 @@
+//! The progress of one move in this controller's memory.
+
+use std::{sync::Mutex, time::Duration};
+
+use tracing::warn;
+use types::Tenant;
+
+use crate::{MoveHealth, Site, Stage, lock, progress::Progress, transfer::BackfillProgress};
+
+/// Follows a move, whether this controller drives it or stands by.
+pub(crate) struct Tracker {
+    site: Site,
+    tenant: Tenant,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    progress: Progress,
+    stage_since: Duration,
+    /// The bytes that earlier controllers copied.
+    inherited_bytes: u64,
+    fence_since: Option<Duration>,
+    fence: Option<Duration>,
+}
+
+impl Tracker {
+    pub(crate) fn new(site: Site, tenant: Tenant) -> Self {
+        let state = Mutex::new(State { stage_since: site.clock.elapsed(), ..State::default() });
+        Self { site, tenant, state }
+    }
+
+    pub(super) fn progress(&self) -> Progress {
+        lock(&self.state).progress.clone()
+    }
+
+    pub(crate) fn health(&self) -> MoveHealth {
+        let state = lock(&self.state);
+        MoveHealth {
+            stage: state.progress.stage,
+            time_in_stage: self.site.clock.elapsed().saturating_sub(state.stage_since),
+            is_blocked: state.progress.error.is_some(),
+        }
+    }
+
+    /// Copies another controller's report.
+    pub(super) fn follow(&self, progress: Progress) {
+        self.set_stage(progress.stage);
+        let mut state = lock(&self.state);
+        state.inherited_bytes = progress.bytes_copied;
+        state.progress = progress;
+    }
+
+    pub(super) fn set_stage(&self, stage: Stage) {
+        let mut state = lock(&self.state);
+        if state.progress.stage != stage {
+            (state.progress.stage, state.stage_since) = (stage, self.site.clock.elapsed());
+        }
+    }
+
+    pub(super) fn set_error(&self, error: Option<String>) {
+        let previous = std::mem::replace(&mut lock(&self.state).progress.error, error.clone());
+        if let Some(error) = error.filter(|error| Some(error) != previous.as_ref()) {
+            warn!(tenant = %self.tenant, error, "move is blocked");
+        }
+    }
+
+    pub(super) fn record_backfill(&self, backfill: BackfillProgress) {
+        let state = &mut *lock(&self.state);
+        let progress = &mut state.progress;
+        if backfill.objects_copied > progress.objects_copied {
+            progress.error = None;
+        }
+        (progress.objects_copied, progress.objects_total) = (backfill.objects_copied, backfill.objects_total);
+        progress.bytes_copied = state.inherited_bytes + backfill.bytes_copied;
+        progress.eta_ms = backfill.eta_ms;
+    }
+
+    /// Records that the first attempt to freeze the tenant begins.
+    pub(super) fn start_fence(&self) {
+        lock(&self.state).fence_since.get_or_insert(self.site.clock.elapsed());
+    }
+
+    /// Records that the target serves the tenant. Returns the duration of the fence, if this controller started it.
+    pub(super) fn end_fence(&self) -> Option<Duration> {
+        let mut state = lock(&self.state);
+        let duration = self.site.clock.elapsed().saturating_sub(state.fence_since?);
+        Some(*state.fence.get_or_insert(duration))
+    }
+}

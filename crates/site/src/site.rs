@@ -1,0 +1,116 @@
+//! A handle to a site's file, cells and storage, and access to the placement.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use store::Store;
+use tonic::Status;
+
+use crate::{
+    Cells, Clock, Connections, Placement, SiteFile, SiteStore,
+    clock::{SystemClock, within},
+    storage::STORAGE_TIMEOUT,
+    watched_file::WatchedFile,
+};
+
+const PLACEMENT_KEY: &str = "placement.json";
+/// Attempts to update the placement. Each conflict means that another writer succeeded.
+const MAX_UPDATE_ATTEMPTS: usize = 64;
+
+/// A mistake in a program's site settings.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    #[error("cannot use the site file {}: {reason}", path.display())]
+    File { path: PathBuf, reason: String },
+    #[error("--cell-identities {} is not a directory", .0.display())]
+    Identities(PathBuf),
+    #[error("failed to open the site's storage")]
+    Storage(#[from] store::Error),
+}
+
+/// A site, as its routers and controllers see it. Clones are cheap.
+#[derive(Clone)]
+pub struct Site {
+    file: Arc<WatchedFile>,
+    pub(crate) cells: Arc<dyn Cells>,
+    store: Arc<dyn SiteStore>,
+    pub(crate) clock: Arc<dyn Clock>,
+}
+
+impl Site {
+    /// Creates a site with a fixed configuration.
+    pub fn new(file: SiteFile, cells: Arc<dyn Cells>, store: Arc<dyn SiteStore>, clock: Arc<dyn Clock>) -> Self {
+        Self { file: Arc::new(WatchedFile::fixed(file)), cells, store, clock }
+    }
+
+    /// Reads a site file and opens its storage. Cells are contacted on first use.
+    ///
+    /// `identities` has a certificate directory, named after the cell, for each cell that requires one.
+    pub fn open(file: &Path, identities: Option<&Path>) -> Result<(Self, Arc<Connections>), OpenError> {
+        if let Some(dir) = identities.filter(|dir| !dir.is_dir()) {
+            return Err(OpenError::Identities(dir.to_owned()));
+        }
+        let file = Arc::new(WatchedFile::open(file)?);
+        let store = Arc::new(Store::open(&file.get().storage)?);
+        let connections = Arc::new(Connections::new(Arc::clone(&file), identities.map(Path::to_owned)));
+        Ok((Self { file, cells: connections.clone(), store, clock: Arc::new(SystemClock::new()) }, connections))
+    }
+
+    /// Returns the most recent valid content of the site file.
+    pub fn file(&self) -> Arc<SiteFile> {
+        self.file.get()
+    }
+
+    /// Reads the placement from storage. Returns `None` until a controller has created or rebuilt it.
+    pub async fn placement(&self) -> Result<Option<Placement>, Status> {
+        self.get(PLACEMENT_KEY).await?.as_deref().map(Placement::decode).transpose()
+    }
+
+    pub(crate) async fn existing_placement(&self) -> Result<Placement, Status> {
+        self.placement().await?.ok_or_else(no_placement)
+    }
+
+    /// Stores the first placement. Does nothing if there is one.
+    pub(crate) async fn create_placement(&self, placement: &Placement) -> Result<(), Status> {
+        self.swap(PLACEMENT_KEY, None, placement.encode()).await.map(drop)
+    }
+
+    /// Changes the placement atomically, and returns the result.
+    ///
+    /// `change` runs again after a conflict, which may be with its own earlier write, so it must be idempotent.
+    pub(crate) async fn update(
+        &self,
+        change: impl Fn(&mut Placement) -> Result<(), Status>,
+    ) -> Result<Placement, Status> {
+        for _ in 0..MAX_UPDATE_ATTEMPTS {
+            let stored = self.get(PLACEMENT_KEY).await?.ok_or_else(no_placement)?;
+            let before = Placement::decode(&stored)?;
+            let mut after = before.clone();
+            change(&mut after)?;
+            if after == before {
+                return Ok(after);
+            }
+            after.revision += 1;
+            if self.swap(PLACEMENT_KEY, Some(&stored), after.encode()).await? {
+                return Ok(after);
+            }
+        }
+        Err(Status::unavailable("the placement is changing too often; try again"))
+    }
+
+    pub(crate) async fn get(&self, key: &str) -> Result<Option<Vec<u8>>, Status> {
+        within(&*self.clock, STORAGE_TIMEOUT, self.store.get(key)).await
+    }
+
+    pub(crate) async fn swap(&self, key: &str, expected: Option<&[u8]>, new: Vec<u8>) -> Result<bool, Status> {
+        within(&*self.clock, STORAGE_TIMEOUT, self.store.compare_and_swap(key, expected, new)).await
+    }
+}
+
+fn no_placement() -> Status {
+    protocol::client::failing(
+        "the site has no placement yet; check that `dragnet site control` is running and reaches every cell",
+    )
+}

@@ -1,0 +1,95 @@
+//! Reads the tenancies of all cells.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use futures::future::join_all;
+use protocol::v1;
+use tonic::Status;
+use types::{Name, Tenant};
+
+use crate::{Site, clock::within};
+
+/// Time limit for a cell's response. It is well below a client's timeout, so a hung cell delays no more than this.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The state of one cell.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct CellReport {
+    /// Empty if the cluster has not joined a site.
+    pub(crate) site_id: String,
+    pub(crate) storage: String,
+    pub(crate) format: u32,
+    /// The cell's clock minus this program's, in milliseconds.
+    pub(crate) clock_offset_ms: i128,
+    pub(crate) tenancies: BTreeMap<Tenant, v1::Tenancy>,
+}
+
+/// The state of every cell in the site file. The cells are read at slightly different times.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Survey {
+    pub(crate) cells: BTreeMap<Name, CellReport>,
+    /// The other cells, each with the reason that it has no report.
+    pub(crate) failures: BTreeMap<Name, String>,
+}
+
+impl Survey {
+    pub(crate) fn tenancy(&self, cell: &Name, tenant: &Tenant) -> Option<&v1::Tenancy> {
+        self.cells.get(cell)?.tenancies.get(tenant)
+    }
+
+    /// Returns a tenant's tenancies in the cells that have joined the site.
+    pub(crate) fn tenancies(&self, tenant: &Tenant) -> Vec<(&Name, &v1::Tenancy)> {
+        self.members().filter_map(|(cell, report)| Some((cell, report.tenancies.get(tenant)?))).collect()
+    }
+
+    /// Returns the cells that have joined the site.
+    pub(crate) fn members(&self) -> impl Iterator<Item = (&Name, &CellReport)> {
+        self.cells.iter().filter(|(_, report)| !report.site_id.is_empty())
+    }
+}
+
+impl Site {
+    /// Reads all cells concurrently. `site_id` is `None` if there is no placement, and `tenant` is `None` for all.
+    pub(crate) async fn survey(&self, site_id: Option<&str>, tenant: Option<&Tenant>) -> Survey {
+        let file = self.file();
+        let mut reads = Vec::new();
+        for cell in file.cells.keys() {
+            reads.push(within(&*self.clock, SURVEY_TIMEOUT, self.read_cell(cell, site_id, tenant)));
+        }
+        let results = join_all(reads).await;
+        let mut survey = Survey::default();
+        for (cell, result) in file.cells.keys().cloned().zip(results) {
+            match result {
+                Ok(report) => drop(survey.cells.insert(cell, report)),
+                Err(status) => drop(survey.failures.insert(cell, status.message().to_owned())),
+            }
+        }
+        survey
+    }
+
+    /// Reads one cell, and checks that its addresses do not lead to another.
+    pub(crate) async fn read_cell(
+        &self,
+        cell: &Name,
+        site_id: Option<&str>,
+        tenant: Option<&Tenant>,
+    ) -> Result<CellReport, Status> {
+        let request = v1::ListTenanciesRequest { tenant: tenant.map(ToString::to_string).unwrap_or_default() };
+        let response = self.cells.cell(cell)?.list_tenancies(request).await?;
+        let is_ours = response.cell == cell.as_str() && site_id.is_none_or(|id| id == response.site_id);
+        if !response.site_id.is_empty() && !is_ours {
+            return Err(Status::failed_precondition(format!(
+                "its addresses lead to cell {} of site {}; correct the site file",
+                response.cell, response.site_id
+            )));
+        }
+        let known = response.tenancies.into_iter().filter_map(|tenancy| Some((tenancy.tenant.parse().ok()?, tenancy)));
+        Ok(CellReport {
+            site_id: response.site_id,
+            storage: scheduling::location::normalize(&response.storage_url),
+            format: response.format,
+            clock_offset_ms: i128::from(response.now_ms) - i128::from(self.clock.now_ms()),
+            tenancies: known.collect(),
+        })
+    }
+}

@@ -1,0 +1,106 @@
+//! Copies a tenant from one cell to another: its state, its objects, and the prefilter misses.
+//!
+//! A [`Transfer`] is only a cache of what has been copied. A new one finds its place by comparing the two cells, and
+//! any of its operations may be cancelled or fail, and then be repeated.
+
+mod backfill;
+mod dual_write;
+mod link;
+mod objects;
+mod throttle;
+
+use std::collections::BTreeSet;
+
+use futures::future::try_join;
+use protocol::v1;
+use tonic::Status;
+use tracing::warn;
+
+use crate::cell::failed_to;
+pub(crate) use backfill::{Backfill, BackfillProgress};
+pub(crate) use dual_write::DualWrite;
+pub(crate) use link::Link;
+
+/// The copy of one tenant during one move.
+pub(crate) struct Transfer {
+    pub(crate) dual_write: DualWrite,
+    pub(crate) backfill: Backfill,
+    /// The unnamed objects that have been copied, or that the backfill covers.
+    unnamed: BTreeSet<String>,
+}
+
+impl Transfer {
+    /// Exports the tenant's state, and finds the objects that the target lacks.
+    pub(crate) async fn start(link: &Link) -> Result<Self, Status> {
+        let (dual_write, mut keys) = DualWrite::start(link).await?;
+        let unnamed = list_unnamed(link).await?;
+        keys.extend(unnamed.iter().cloned());
+        Ok(Self { dual_write, backfill: Backfill::plan(link, keys).await?, unnamed })
+    }
+
+    /// Runs a round of the dual write, and copies what rounds can miss: unnamed objects, and mutable objects that were
+    /// rewritten without a change of state, or that a slower copy replaced with an older version.
+    ///
+    /// It checks only what is new since the last call, so a call before draining keeps the one after it short.
+    pub(crate) async fn catch_up(&mut self, link: &Link) -> Result<(), Status> {
+        self.dual_write.round(link).await?;
+        let unnamed = list_unnamed(link).await?;
+        let mutable = self.dual_write.overwritten.union(&self.backfill.change_times);
+        objects::synchronize(link, unnamed.difference(&self.unnamed).chain(mutable).cloned().collect()).await?;
+        self.unnamed.extend(unnamed);
+        self.dual_write.overwritten.clear();
+        self.backfill.change_times.clear();
+        Ok(())
+    }
+
+    /// Copies what remains of a frozen tenant, and returns the digest of its state.
+    pub(crate) async fn finish(&mut self, link: &Link) -> Result<Vec<u8>, Status> {
+        let (digest, ()) = try_join(self.dual_write.round(link), merge_prefilter_misses(link)).await?;
+        Ok(digest)
+    }
+}
+
+/// Has the target check the staged copy, and returns the reasons that it cannot serve the tenant.
+///
+/// Objects that the target lacks are copied again before they count as a problem. Those that the source has lost
+/// too are no problem, because the target repairs what the source would have.
+pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, Status> {
+    let check = || async {
+        let request = v1::VerifyImportRequest { id: Some(link.id.clone()), thorough };
+        link.target.verify_import(request).await.map_err(failed_to(format!("verify the copy in cell {}", link.to)))
+    };
+    merge_prefilter_misses(link).await?;
+    let mut result = check().await?;
+    if !result.missing_objects.is_empty() {
+        objects::synchronize(link, result.missing_objects.into_iter().collect()).await?;
+        result = check().await?;
+    }
+    let missing = result.missing_objects.len();
+    let (at_source, _) = objects::compare(link, result.missing_objects.into_iter().collect()).await?;
+    if at_source.len() < missing {
+        let objects = missing - at_source.len();
+        warn!(tenant = link.id.tenant, cell = %link.from, objects, "source has lost objects");
+    }
+    result.problems.extend(at_source.first().map(|key| format!("object {key} is missing after it was copied")));
+    Ok(result.problems)
+}
+
+/// Makes both cells scan with the rules that either has seen the prefilter miss. The target must be last, because it
+/// needs the times at which the source noticed them.
+async fn merge_prefilter_misses(link: &Link) -> Result<(), Status> {
+    let merge = async {
+        let of_target = link.target.merge_prefilter_misses(v1::PrefilterMisses::default()).await?;
+        let merged = link.source.merge_prefilter_misses(of_target).await?;
+        if !merged.json.is_empty() {
+            link.target.merge_prefilter_misses(merged).await?;
+        }
+        Ok(())
+    };
+    merge.await.map_err(failed_to("merge the prefilter misses"))
+}
+
+async fn list_unnamed(link: &Link) -> Result<BTreeSet<String>, Status> {
+    let listed = link.source.list_unnamed_objects(link.id.clone()).await;
+    let listed = listed.map_err(failed_to(format!("list objects in cell {}", link.from)))?;
+    Ok(listed.into_iter().map(|object| object.key).collect())
+}

@@ -1,0 +1,194 @@
+//! Compares the objects of two cells, and copies them in batches.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    future::pending,
+    time::Duration,
+};
+
+use futures::{StreamExt as _, future::try_join, stream::FuturesUnordered};
+use protocol::v1;
+use scheduling::{ScanAttempt, TenantObject};
+use store::keys;
+use tonic::Status;
+
+use super::{Link, throttle::Throttle};
+use crate::{Cell, Limits, cell::failed_to, clock::race};
+
+/// Keys in one request for sizes or checksums. The latter reads about 128 KiB for each.
+const KEYS_PER_STAT: usize = 500;
+/// Limits of one batch, which the controller holds in memory. A larger object is a batch by itself.
+const BATCH: Amount = Amount { objects: 64, bytes: 4 << 20 };
+/// Batches that are copied at once. They hold at most 16 MiB, plus one larger object.
+const MAX_RUNNING_BATCHES: usize = 4;
+/// Maximum time until a changed limit takes effect.
+const TICK: Duration = Duration::from_millis(250);
+
+/// A number of objects and their total size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Amount {
+    pub(super) objects: u64,
+    pub(super) bytes: u64,
+}
+
+/// An object that the target lacks, or has a different version of.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Difference {
+    /// First in the order, because a batch either overwrites or does not.
+    overwrite: bool,
+    key: String,
+    pub(super) bytes: u64,
+}
+
+pub(super) fn key(object: &TenantObject) -> String {
+    match object {
+        TenantObject::Ruleset(digest) => keys::ruleset(digest),
+        TenantObject::Manifest(digest) => keys::manifest(digest),
+        TenantObject::Hashes(digest) => keys::hashes(digest),
+        TenantObject::Ctimes(digest) => keys::ctimes(digest),
+        TenantObject::Findings(ScanAttempt { ruleset, version, corpus, segment, lease }) => {
+            keys::findings(ruleset, *version, corpus, *segment, *lease)
+        }
+        TenantObject::RuleFailures(ScanAttempt { ruleset, version, corpus, segment, lease }) => {
+            keys::rule_failures(ruleset, *version, corpus, *segment, *lease)
+        }
+    }
+}
+
+/// Returns whether workers rewrite the object: a segment's hashes or change times.
+pub(super) fn is_mutable(key: &str) -> bool {
+    keys::parse_manifest(key).is_some_and(|digest| keys::manifest(&digest) != key)
+}
+
+/// Copies those of the objects that differ, at full speed.
+pub(super) async fn synchronize(link: &Link, keys: BTreeSet<String>) -> Result<(), Status> {
+    let (_, differences) = compare(link, keys).await?;
+    // The backfill may create an older version in the meantime.
+    let overwriting = differences.into_iter().map(|it| Difference { overwrite: is_mutable(&it.key), ..it });
+    copy(link, &mut overwriting.collect(), || Limits::NONE, |_| {}).await
+}
+
+/// Returns the keys that exist at the source, and the objects among them that must be copied.
+pub(super) async fn compare(
+    link: &Link,
+    keys: BTreeSet<String>,
+) -> Result<(Vec<String>, BTreeSet<Difference>), Status> {
+    let keys: Vec<_> = keys.into_iter().collect();
+    let (mut existing, mut differences) = (Vec::new(), BTreeSet::new());
+    for page in keys.chunks(KEYS_PER_STAT) {
+        let (at_source, at_target) = stat_both(link, page, false).await?;
+        let mut in_doubt = Vec::new();
+        for v1::ObjectStat { key, bytes, .. } in at_source.into_values() {
+            existing.push(key.clone());
+            if !at_target.contains_key(&key) {
+                differences.insert(Difference { overwrite: false, key, bytes });
+            } else if is_mutable(&key) {
+                in_doubt.push(key);
+            }
+        }
+        let (at_source, at_target) = stat_both(link, &in_doubt, true).await?;
+        let stale = at_source.into_values().filter(|object| at_target.get(&object.key) != Some(object));
+        differences.extend(stale.map(|object| Difference { overwrite: true, key: object.key, bytes: object.bytes }));
+    }
+    Ok((existing, differences))
+}
+
+type Stats = BTreeMap<String, v1::ObjectStat>;
+
+async fn stat_both(link: &Link, keys: &[String], with_checksums: bool) -> Result<(Stats, Stats), Status> {
+    if keys.is_empty() {
+        return Ok((Stats::new(), Stats::new()));
+    }
+    let request = v1::StatObjectsRequest { id: Some(link.id.clone()), keys: keys.to_vec(), with_checksums };
+    let source = stat(&*link.source, link.from.as_str(), request.clone());
+    try_join(source, stat(&*link.target, link.to.as_str(), request)).await
+}
+
+async fn stat(cell: &dyn Cell, name: &str, request: v1::StatObjectsRequest) -> Result<Stats, Status> {
+    let objects = cell.stat_objects(request).await.map_err(failed_to(format!("look up objects in cell {name}")))?;
+    Ok(objects.into_iter().map(|object| (object.key.clone(), object)).collect())
+}
+
+/// Copies objects no faster than the current `limits`. Removes each batch from `remaining` and reports it to `copied`
+/// when it is stored.
+pub(super) async fn copy(
+    link: &Link,
+    remaining: &mut BTreeSet<Difference>,
+    limits: impl Fn() -> Limits,
+    mut copied: impl FnMut(Amount),
+) -> Result<(), Status> {
+    let mut waiting: VecDeque<_> = remaining.iter().cloned().collect();
+    let mut throttle = Throttle::new(link.clock.elapsed());
+    let (mut running, mut running_bytes) = (FuturesUnordered::new(), 0);
+    while !remaining.is_empty() {
+        let limits = limits();
+        let has_room = running.len() < MAX_RUNNING_BATCHES && running_bytes < BATCH.bytes * MAX_RUNNING_BATCHES as u64;
+        let delay = if has_room && !waiting.is_empty() { throttle.delay(link.clock.elapsed(), limits) } else { TICK };
+        if delay.is_zero() {
+            let batch = take_batch(&mut waiting, Throttle::step(limits, BATCH));
+            let size = amount(&batch);
+            throttle.charge(size);
+            running_bytes += size.bytes;
+            running.push(copy_batch(link, batch));
+            continue;
+        }
+        let next = async { if running.is_empty() { pending().await } else { running.next().await } };
+        let timer = async {
+            link.clock.sleep(delay.min(TICK)).await;
+            None
+        };
+        if let Some(batch) = race(next, timer).await.transpose()? {
+            let size = amount(&batch);
+            running_bytes -= size.bytes;
+            for object in &batch {
+                remaining.remove(object);
+            }
+            copied(size);
+        }
+    }
+    Ok(())
+}
+
+/// Removes the first object, and as many of the following ones as fit.
+fn take_batch(waiting: &mut VecDeque<Difference>, max: Amount) -> Vec<Difference> {
+    let mut batch: Vec<Difference> = waiting.pop_front().into_iter().collect();
+    while let Some(next) = waiting.front() {
+        let size = amount(&batch);
+        if next.overwrite != batch[0].overwrite || size.objects >= max.objects || size.bytes + next.bytes > max.bytes {
+            break;
+        }
+        batch.extend(waiting.pop_front());
+    }
+    batch
+}
+
+fn amount(batch: &[Difference]) -> Amount {
+    Amount { objects: batch.len() as u64, bytes: batch.iter().map(|object| object.bytes).sum() }
+}
+
+async fn copy_batch(link: &Link, batch: Vec<Difference>) -> Result<Vec<Difference>, Status> {
+    let keys = batch.iter().map(|object| object.key.clone()).collect();
+    let parts = link.source.read_objects(v1::ReadObjectsRequest { id: Some(link.id.clone()), keys }).await;
+    let parts = parts.map_err(failed_to(format!("read objects from cell {}", link.from)))?;
+    // The source leaves out objects that the tenant no longer needs.
+    if !parts.is_empty() {
+        let written = link.target.write_objects(link.id.clone(), batch[0].overwrite, parts).await;
+        written.map_err(failed_to(format!("write objects to cell {}", link.to)))?;
+    }
+    Ok(batch)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_respect_the_limits_and_never_mix_overwriting_with_creating() {
+        let objects = [(false, 1), (false, 1), (false, 1), (false, 50), (false, 6), (false, 4), (false, 1), (true, 1)];
+        let mut waiting: VecDeque<_> =
+            objects.map(|(overwrite, bytes)| Difference { overwrite, key: String::new(), bytes }).into();
+        let batches = std::iter::repeat_with(|| take_batch(&mut waiting, Amount { objects: 2, bytes: 10 }));
+        let sizes: Vec<_> = batches.map(|batch| amount(&batch).bytes).take(7).collect();
+        assert_eq!(sizes, [2, 1, 50, 10, 1, 1, 0]);
+    }
+}

@@ -1,0 +1,98 @@
+//! Limits the rate of objects and bytes, with a token bucket for each.
+
+use std::time::Duration;
+
+use super::objects::Amount;
+use crate::Limits;
+
+/// Batches per second at the limit. Unused time counts for one batch at most, so there are no bursts.
+const STEPS_PER_SECOND: u64 = 10;
+const MICROS_PER_SECOND: i128 = 1_000_000;
+
+#[derive(Debug)]
+pub(super) struct Throttle {
+    updated_at: Duration,
+    bytes: Bucket,
+    objects: Bucket,
+}
+
+/// The millionths of a unit that have been sent ahead of the limit. Negative after a pause.
+#[derive(Debug, Default)]
+struct Bucket(i128);
+
+impl Throttle {
+    pub(super) fn new(now: Duration) -> Self {
+        Self { updated_at: now, bytes: Bucket::default(), objects: Bucket::default() }
+    }
+
+    /// Returns the size of a batch that keeps the rate even, up to `max`.
+    pub(super) fn step(limits: Limits, max: Amount) -> Amount {
+        let step = |limit: u64, max: u64| if limit == 0 { max } else { max.min(limit / STEPS_PER_SECOND) };
+        Amount {
+            objects: step(limits.objects_per_second, max.objects),
+            bytes: step(limits.bytes_per_second, max.bytes),
+        }
+    }
+
+    /// Returns the time until the next batch may start.
+    pub(super) fn delay(&mut self, now: Duration, limits: Limits) -> Duration {
+        let passed = now.saturating_sub(std::mem::replace(&mut self.updated_at, now));
+        self.bytes.refill(passed, limits.bytes_per_second).max(self.objects.refill(passed, limits.objects_per_second))
+    }
+
+    pub(super) fn charge(&mut self, batch: Amount) {
+        self.bytes.0 += i128::from(batch.bytes) * MICROS_PER_SECOND;
+        self.objects.0 += i128::from(batch.objects) * MICROS_PER_SECOND;
+    }
+}
+
+impl Bucket {
+    /// Credits the time that has passed, and returns the time until nothing is owed.
+    fn refill(&mut self, passed: Duration, per_second: u64) -> Duration {
+        let rate = i128::from(per_second);
+        if rate == 0 {
+            self.0 = 0;
+            return Duration::ZERO;
+        }
+        let earned = i128::try_from(passed.as_micros()).unwrap_or(i128::MAX).saturating_mul(rate);
+        self.0 = self.0.saturating_sub(earned).max(-rate * MICROS_PER_SECOND / i128::from(STEPS_PER_SECOND));
+        Duration::from_micros(u64::try_from((self.0.max(0) + rate - 1) / rate).unwrap_or(u64::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const BATCH: Amount = Amount { objects: 2, bytes: 1000 };
+
+    /// Returns the whole seconds that 100 batches take after an hour's pause, if each timer fires 5 ms late.
+    fn seconds(bytes_per_second: u64, objects_per_second: u64) -> u64 {
+        let (start, limits) = (Duration::from_secs(3600), Limits { bytes_per_second, objects_per_second });
+        let (mut throttle, mut now) = (Throttle::new(Duration::ZERO), start);
+        for _ in 0..=100 {
+            while let delay @ 1.. = throttle.delay(now, limits).as_micros() {
+                now += Duration::from_micros(u64::try_from(delay).unwrap() + 5000);
+            }
+            throttle.charge(BATCH);
+        }
+        (now - start + Duration::from_millis(500)).as_secs()
+    }
+
+    #[test]
+    fn the_stricter_limit_sets_the_rate() {
+        assert_eq!(seconds(10_000, 0), 10);
+        assert_eq!(seconds(10_000, 4), 50);
+        assert_eq!(seconds(100, 4), 1000);
+        assert_eq!(seconds(0, 0), 0);
+        assert_eq!(seconds(u64::MAX, u64::MAX), 0);
+    }
+
+    #[test]
+    fn a_raised_limit_shortens_the_current_wait() {
+        let mut throttle = Throttle::new(Duration::ZERO);
+        throttle.charge(BATCH);
+        let mut delay = |bytes_per_second| throttle.delay(Duration::ZERO, Limits { bytes_per_second, ..Limits::NONE });
+        assert_eq!([delay(1), delay(500), delay(0)].map(|delay| delay.as_secs()), [1000, 2, 0]);
+    }
+}

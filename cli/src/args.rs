@@ -10,7 +10,7 @@ use types::Tenant;
 use crate::{
     commands::{
         approval, audit, cluster, completions, corpus, dataset, findings, hunt, identity, lint, login, man, receipt,
-        rules, scan, sql, yara,
+        rules, scan, sql, tenant, yara,
     },
     parse,
 };
@@ -116,6 +116,9 @@ Examples:
     /// Administer the cluster: members, leadership, backups and garbage collection
     #[command(subcommand)]
     Cluster(cluster::Command),
+    /// List, move and pin the tenants of a site of several cells
+    #[command(subcommand)]
+    Tenant(tenant::Command),
     /// Build and manage versioned key-value datasets
     #[command(subcommand)]
     Dataset(dataset::Command),
@@ -150,7 +153,8 @@ impl Command {
             | Self::Hunt(_)
             | Self::Receipt(_)
             | Self::Sql(_)
-            | Self::Status => true,
+            | Self::Status
+            | Self::Tenant(_) => true,
             Self::Completions(_)
             | Self::Dataset(_)
             | Self::Identity(_)

@@ -17,6 +17,7 @@ pub mod rules;
 pub mod scan;
 pub mod sql;
 mod status;
+pub mod tenant;
 pub mod yara;
 
 use std::sync::Arc;
@@ -79,6 +80,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Status => Box::pin(status::run(&mut ctx)).await,
         Command::Audit(args) => Box::pin(audit::run(args, &mut ctx)).await,
         Command::Cluster(command) => Box::pin(cluster::run(command, &mut ctx)).await,
+        Command::Tenant(command) => Box::pin(tenant::run(command, &mut ctx)).await,
         Command::Dataset(command) => Box::pin(dataset::run(command, &mut ctx)).await,
         Command::Identity(_) | Command::Login(_) => unreachable!("handled above, without a cluster"),
         Command::Lint(args) => lint::run(&args, &mut ctx),

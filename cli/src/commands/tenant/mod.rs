@@ -1,0 +1,139 @@
+//! `dragnet tenant`: lists, moves and pins the tenants of a site, and restricts their corpora.
+
+mod list;
+mod moves;
+mod restrict;
+mod row;
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Context as _, Result, bail};
+use clap::Subcommand;
+use protocol::{
+    client::Error as CallError,
+    v1::{self, site_client::SiteClient},
+};
+use serde_json::json;
+use tonic::{Code, Response, Status, transport::Channel};
+use types::{Name, Tenant};
+
+use super::Context;
+
+/// Request timeout. It leaves time for the router to wait for a cell that does not respond.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// List the site's cells, and its tenants with their moves
+    #[command(after_help = "\
+Examples:
+  dragnet tenant list
+  dragnet tenant list --json | jq -r '.tenant.name // empty'")]
+    List,
+    /// Move a tenant to another cell while it stays in use
+    #[command(after_help = "\
+Requires an admin of all tenants. The site's controller carries out the move, so it continues if this command is \
+interrupted. Run the command again to follow the move, change its limits, or release its hold.
+
+Examples:
+  dragnet tenant move red --to b
+  dragnet tenant move red --to b --hold --rate 10MB
+  dragnet tenant move red --abort")]
+    Move(moves::Args),
+    /// Keep a tenant on one cell, and move it there if necessary
+    #[command(after_help = "\
+Requires an admin of all tenants. A pinned tenant is never moved automatically. A tenant that does not exist yet is \
+created on the cell.
+
+Example:
+  dragnet tenant pin red b")]
+    Pin {
+        /// The tenant
+        name: Tenant,
+        /// The cell, as `dragnet tenant list` shows it
+        cell: Name,
+    },
+    /// Remove a tenant's pin. The tenant stays where it is
+    #[command(after_help = "Example:\n  dragnet tenant unpin red")]
+    Unpin {
+        /// The tenant
+        name: Tenant,
+    },
+    /// Allow a tenant's corpora only in some directories or bucket prefixes
+    #[command(after_help = "\
+Requires an admin of all tenants. Connect to a cluster, or to the tenant's cell. The list replaces the previous one. \
+Corpora outside it are suspended, and their findings remain. In a site, `allowed_prefixes` in the site file overrides \
+this command.
+
+Examples:
+  dragnet tenant restrict red s3://samples/red /srv/samples/red
+  dragnet tenant restrict red --anywhere")]
+    Restrict {
+        /// The tenant
+        name: Tenant,
+        /// Directories, or URLs that begin with file://, s3://, gs:// or az://
+        #[arg(value_name = "PREFIX", required_unless_present = "anywhere")]
+        prefixes: Vec<PathBuf>,
+        /// Remove the restriction
+        #[arg(long, conflicts_with = "prefixes")]
+        anywhere: bool,
+    },
+}
+
+pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
+    match command {
+        Command::List => list::run(ctx).await,
+        Command::Move(args) => moves::run(args, ctx).await,
+        Command::Pin { name, cell } => pin(&name, Some(&cell), ctx).await,
+        Command::Unpin { name } => pin(&name, None, ctx).await,
+        Command::Restrict { name, prefixes, anywhere } => {
+            restrict::run(&name, (!anywhere).then_some(prefixes.as_slice()), ctx).await
+        }
+    }
+}
+
+async fn pin(tenant: &Tenant, cell: Option<&Name>, ctx: &mut Context) -> Result<()> {
+    let request =
+        v1::PinTenantRequest { tenant: tenant.to_string(), cell: cell.map(ToString::to_string).unwrap_or_default() };
+    let response = call(ctx, request, async |mut client, request| client.pin_tenant(request).await).await;
+    response.with_context(|| format!("failed to change the pin of tenant {tenant}"))?;
+    if ctx.out.is_json() {
+        return ctx.out.object(&json!({ "tenant": tenant, "pinned_to": cell }));
+    }
+    let Some(cell) = cell else { return ctx.out.line(format!("tenant {tenant} is not pinned")) };
+    ctx.out.line(format!("tenant {tenant} is pinned to cell {cell}"))?;
+    if fetch_tenant(ctx, tenant).await.is_ok_and(|placed| placed.cell != cell.as_str()) {
+        ctx.out.line(format!("it is moving there; follow it with: dragnet tenant move {tenant} --to {cell}"))?;
+    }
+    Ok(())
+}
+
+async fn fetch_tenants(ctx: &Context, tenant: String) -> Result<v1::ListTenantsResponse> {
+    let request = v1::ListTenantsRequest { tenant };
+    let response = call(ctx, request, async |mut client, request| client.list_tenants(request).await).await;
+    response.context("failed to list the site's tenants")
+}
+
+async fn fetch_tenant(ctx: &Context, tenant: &Tenant) -> Result<v1::PlacedTenant> {
+    let mut listed = fetch_tenants(ctx, tenant.to_string()).await?;
+    listed.tenants.pop().with_context(|| format!("the site has no tenant {tenant}"))
+}
+
+async fn call<Request: Clone, Reply, Fut: Future<Output = Result<Response<Reply>, Status>>>(
+    ctx: &Context,
+    request: Request,
+    method: impl Fn(SiteClient<Channel>, Request) -> Fut,
+) -> Result<Reply> {
+    let response = ctx.cluster.leader().call(TIMEOUT, |channel| {
+        let client = SiteClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
+        let response = method(client, request.clone());
+        async move { response.await.map(Response::into_inner) }
+    });
+    match response.await {
+        Err(CallError::Rejected(status)) if status.code() == Code::Unimplemented => bail!(
+            "this is a cluster or cell, not a router; set --cluster to a router's address, or start a site with \
+             `dragnet up --cells 2`"
+        ),
+        response => Ok(response?),
+    }
+}

@@ -24,14 +24,14 @@ mod verify;
 use std::sync::Arc;
 
 use protocol::{ConvertError, client, v1};
-use scheduling::{State, Tenancy};
+use scheduling::{AuditAction, CellCommand, Command, Event, Stamp, State, Tenancy};
 use store::Store;
 use tonic::Status;
 use types::{Digest, Name, Tenant};
 
 use crate::{
     cluster::{LogVersions, Replica},
-    leader::Proposer,
+    leader::{Proposer, rejection_status},
     maintenance::{Rescans, prefilter_misses::MissTracker},
 };
 pub(crate) use deletions::Deletions;
@@ -78,6 +78,20 @@ impl Cell {
     ) -> Result<v1::PrefilterMisses, Status> {
         self.replica.ensure_leader().await?;
         Ok(v1::PrefilterMisses { json: self.prefilter_misses.merge(&request.json).await? })
+    }
+
+    /// Commits a command. Outside a site, a command that would be rejected is not proposed: older releases could not
+    /// read its entry, and the state would not record that the log has it.
+    async fn propose(&self, command: CellCommand, action: Option<AuditAction>) -> Result<(), Status> {
+        let command = Command::Cell(command);
+        if self.replica.view.read(|state| state.site().is_none()) {
+            let (index, mut state) = self.current_state().await?;
+            let events = state.apply(Stamp { index, at: state.now(), first_slot: 0 }, command.clone());
+            if let [Event::Rejected { rejection }] = &events[..] {
+                return Err(rejection_status(rejection));
+            }
+        }
+        self.proposer.propose(command, action).await.map(drop)
     }
 
     /// Returns the applied index and a copy of the state that includes every acknowledged command.

@@ -10,7 +10,7 @@ use protocol::{
     ConvertError,
     v1::{self, state_part::Part},
 };
-use scheduling::{CellCommand, Chunk, Command, MAX_STAGE_BYTES, Phase, State, StateManifest};
+use scheduling::{CellCommand, Chunk, MAX_STAGE_BYTES, Phase, State, StateManifest};
 use tonic::Status;
 use types::Digest;
 
@@ -56,7 +56,7 @@ impl Cell {
         } else {
             let chunks = request.chunks.into_iter().map(Chunk::new).collect();
             let stage = CellCommand::Stage { tenant: id.tenant.clone(), epoch: id.epoch, manifest, chunks };
-            self.proposer.propose(Command::Cell(stage), None).await?;
+            self.propose(stage, None).await?;
         }
         self.replica.view.read(|state| staged(state, &id))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use protocol::v1;
-use scheduling::{AuditAction, CellCommand, Command, Phase, State, Tenancy};
+use scheduling::{AuditAction, CellCommand, Phase, State, Tenancy};
 use tonic::Status;
 use types::Tenant;
 
@@ -17,7 +17,7 @@ impl Cell {
     ) -> Result<v1::JoinSiteResponse, Status> {
         let (site_id, cell) = (request.site_id, parse_name("cell", &request.cell)?);
         let action = action.about_cluster(cell.as_str()).with_change(format!("joined the site {site_id}"));
-        self.proposer.propose(Command::Cell(CellCommand::JoinSite { site_id, cell }), Some(action)).await?;
+        self.propose(CellCommand::JoinSite { site_id, cell }, Some(action)).await?;
         Ok(v1::JoinSiteResponse {})
     }
 
@@ -63,8 +63,13 @@ impl Cell {
     ) -> Result<v1::TenancyResponse, Status> {
         let tenant = Tenant(parse_name("tenant", &request.tenant)?);
         let allowed_prefixes = request.allowed_prefixes.map(|prefixes| prefixes.urls);
-        let before = self.replica.view.read(|state| describe(state.allowed_prefixes(&tenant)));
-        let change = format!("allowed prefixes {before} -> {}", describe(allowed_prefixes.as_deref()));
+        let (_, state) = self.current_state().await?;
+        let before = state.allowed_prefixes(&tenant);
+        if state.site().is_none() && before.is_none() && allowed_prefixes.is_none() {
+            // Keep the log readable for older releases.
+            return Ok(v1::TenancyResponse { tenancy: Some(to_wire(&state, &tenant)) });
+        }
+        let change = format!("allowed prefixes {} -> {}", describe(before), describe(allowed_prefixes.as_deref()));
         let command = CellCommand::SetAllowedPrefixes { tenant: tenant.clone(), allowed_prefixes };
         self.change_tenancy(&tenant, command, action.with_change(change)).await
     }
@@ -76,7 +81,7 @@ impl Cell {
         command: CellCommand,
         action: AuditAction,
     ) -> Result<v1::TenancyResponse, Status> {
-        self.proposer.propose(Command::Cell(command), Some(action.about(tenant, &tenant.0))).await?;
+        self.propose(command, Some(action.about(tenant, &tenant.0))).await?;
         Ok(v1::TenancyResponse { tenancy: Some(self.replica.view.read(|state| to_wire(state, tenant))) })
     }
 }

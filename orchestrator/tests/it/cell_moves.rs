@@ -128,9 +128,18 @@ async fn standalone_cluster_lists_its_tenants_and_restricts_their_locations() {
     let tenancies: Vec<_> = listed.tenancies.iter().map(|it| (it.tenant.as_str(), it.phase(), it.epoch)).collect();
     assert_eq!((listed.site_id.as_str(), tenancies), ("", vec![(TENANT, TenancyPhase::Serving, 0)]));
 
-    let allowed_prefixes = Some(v1::AllowedPrefixes { urls: vec!["file:///corpora".to_owned()] });
-    let request = v1::SetAllowedPrefixesRequest { tenant: TENANT.to_owned(), allowed_prefixes };
-    client.set_allowed_prefixes(request).await.unwrap();
+    let restrict = |url: Option<&str>| v1::SetAllowedPrefixesRequest {
+        tenant: TENANT.to_owned(),
+        allowed_prefixes: url.map(|url| v1::AllowedPrefixes { urls: vec![url.to_owned()] }),
+    };
+    let index = cluster.wait_for_status(0).await.applied_index;
+    client.set_allowed_prefixes(restrict(None)).await.unwrap();
+    assert_eq!(client.set_allowed_prefixes(restrict(Some("corpora"))).await.unwrap_err().code(), Code::InvalidArgument);
+    let claim = v1::ClaimTenantRequest { tenant: TENANT.to_owned(), epoch: 1, allowed_prefixes: None };
+    assert_eq!(client.claim_tenant(claim).await.unwrap_err().code(), Code::FailedPrecondition);
+    assert_eq!(cluster.wait_for_status(0).await.applied_index, index, "older releases can still read the log");
+
+    client.set_allowed_prefixes(restrict(Some("file:///corpora"))).await.unwrap();
 
     let key = Some(crate::cluster::key("outside"));
     let outside = v1::PutCorpusRequest { key, url: "file:///other".to_owned(), ..Default::default() };

@@ -23,8 +23,8 @@ impl Cell {
     ) -> Result<BoxStream<'static, Result<v1::StatObjectsResponse, Status>>, Status> {
         let id = MoveId::parse(request.id)?;
         let (_, state) = self.current_state().await?;
-        // Listing everything would prolong the write fence. Results that arrive during a move record failed rules.
-        let only_recorded = id.check(&state, Phase::is_owner)?.phase == Phase::Frozen;
+        // Listing everything would delay the cut-over. Results that arrive during a move record failed rules.
+        let only_recorded = matches!(id.check(&state, Phase::is_owner)?.phase, Phase::Draining | Phase::Frozen);
         let (dirs, state) = blocking(move || (directories(&state, &id.tenant, only_recorded), state)).await?;
         let listings = stream::iter(dirs).map(|dir| list(&self.store, &state, dir)).buffered(CONCURRENT_READS);
         let objects: Vec<_> = listings.try_concat().await?;

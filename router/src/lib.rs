@@ -1,1 +1,25 @@
-//! .
+//! `dragnet router`, which presents the cells of a site as one cluster, and `dragnet site control`, which moves tenants
+//! between them.
+//!
+//! ```text
+//! client ──► server ──► rules ──► calls ──► search ──► cells ──► a cell's leader
+//!                                             │
+//!                                         directory: the cached placement
+//! ```
+//!
+//! The router keeps nothing that it cannot read again. It forwards messages as bytes, so fields that it does not know
+//! pass through, and it names the caller to the cell, which checks the call again.
+
+mod calls;
+mod cells;
+mod codec;
+pub mod config;
+pub mod control;
+mod directory;
+mod error;
+mod metrics;
+pub mod program;
+mod rules;
+mod search;
+mod server;
+mod upload;

@@ -1,0 +1,75 @@
+//! Streams the responses of all tenants, one tenant after another.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, TryStreamExt as _, future::join_all, stream};
+use protocol::v1;
+use tonic::Status;
+use types::Tenant;
+
+use crate::{
+    calls::{Call, Missing, Outcome, Responses, respond},
+    cells::Cell,
+    codec::encode,
+    error::Error,
+    rules::TenantField,
+};
+
+const PING_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// The part of the site that a merged stream covers.
+pub(super) struct Reachable {
+    pub(super) cells: Vec<Arc<Cell>>,
+    /// Sorted by name.
+    pub(super) tenants: Vec<Tenant>,
+    pub(super) missing: Missing,
+}
+
+impl Call {
+    /// Responds with every tenant's stream, leaving out the first `header` messages of all but the first.
+    pub(super) async fn chain(&self, field: TenantField, request: Bytes, header: usize) -> Outcome {
+        let Reachable { cells, tenants, missing } = self.reachable().await?;
+        let mut requests = tenants.into_iter().map(move |tenant| ((field.set)(&request, tenant.0.as_str()), tenant));
+        // The first stream is opened now, so that a request that cells reject fails as it would on a cluster.
+        let first = match requests.next() {
+            Some((request, tenant)) => self.read_tenant(&tenant, request).await?.boxed(),
+            // An empty message is a header without remarks.
+            None if !cells.is_empty() => stream::repeat(Bytes::new()).take(header).map(Ok).boxed(),
+            None => return Err(all_missing()),
+        };
+        let call = self.clone();
+        let rest =
+            stream::iter(requests).then(move |(request, tenant)| call.clone().without_header(tenant, request, header));
+        Ok(respond(first.chain(rest.try_flatten()).boxed(), &missing))
+    }
+
+    async fn without_header(self, tenant: Tenant, request: Bytes, header: usize) -> Result<Responses, Status> {
+        let mut reply = self.read_tenant(&tenant, request).await?;
+        for _ in 0..header {
+            reply.try_next().await?;
+        }
+        Ok(reply.boxed())
+    }
+
+    /// Finds out which cells respond. A stream names the others before its first message, so a cell that fails later
+    /// ends the stream with an error.
+    pub(super) async fn reachable(&self) -> Result<Reachable, Status> {
+        let mut by_cell = self.router.directory.tenants_by_cell().await?;
+        let pings: Vec<_> = self.router.cells.all().into_iter().map(ping).collect();
+        let cells: Vec<_> = join_all(pings).await.into_iter().flatten().collect();
+        let mut tenants: Vec<_> = cells.iter().filter_map(|cell| by_cell.remove(&cell.name)).flatten().collect();
+        tenants.sort();
+        Ok(Reachable { cells, tenants, missing: by_cell.into_keys().collect() })
+    }
+}
+
+async fn ping(cell: Arc<Cell>) -> Result<Arc<Cell>, Error> {
+    let request = encode(&v1::StatusRequest { brief: true, tenant: String::new() });
+    cell.unary("/dragnet.v1.Cluster/Status", None, request, PING_TIMEOUT).await?;
+    Ok(cell)
+}
+
+pub(super) fn all_missing() -> Status {
+    protocol::client::failing("no cell is available; see `dragnet status`")
+}

@@ -1,0 +1,98 @@
+//! Handles one call according to its routing rule.
+
+mod batch;
+mod merged;
+mod site_service;
+mod status;
+mod tenant;
+mod watch;
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use admission::Caller;
+use bytes::Bytes;
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use protocol::client::set_missing_cells;
+use tokio::time::timeout;
+use tonic::{Response, Status, Streaming, metadata::AsciiMetadataValue};
+use types::Name;
+
+pub(crate) use self::merged::{merge_damage, merge_hunts};
+use crate::{
+    rules::{Route, Rule},
+    server::Router,
+};
+
+/// Timeout for a request's first message, so that unused streams do not hold resources.
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(crate) type Responses = BoxStream<'static, Result<Bytes, Status>>;
+type Outcome = Result<Response<Responses>, Status>;
+/// The cells whose tenants a merged response lacks.
+type Missing = BTreeSet<Name>;
+
+/// A call whose caller has the required role.
+#[derive(Clone)]
+pub(crate) struct Call {
+    router: Arc<Router>,
+    pub(crate) route: &'static Route,
+    caller: Caller,
+    /// The caller's name for cells.
+    forwarded: AsciiMetadataValue,
+    /// The router's address, for the client.
+    address: String,
+}
+
+impl Call {
+    pub(crate) fn new(
+        router: Arc<Router>,
+        route: &'static Route,
+        caller: Caller,
+        address: String,
+    ) -> Result<Self, Status> {
+        Ok(Self { router, route, forwarded: caller.to_metadata()?, caller, address })
+    }
+
+    pub(crate) async fn run(self, mut messages: Streaming<Bytes>) -> Outcome {
+        if matches!(self.route.rule, Rule::Refuse) {
+            return Err(self.refusal());
+        }
+        let first = timeout(FIRST_MESSAGE_TIMEOUT, messages.message()).await;
+        let first = first.map_err(|_| Status::deadline_exceeded("timed out waiting for the first message"))??;
+        let request = first.ok_or_else(|| Status::invalid_argument("the request has no message"))?;
+        match self.route.rule {
+            Rule::Write(field, effect) => Box::pin(self.write(field, effect, request)).await,
+            Rule::Read(field, without_tenant) => Box::pin(self.read(field, without_tenant, request)).await,
+            Rule::WatchHunts => Box::pin(self.watch(request)).await,
+            Rule::ReadTables => Box::pin(self.read_tables(request)).await,
+            Rule::ScanFile => Box::pin(self.scan_file(request, messages)).await,
+            Rule::Batch => Box::pin(self.batch(request)).await,
+            Rule::Status => Box::pin(self.status(request)).await,
+            Rule::Site(call) => Ok(Response::new(once(Box::pin(self.site(call, &request)).await?))),
+            Rule::Refuse => Err(self.refusal()),
+        }
+    }
+
+    /// Returns the status of a call that must be made to a cell. Only callers of all tenants learn the addresses.
+    fn refusal(&self) -> Status {
+        let cells = self.router.cells.all();
+        let cells: Vec<_> = cells.iter().map(|cell| format!("{} at {}", cell.name, cell.addresses.join(","))).collect();
+        let known = if self.caller.tenant().is_none() { format!(": {}", cells.join("; ")) } else { String::new() };
+        Status::failed_precondition(format!(
+            "this is a router, and the call concerns a single cell; connect to a cell instead, with --cluster{known}"
+        ))
+    }
+}
+
+fn once(message: Bytes) -> Responses {
+    stream::iter([Ok(message)]).boxed()
+}
+
+fn respond(messages: Responses, missing: &Missing) -> Response<Responses> {
+    let mut response = Response::new(messages);
+    set_missing_cells(response.metadata_mut(), &missing.iter().map(Name::as_str).collect::<Vec<_>>());
+    response
+}

@@ -1,0 +1,31 @@
+//! The `Site` service.
+
+use bytes::Bytes;
+use protocol::v1;
+use tonic::Status;
+
+use super::Call;
+use crate::{
+    codec::{decode, encode},
+    rules::SiteCall,
+};
+
+impl Call {
+    pub(super) async fn site(&self, call: SiteCall, request: &[u8]) -> Result<Bytes, Status> {
+        let (site, user) = (&self.router.site, self.caller.to_string());
+        // Only administrators of all tenants have permission for the calls that change the placement.
+        Ok(match call {
+            SiteCall::ListTenants => {
+                let mut request: v1::ListTenantsRequest = decode(request)?;
+                if let Some(own) = self.caller.tenant().filter(|_| request.tenant.is_empty()) {
+                    request.tenant = own.to_string();
+                }
+                self.caller.check_tenant(&request.tenant)?;
+                encode(&site.list_tenants(request).await?)
+            }
+            SiteCall::MoveTenant => encode(&site.move_tenant(decode(request)?, &user).await?),
+            SiteCall::AbortMove => encode(&site.abort_move(decode(request)?, &user).await?),
+            SiteCall::PinTenant => encode(&site.pin_tenant(decode(request)?, &user).await?),
+        })
+    }
+}

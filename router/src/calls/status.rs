@@ -1,0 +1,111 @@
+//! Reports the site as a cluster of one member, the router, with the workers and the backlog of all cells.
+
+use std::{sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::future::join_all;
+use protocol::v1;
+use tonic::Status;
+use types::Name;
+
+use super::{Call, Missing, Outcome, once, respond};
+use crate::{
+    cells::Cell,
+    codec::{decode, encode},
+    error::Error,
+};
+
+/// Timeout for a cell's status. Clients wait 2 s for the router's.
+const CELL_TIMEOUT: Duration = Duration::from_millis(1500);
+const NODE_ID: u64 = 1;
+
+impl Call {
+    pub(super) async fn status(&self, request: Bytes) -> Outcome {
+        let cells = self.cells_in_status(&decode(&request)?)?;
+        let requests: Vec<_> = cells.iter().map(|cell| self.cell_status(cell, request.clone())).collect();
+        let (mut status, mut missing, mut problems) = (self.own_status(), Missing::new(), Vec::new());
+        for (cell, response) in cells.iter().zip(join_all(requests).await) {
+            match response {
+                Ok(of_cell) => add(&mut status, &cell.name, of_cell),
+                Err(Error::Rejected(status)) => return Err(status),
+                Err(Error::Unavailable { cell, message }) => {
+                    missing.insert(cell);
+                    problems.push(message);
+                }
+            }
+        }
+        if self.router.directory.age().is_none() {
+            problems.extend(self.router.directory.refresh().await.err().map(|error| error.message().to_owned()));
+        }
+        (status.ready, status.not_ready_reason) = (problems.is_empty(), problems.join("; "));
+        Ok(respond(once(encode(&status)), &missing))
+    }
+
+    /// Returns the cell of the caller's or the request's tenant. Without a tenant, returns all cells.
+    fn cells_in_status(&self, request: &v1::StatusRequest) -> Result<Vec<Arc<Cell>>, Status> {
+        let (own, cells) = (self.caller.tenant(), &self.router.cells);
+        let tenant = own.cloned().or_else(|| request.tenant.parse().ok());
+        Ok(match tenant.and_then(|tenant| self.router.directory.owner(&tenant)) {
+            Some(owner) => vec![cells.get(&owner.cell)?],
+            None if own.is_some() => vec![cells.any()?],
+            None => cells.all(),
+        })
+    }
+
+    async fn cell_status(&self, cell: &Arc<Cell>, request: Bytes) -> Result<v1::StatusResponse, Error> {
+        Ok(decode(&cell.unary(self.route.path, Some(&self.forwarded), request, CELL_TIMEOUT).await?)?)
+    }
+
+    /// Returns the status of a site without cells. Log indexes are 0, since each cell has its own log.
+    fn own_status(&self) -> v1::StatusResponse {
+        let (address, role) = (self.address.clone(), v1::MemberRole::Voter.into());
+        let member =
+            v1::Member { node_id: NODE_ID, address, voter: true, lag: Some(0), role, leader: true, silent_ms: Some(0) };
+        v1::StatusResponse {
+            router: true,
+            cluster_id: "site".to_owned(),
+            node_id: NODE_ID,
+            leader_id: NODE_ID,
+            leader_address: self.address.clone(),
+            advertised_address: self.address.clone(),
+            term: 1,
+            role,
+            members: vec![member],
+            program_version: env!("CARGO_PKG_VERSION").to_owned(),
+            access: self.router.auth_mode.to_owned(),
+            ..v1::StatusResponse::default()
+        }
+    }
+}
+
+/// Adds a cell's workers, work and storage to the site's status.
+fn add(site: &mut v1::StatusResponse, name: &Name, cell: v1::StatusResponse) {
+    site.sessions += cell.sessions;
+    site.owed_segments += cell.owed_segments;
+    site.leased_segments += cell.leased_segments;
+    site.listings += cell.listings;
+    site.listings_due += cell.listings_due;
+    site.damaged_objects += cell.damaged_objects;
+    site.log_format = if site.log_format == 0 { cell.log_format } else { site.log_format.min(cell.log_format) };
+    site.backlog.extend(cell.backlog);
+    for session in cell.open_sessions {
+        site.open_sessions.push(v1::SessionInfo { worker: format!("{name}/{}", session.worker), ..session });
+    }
+    if let Some(gaps) = cell.gaps {
+        let all = site.gaps.get_or_insert_default();
+        all.files += gaps.files;
+        all.rules.extend(gaps.rules);
+    }
+    append(&mut site.storage_url, name, &cell.storage_url);
+    append(&mut site.worker_storage_trouble, name, &cell.worker_storage_trouble);
+    if let Some(error) = cell.storage_trouble {
+        append(site.storage_trouble.get_or_insert_default(), name, &error);
+    }
+}
+
+fn append(list: &mut String, cell: &Name, text: &str) {
+    if !text.is_empty() {
+        let separator = if list.is_empty() { "" } else { ", " };
+        *list += &format!("{separator}{text} (cell {cell})");
+    }
+}

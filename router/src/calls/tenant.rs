@@ -1,0 +1,131 @@
+//! Forwards the calls of one tenant.
+
+use std::{future::ready, time::Duration};
+
+use bytes::Bytes;
+use futures::StreamExt as _;
+use protocol::{
+    client::moved_hint,
+    v1::{self, scan_file_request::Part},
+};
+use tonic::{Response, Status, Streaming};
+use types::Tenant;
+
+use super::{Call, Outcome, once};
+use crate::{
+    cells::Reply,
+    codec::decode,
+    error::Error,
+    rules::{Effect, TenantField, WithoutTenant},
+    search::{HOLD, Search},
+    upload::Source,
+};
+
+/// Time for which a denial is delayed to record it.
+const AUDIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The tenants that a request concerns.
+pub(super) enum Scope {
+    One(Tenant),
+    /// The request names no tenant, and the caller may access all.
+    All,
+    /// The name is invalid, so no such tenant exists.
+    Invalid,
+}
+
+impl Call {
+    pub(super) async fn write(&self, field: TenantField, effect: Effect, request: Bytes) -> Outcome {
+        let Scope::One(tenant) = self.scope((field.get)(&request)?, &request).await? else {
+            return self.forward_to_any_cell(&Source::Message(request)).await;
+        };
+        let mut search = Search::new(&self.router, &tenant, effect, HOLD);
+        if search.cell().await?.is_none() {
+            return without_tenant(&tenant, effect).map(|()| Response::new(once(Bytes::new())));
+        }
+        Ok(Response::new(self.send(search, self.route.path, &Source::Message(request)).await?.boxed()))
+    }
+
+    pub(super) async fn read(&self, field: TenantField, without_tenant: WithoutTenant, request: Bytes) -> Outcome {
+        match self.scope((field.get)(&request)?, &request).await? {
+            Scope::One(tenant) => Ok(Response::new(self.read_tenant(&tenant, request).await?.boxed())),
+            Scope::All => self.read_all(field, without_tenant, request).await,
+            Scope::Invalid => self.forward_to_any_cell(&Source::Message(request)).await,
+        }
+    }
+
+    pub(super) async fn scan_file(&self, first: Bytes, rest: Streaming<Bytes>) -> Outcome {
+        let Some(Part::Wish(parameters)) = decode::<v1::ScanFileRequest>(&first)?.part else {
+            return Err(Status::invalid_argument("expected ScanFileWish as the first message"));
+        };
+        let scope = self.scope(parameters.tenant, &first).await?;
+        // The cell rejects an upload that ends early.
+        let source = Source::upload(first, rest.scan((), |(), message| ready(message.ok())).boxed());
+        let tenant = match scope {
+            Scope::One(tenant) => tenant,
+            Scope::All => Tenant::default(),
+            Scope::Invalid => return self.forward_to_any_cell(&source).await,
+        };
+        let search = Search::new(&self.router, &tenant, Effect::Read, HOLD);
+        Ok(Response::new(self.send(search, self.route.path, &source).await?.boxed()))
+    }
+
+    /// Checks that the caller may access the tenant that `request` names. An empty name defaults to the caller's own.
+    pub(super) async fn scope(&self, named: String, request: &Bytes) -> Result<Scope, Status> {
+        if named.is_empty() {
+            return Ok(self.caller.tenant().cloned().map_or(Scope::All, Scope::One));
+        }
+        if let Err(denial) = self.caller.check_tenant(&named) {
+            self.audit_denial(request.clone()).await;
+            return Err(denial);
+        }
+        Ok(named.parse().map_or(Scope::Invalid, Scope::One))
+    }
+
+    /// Sends a request that the router has denied to the caller's own cell, which denies it too and records that in
+    /// its audit log. The router has no audit log.
+    pub(crate) async fn audit_denial(&self, request: Bytes) {
+        let owner = self.caller.tenant().and_then(|tenant| self.router.directory.owner(tenant));
+        let cells = &self.router.cells;
+        if let Ok(cell) = owner.map_or_else(|| cells.any(), |owner| cells.get(&owner.cell)) {
+            let _ = cell.unary(self.route.path, Some(&self.forwarded), request, AUDIT_TIMEOUT).await;
+        }
+    }
+
+    pub(super) async fn read_tenant(&self, tenant: &Tenant, request: Bytes) -> Result<Reply, Error> {
+        let search = Search::new(&self.router, tenant, Effect::Read, HOLD);
+        self.send(search, self.route.path, &Source::Message(request)).await
+    }
+
+    /// Sends a request to the cell that `search` finds.
+    pub(super) async fn send(
+        &self,
+        mut search: Search<'_>,
+        path: &'static str,
+        source: &Source,
+    ) -> Result<Reply, Error> {
+        loop {
+            // Every cell treats a tenant that it does not know as empty.
+            let cell = search.cell().await?.map_or_else(|| self.router.cells.any(), Ok)?;
+            match cell.call(path, Some(&self.forwarded), source).await {
+                Err(Error::Rejected(status)) => search.follow(&cell.name, moved_hint(&status).ok_or(status)?).await?,
+                other => return other,
+            }
+        }
+    }
+
+    /// Forwards a request without a valid tenant, so that the client gets the same response as from a cluster.
+    pub(super) async fn forward_to_any_cell(&self, source: &Source) -> Outcome {
+        let cell = self.router.cells.any()?;
+        Ok(Response::new(cell.call(self.route.path, Some(&self.forwarded), source).await?.boxed()))
+    }
+}
+
+/// Returns the result of a write to a tenant that does not exist. A mistyped name must not create a tenant.
+pub(super) fn without_tenant(tenant: &Tenant, effect: Effect) -> Result<(), Status> {
+    match effect {
+        Effect::Delete => Ok(()),
+        Effect::Read | Effect::Create | Effect::Change => {
+            Err(Status::not_found(format!("tenant {tenant} has no corpora, rulesets or approvals")))
+        }
+    }
+}

@@ -1,0 +1,123 @@
+//! Keeps a watch on hunts going across elections and moves.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use protocol::v1;
+use tokio::time::sleep;
+use tonic::{Response, Status};
+use types::{Name, Tenant};
+
+use super::{Call, Missing, Outcome, respond, tenant::Scope};
+use crate::{
+    cells::Reply,
+    codec::{decode, encode},
+    upload::Source,
+};
+
+/// Pause before a watch is opened again, in case the cell ends each one at once.
+const REOPEN_DELAY: Duration = Duration::from_millis(20);
+const OWNER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The default and minimum interval of a watch on all tenants, each round of which makes one call per tenant.
+const MIN_POLL_INTERVAL_MS: u64 = 250;
+const MAX_POLL_INTERVAL_MS: u64 = 3_600_000;
+
+/// A watch on one tenant.
+struct Relay {
+    call: Call,
+    tenant: Tenant,
+    request: Bytes,
+    reply: Reply,
+}
+
+/// A watch on all tenants.
+struct Poller {
+    call: Call,
+    request: v1::WatchHuntsRequest,
+    last: Bytes,
+    missing: Missing,
+}
+
+impl Call {
+    pub(super) async fn watch(self, request: Bytes) -> Outcome {
+        let decoded: v1::WatchHuntsRequest = decode(&request)?;
+        let stop = self.router.stop.clone().cancelled_owned();
+        let response = match self.scope(decoded.tenant.clone(), &request).await? {
+            Scope::One(tenant) => {
+                let reply = self.read_tenant(&tenant, request.clone()).await?;
+                Response::new(stream::try_unfold(Relay { call: self, tenant, request, reply }, Relay::next).boxed())
+            }
+            Scope::All => {
+                let (last, missing) = self.poll_hunts(&decoded).await?;
+                let first = stream::iter([Ok(last.clone())]);
+                let poller = Poller { call: self, request: decoded, last, missing: missing.clone() };
+                respond(first.chain(stream::try_unfold(poller, Poller::next)).boxed(), &missing)
+            }
+            Scope::Invalid => self.forward_to_any_cell(&Source::Message(request)).await?,
+        };
+        Ok(response.map(|messages| messages.take_until(stop).boxed()))
+    }
+
+    /// Returns the hunts of all tenants, as a watch reports them.
+    async fn poll_hunts(&self, request: &v1::WatchHuntsRequest) -> Result<(Bytes, Missing), Status> {
+        let include_superseded = request.include_superseded;
+        let request =
+            |tenant: &Tenant| encode(&v1::ListHuntsRequest { tenant: tenant.to_string(), include_superseded });
+        let tenants = match self.router.directory.age() {
+            Some(_) => self.router.directory.cached_tenants_by_cell(),
+            None => self.router.directory.tenants_by_cell().await?,
+        };
+        let (responses, missing) = self.gather(tenants, "/dragnet.v1.Scan/ListHunts", &request).await?;
+        let mut response: v1::ListHuntsResponse = decode(&super::merge_hunts(&responses)?)?;
+        for hunt in &mut response.hunts {
+            (hunt.retries, hunt.worker_share) = (None, None);
+        }
+        Ok((encode(&response), missing))
+    }
+
+    /// Waits until the tenant is known to be in another cell. A cell does not end the watch of a tenant that it does
+    /// not know when that tenant is placed elsewhere.
+    async fn left(&self, tenant: &Tenant, cell: Name) {
+        while self.router.directory.owner(tenant).is_none_or(|owner| owner.cell == cell) {
+            sleep(OWNER_CHECK_INTERVAL).await;
+        }
+    }
+}
+
+impl Relay {
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, Status> {
+        loop {
+            let left = self.call.left(&self.tenant, self.reply.cell.name.clone());
+            let message = tokio::select! {
+                biased;
+                () = left => None,
+                message = self.reply.next_from_leader() => message,
+            };
+            if let Some(message) = message {
+                return Ok(Some((message, self)));
+            }
+            sleep(REOPEN_DELAY).await;
+            // Each message has the whole state, so none is lost.
+            self.reply = self.call.read_tenant(&self.tenant, self.request.clone()).await?;
+        }
+    }
+}
+
+impl Poller {
+    async fn next(mut self) -> Result<Option<(Bytes, Self)>, Status> {
+        loop {
+            sleep(Duration::from_millis(self.request.interval_ms.clamp(MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS)))
+                .await;
+            let (hunts, missing) = self.call.poll_hunts(&self.request).await?;
+            // Only a new response can name other cells in its metadata.
+            if missing != self.missing {
+                return Err(Status::unavailable("a cell has stopped or returned; start the watch again"));
+            }
+            if hunts != self.last {
+                self.last = hunts.clone();
+                return Ok(Some((hunts, self)));
+            }
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! The router's knowledge of a cell's leader.
+
+use std::time::Duration;
+
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
+
+/// Time without contact with a leader after which a cell counts as down. It covers an election, and leaves a merged
+/// read time to finish within the 5 s for which clients wait.
+pub(super) const DOWN_AFTER: Duration = Duration::from_secs(3);
+/// Time without contact after which a leader of an older term is accepted, as when a cell was restored from a backup.
+const TERM_VALIDITY: Duration = Duration::from_secs(1);
+
+pub(super) struct Leader(watch::Sender<State>);
+
+struct State {
+    address: Option<String>,
+    term: u64,
+    /// The last contact with a leader, if there was any.
+    contact: Option<Instant>,
+    down_at: Instant,
+    /// The last reason why a member could not be used.
+    problem: String,
+}
+
+impl Leader {
+    pub(super) fn new() -> Self {
+        let (down_at, problem) = (Instant::now() + DOWN_AFTER, String::new());
+        Self(watch::Sender::new(State { address: None, term: 0, contact: None, down_at, problem }))
+    }
+
+    pub(super) fn last_contact(&self) -> Option<Instant> {
+        self.0.borrow().contact
+    }
+
+    pub(super) fn is_down(&self) -> bool {
+        self.0.borrow().down_at <= Instant::now()
+    }
+
+    pub(super) fn problem(&self) -> String {
+        let problem = &self.0.borrow().problem;
+        if problem.is_empty() { "its leader does not respond".to_owned() } else { problem.clone() }
+    }
+
+    /// Records that the member at `address` claims to be the leader.
+    pub(super) fn confirm(&self, address: &str, term: u64) {
+        self.0.send_if_modified(|state| {
+            if term < state.term && state.contact.is_some_and(|contact| contact.elapsed() < TERM_VALIDITY) {
+                return false;
+            }
+            // One member may be reachable at several addresses. Switching between them would restart its calls.
+            let is_same = term == state.term && state.contact.is_some_and(|at| at.elapsed() < TERM_VALIDITY);
+            if is_same && state.address.as_deref().is_some_and(|known| known != address) {
+                return false;
+            }
+            let now = Instant::now();
+            let is_news = state.address.as_deref() != Some(address) || state.down_at <= now;
+            let (address, problem) = (Some(address.to_owned()), String::new());
+            *state = State { address, term, contact: Some(now), down_at: now + DOWN_AFTER, problem };
+            is_news
+        });
+    }
+
+    /// Records that another member has named `address` as the leader.
+    pub(super) fn redirect(&self, address: String) {
+        self.0.send_modify(|state| state.address = Some(address));
+    }
+
+    pub(super) fn record_problem(&self, problem: String) {
+        self.0.send_if_modified(|state| {
+            state.problem = problem;
+            false
+        });
+    }
+
+    /// Waits until the leader's address is known and differs from `old`. Returns `None` once the cell is down.
+    pub(super) async fn other_than(&self, old: Option<&str>) -> Option<String> {
+        let mut changes = self.0.subscribe();
+        loop {
+            let (address, down_at) = {
+                let state = changes.borrow_and_update();
+                (state.address.clone(), state.down_at)
+            };
+            if down_at <= Instant::now() {
+                return None;
+            }
+            if address.is_some() && address.as_deref() != old {
+                return address;
+            }
+            // The state is read again in either case.
+            let _ = timeout_at(down_at, changes.changed()).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_newer_term_replaces_a_responsive_leader() {
+        let leader = Leader::new();
+        leader.confirm("one:1", 7);
+        // Keeps the contact recent however slowly the test runs.
+        leader.0.send_modify(|state| state.contact = Some(Instant::now() + Duration::from_secs(3600)));
+        leader.confirm("deposed:1", 6);
+        leader.confirm("alias:1", 7);
+        assert_eq!(leader.0.borrow().address.as_deref(), Some("one:1"));
+        leader.confirm("two:1", 8);
+        assert_eq!(leader.other_than(Some("one:1")).await.unwrap(), "two:1");
+    }
+
+    #[tokio::test]
+    async fn silent_cell_is_down_until_any_leader_responds() {
+        let leader = Leader::new();
+        leader.confirm("one:1", 7);
+        leader.0.send_modify(|state| (state.contact, state.down_at) = (None, Instant::now()));
+        assert_eq!(leader.other_than(None).await, None);
+        leader.confirm("restored:1", 1);
+        assert_eq!(leader.other_than(None).await.unwrap(), "restored:1");
+    }
+}

@@ -1,0 +1,83 @@
+//! The cells of the site, as the site file currently lists them.
+
+mod cell;
+mod leader;
+mod pool;
+mod probe;
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, PoisonError, RwLock},
+    time::Duration,
+};
+
+use site::{Connections, Site, SiteFile};
+use tokio::{task::JoinSet, time::sleep};
+use types::Name;
+
+pub(crate) use self::cell::{Cell, Reply};
+use crate::error::Error;
+
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) struct Cells {
+    connections: Arc<Connections>,
+    by_name: RwLock<BTreeMap<Name, Arc<Cell>>>,
+}
+
+impl Cells {
+    pub(crate) fn new(file: &SiteFile, connections: Arc<Connections>) -> Self {
+        let cells = Self { connections, by_name: RwLock::default() };
+        cells.update(file);
+        cells
+    }
+
+    pub(crate) fn get(&self, name: &Name) -> Result<Arc<Cell>, Error> {
+        let cell = self.by_name.read().unwrap_or_else(PoisonError::into_inner).get(name).cloned();
+        cell.ok_or_else(|| Error::Unavailable {
+            cell: name.clone(),
+            message: format!("cell {name} is not in the router's site file; add it there"),
+        })
+    }
+
+    /// Returns the cell that responded last, which is the most likely to respond again.
+    pub(crate) fn any(&self) -> Result<Arc<Cell>, Error> {
+        let cell = self.all().into_iter().max_by_key(|cell| cell.leader.last_contact());
+        Ok(cell.ok_or_else(|| tonic::Status::failed_precondition("the router's site file has no cells"))?)
+    }
+
+    /// Returns all cells, sorted by name.
+    pub(crate) fn all(&self) -> Vec<Arc<Cell>> {
+        self.by_name.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+
+    /// Follows changes of the site file, and probes every cell. Returns only if a probe panics.
+    pub(crate) async fn monitor(&self, site: &Site) {
+        let mut probes = JoinSet::new();
+        loop {
+            for cell in self.all() {
+                probes.spawn(probe::run(cell));
+            }
+            while !self.update(&site.file()) {
+                tokio::select! {
+                    () = sleep(RELOAD_INTERVAL) => {}
+                    Some(_) = probes.join_next() => return,
+                }
+            }
+            probes.shutdown().await;
+        }
+    }
+
+    /// Replaces the cells whose entries have changed. Returns whether there were any.
+    fn update(&self, file: &SiteFile) -> bool {
+        let mut cells = self.by_name.write().unwrap_or_else(PoisonError::into_inner);
+        let before = cells.len();
+        cells.retain(|name, cell| file.cells.get(name).is_some_and(|config| config.addresses == cell.addresses));
+        let kept = cells.len();
+        for (name, config) in &file.cells {
+            let new = || Arc::new(Cell::new(name.clone(), config.addresses.clone(), Arc::clone(&self.connections)));
+            cells.entry(name.clone()).or_insert_with(new);
+        }
+        kept != before || kept != cells.len()
+    }
+}

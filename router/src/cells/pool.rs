@@ -1,0 +1,83 @@
+//! Connections to the members of one cell.
+//!
+//! Each call has a connection to itself. On a shared one, a client that stops reading would exhaust the flow-control
+//! window of all others, and watches would use up the cell's limit of streams per connection.
+
+use std::{
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use site::Connections;
+use tokio::time::Instant;
+use tonic::{Status, transport::Channel};
+use types::Name;
+
+const MAX_IDLE: usize = 64;
+/// Age at which an idle connection is no longer used, because a firewall may have dropped it silently.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) struct Pool {
+    cell: Name,
+    connections: Arc<Connections>,
+    /// Ordered by the time of their last use.
+    idle: Mutex<Vec<Idle>>,
+}
+
+struct Idle {
+    address: String,
+    channel: Channel,
+    since: Instant,
+}
+
+/// A connection in use.
+pub(super) struct Connection {
+    pool: Arc<Pool>,
+    pub(super) address: String,
+    pub(super) channel: Channel,
+    /// Whether the member has responded. Only then does the connection return to the pool.
+    pub(super) is_healthy: bool,
+}
+
+impl Pool {
+    pub(super) fn new(cell: Name, connections: Arc<Connections>) -> Arc<Self> {
+        Arc::new(Self { cell, connections, idle: Mutex::default() })
+    }
+
+    /// Returns an idle connection to `address`, or else a new one that connects on first use.
+    pub(super) fn take(self: &Arc<Self>, address: &str) -> Result<Connection, Status> {
+        let channel = match self.take_idle(address) {
+            Some(channel) => channel,
+            None => {
+                let channel = self.connections.dialer(&self.cell)?.channel(address);
+                channel.map_err(|error| Status::unavailable(error.to_string()))?
+            }
+        };
+        Ok(Connection { pool: Arc::clone(self), address: address.to_owned(), channel, is_healthy: false })
+    }
+
+    fn take_idle(&self, address: &str) -> Option<Channel> {
+        let mut idle = self.idle();
+        let expired = idle.partition_point(|connection| connection.since.elapsed() >= IDLE_TIMEOUT);
+        idle.drain(..expired);
+        let newest = idle.iter().rposition(|connection| connection.address == address)?;
+        Some(idle.remove(newest).channel)
+    }
+
+    fn idle(&self) -> MutexGuard<'_, Vec<Idle>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        if self.is_healthy {
+            let mut idle = self.pool.idle();
+            if idle.len() == MAX_IDLE {
+                idle.remove(0);
+            }
+            let address = std::mem::take(&mut self.address);
+            idle.push(Idle { address, channel: self.channel.clone(), since: Instant::now() });
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! The routing rule of every RPC.
+
+use admission::TenantScoped;
+use bytes::Bytes;
+use prost::Message;
+use protocol::v1;
+use tonic::Status;
+
+use crate::codec::decode;
+
+pub(crate) struct Route {
+    /// The gRPC path, such as `/dragnet.v1.Scan/ListHunts`.
+    pub(crate) path: &'static str,
+    pub(crate) rule: Rule,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Rule {
+    /// Goes to the cell of the tenant that the request names.
+    Write(TenantField, Effect),
+    /// Likewise. The second field applies if the request names no tenant.
+    Read(TenantField, WithoutTenant),
+    WatchHunts,
+    ReadTables,
+    ScanFile,
+    Batch,
+    Status,
+    Site(SiteCall),
+    /// Concerns one cluster and not a tenant.
+    Refuse,
+}
+
+/// The effect of a call on a tenant that does not exist.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// Reads an empty tenant.
+    Read,
+    /// Creates the tenant.
+    Create,
+    /// Fails, because the object to change does not exist.
+    Change,
+    /// Succeeds with an empty response.
+    Delete,
+}
+
+/// The handling of a read that names no tenant.
+#[derive(Clone, Copy)]
+pub(crate) enum WithoutTenant {
+    /// A cell rejects it.
+    Invalid,
+    /// Combines the tenants' responses with this function.
+    Merge(fn(&[Bytes]) -> Result<Bytes, Status>),
+    /// Sends the tenants' streams one after another.
+    Chain,
+    /// Likewise, for streams whose first message is a header.
+    ChainAfterHeader,
+    /// Goes to the owner of the corpus whose ID this function returns.
+    ByCorpusId(fn(&[u8]) -> Result<u32, Status>),
+    /// Each cell has its own result, and they cannot be combined.
+    Refuse,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum SiteCall {
+    ListTenants,
+    MoveTenant,
+    AbortMove,
+    PinTenant,
+}
+
+/// Access to the tenant in an encoded request.
+#[derive(Clone, Copy)]
+pub(crate) struct TenantField {
+    /// Returns the tenant, which is empty if the request names none.
+    pub(crate) get: fn(&[u8]) -> Result<String, Status>,
+    pub(crate) set: fn(&[u8], &str) -> Bytes,
+}
+
+impl TenantField {
+    pub(crate) const fn of<T: Message + Default + TenantScoped>() -> Self {
+        Self {
+            get: |request| Ok(decode::<T>(request)?.tenant().map(std::mem::take).unwrap_or_default()),
+            // Protobuf merges concatenated messages, so fields that the router does not know are kept.
+            set: |request, tenant| {
+                let mut patch = T::default();
+                if let Some(field) = patch.tenant() {
+                    tenant.clone_into(field);
+                }
+                [request, &patch.encode_to_vec()].concat().into()
+            },
+        }
+    }
+}
+
+const fn write<T: Message + Default + TenantScoped>(effect: Effect) -> Rule {
+    Rule::Write(TenantField::of::<T>(), effect)
+}
+
+const fn read<T: Message + Default + TenantScoped>(without_tenant: WithoutTenant) -> Rule {
+    Rule::Read(TenantField::of::<T>(), without_tenant)
+}
+
+macro_rules! routes {
+    ($($name:literal => $rule:expr,)+) => {
+        &[$(Route { path: concat!("/dragnet.v1.", $name), rule: $rule },)+]
+    };
+}
+
+macro_rules! by_corpus_id {
+    ($request:ty) => {
+        read::<$request>(WithoutTenant::ByCorpusId(|request| Ok(decode::<$request>(request)?.corpus_id)))
+    };
+}
+
+/// Concatenated responses are one message with all of their items.
+const CONCATENATE: WithoutTenant = WithoutTenant::Merge(|responses| Ok(responses.concat().into()));
+
+static ROUTES: &[Route] = routes! {
+    "Scan/PutCorpus" => write::<v1::PutCorpusRequest>(Effect::Create),
+    "Scan/PutRuleset" => write::<v1::PutRulesetRequest>(Effect::Create),
+    "Approvals/Approve" => write::<v1::ApproveRequest>(Effect::Create),
+    "Scan/SetRulesetState" => write::<v1::SetRulesetStateRequest>(Effect::Change),
+    "Scan/HuntAgain" => write::<v1::HuntAgainRequest>(Effect::Change),
+    "Approvals/Revoke" => write::<v1::RevokeRequest>(Effect::Change),
+    "Scan/DeleteCorpus" => write::<v1::DeleteCorpusRequest>(Effect::Delete),
+    "Scan/ListCorpora" => read::<v1::ListCorporaRequest>(CONCATENATE),
+    "Scan/ListRulesets" => read::<v1::ListRulesetsRequest>(CONCATENATE),
+    "Approvals/ListApprovals" => read::<v1::ListApprovalsRequest>(CONCATENATE),
+    "Scan/ListHunts" => read::<v1::ListHuntsRequest>(WithoutTenant::Merge(crate::calls::merge_hunts)),
+    "Storage/ListDamage" => read::<v1::ListDamageRequest>(WithoutTenant::Merge(crate::calls::merge_damage)),
+    "Scan/ListFindings" => read::<v1::ListFindingsRequest>(WithoutTenant::Chain),
+    "Scan/ListExceptions" => read::<v1::ListExceptionsRequest>(WithoutTenant::Chain),
+    "Receipts/ReadExceptions" => read::<v1::ReadExceptionsRequest>(WithoutTenant::ChainAfterHeader),
+    "Scan/ListSegments" => by_corpus_id!(v1::ListSegmentsRequest),
+    "Scan/ReadFindings" => by_corpus_id!(v1::ReadFindingsRequest),
+    "Storage/VerifySegment" => by_corpus_id!(v1::VerifySegmentRequest),
+    "Scan/ReadRuleset" => read::<v1::ReadRulesetRequest>(WithoutTenant::Invalid),
+    "Scan/ListAudit" => read::<v1::ListAuditRequest>(WithoutTenant::Refuse),
+    "Scan/WatchHunts" => Rule::WatchHunts,
+    "Tables/ReadTables" => Rule::ReadTables,
+    "OnDemand/ScanFile" => Rule::ScanFile,
+    "Batch/Write" => Rule::Batch,
+    "Cluster/Status" => Rule::Status,
+    "Site/ListTenants" => Rule::Site(SiteCall::ListTenants),
+    "Site/MoveTenant" => Rule::Site(SiteCall::MoveTenant),
+    "Site/AbortMove" => Rule::Site(SiteCall::AbortMove),
+    "Site/PinTenant" => Rule::Site(SiteCall::PinTenant),
+};
+
+/// Returns the route of the call at a gRPC `path`.
+///
+/// Calls that the permission table marks as affecting a whole cluster are refused, unless they have a rule here.
+pub(crate) fn find(path: &str) -> Option<&'static Route> {
+    static REFUSED: Route = Route { path: "", rule: Rule::Refuse };
+    let listed = ROUTES.iter().find(|route| route.path == path);
+    listed.or_else(|| auth::rbac::rule(path).is_ok_and(|rule| rule.cluster_scoped).then_some(&REFUSED))
+}
+
+#[cfg(test)]
+mod tests {
+    use auth::rbac::RPC_RULES;
+
+    use super::*;
+    use crate::codec::encode;
+
+    /// A test of `auth` checks that the permission table lists every RPC of the protocol.
+    #[test]
+    fn every_rpc_has_a_routing_rule() {
+        for rpc in RPC_RULES {
+            assert!(find(&format!("/dragnet.v1.{}", rpc.name)).is_some(), "add a rule for {} to ROUTES", rpc.name);
+        }
+        for route in ROUTES {
+            assert!(auth::rbac::rule(route.path).is_ok(), "{} is not an RPC", route.path);
+        }
+    }
+
+    #[test]
+    fn setting_the_tenant_keeps_known_and_unknown_fields() {
+        let request = v1::ListFindingsRequest { ruleset: "apt".to_owned(), ..Default::default() };
+        // Field 100 with the value 1.
+        let request = [&encode(&request)[..], &[0xa0, 0x06, 0x01]].concat();
+        let field = TenantField::of::<v1::ListFindingsRequest>();
+        let patched = (field.set)(&request, "red");
+        assert!(patched.starts_with(&request));
+        assert_eq!((field.get)(&patched).unwrap(), "red");
+    }
+}

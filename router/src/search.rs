@@ -1,0 +1,163 @@
+//! Finds the cell that serves a tenant, for one call. Follows redirects, and waits while the tenant moves.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use protocol::{
+    client::{Moved, failing},
+    v1::{self, TenancyPhase},
+};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Status;
+use types::{Name, Tenant};
+
+use crate::{
+    cells::Cell,
+    codec::{decode, encode},
+    directory::Owner,
+    error::Error,
+    rules::Effect,
+    server::Router,
+};
+
+/// Time for which a call is held during a cut-over. It exceeds the 2 s for which a tenant can stay frozen. The client
+/// is then told to retry.
+pub(crate) const HOLD: Duration = Duration::from_secs(3);
+/// The same for calls that clients do not retry. They wait 10 s for tables.
+pub(crate) const LONG_HOLD: Duration = Duration::from_secs(9);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+/// Interval at which a held call checks whether it is waiting at the wrong cell.
+const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
+const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
+const PLACE_TIMEOUT: Duration = Duration::from_secs(15);
+
+pub(crate) struct Search<'a> {
+    router: &'a Router,
+    tenant: &'a Tenant,
+    effect: Effect,
+    hold: Duration,
+    /// The owner that the last attempt went to, or `None` if the tenant is not placed.
+    owner: Option<Owner>,
+    /// The time of the first redirect.
+    held_since: Option<Instant>,
+    checked_at: Instant,
+}
+
+impl<'a> Search<'a> {
+    pub(crate) fn new(router: &'a Router, tenant: &'a Tenant, effect: Effect, hold: Duration) -> Self {
+        Self { router, tenant, effect, hold, owner: None, held_since: None, checked_at: Instant::now() }
+    }
+
+    /// Returns the cell to try next, or `None` if the tenant does not exist and the call does not create it.
+    pub(crate) async fn cell(&mut self) -> Result<Option<Arc<Cell>>, Error> {
+        let Router { directory, cells, .. } = self.router;
+        if directory.owner(self.tenant).is_none() {
+            self.look_up().await?;
+        }
+        self.owner = directory.owner(self.tenant);
+        self.owner.as_ref().map(|owner| cells.get(&owner.cell)).transpose()
+    }
+
+    /// Handles a reply from `cell` that it does not serve the tenant. Fails once the call has been held long enough.
+    pub(crate) async fn follow(&mut self, cell: &Name, moved: Moved) -> Result<(), Error> {
+        let is_first = self.held_since.is_none();
+        if self.held_since.get_or_insert_with(Instant::now).elapsed() >= self.hold {
+            let message = format!(
+                "tenant {} is being moved or restored, and cell {cell} does not serve it yet; see `dragnet tenant list`",
+                self.tenant
+            );
+            return Err(Error::Unavailable { cell: cell.clone(), message });
+        }
+        if let Moved::To(target) = moved
+            && let Ok(cell) = target.parse()
+        {
+            self.router.metrics.redirects.inc();
+            let epoch = self.owner.as_ref().map_or(0, |owner| owner.epoch) + 1;
+            self.router.directory.report(self.tenant, Owner { cell, epoch });
+            if is_first {
+                return Ok(());
+            }
+        } else if self.checked_at.elapsed() >= RECHECK_INTERVAL {
+            // The cell may be importing the tenant from another one, or a router may have stopped before its claim.
+            if !self.survey().await.found && self.effect != Effect::Read {
+                let _ = self.place(SURVEY_TIMEOUT).await;
+            }
+            self.checked_at = Instant::now();
+        }
+        sleep(RETRY_INTERVAL).await;
+        Ok(())
+    }
+
+    /// Finds or places a tenant that is not in the cache.
+    async fn look_up(&self) -> Result<(), Status> {
+        let refreshed = self.router.directory.refresh().await;
+        if self.router.directory.owner(self.tenant).is_some() {
+            return Ok(());
+        }
+        if let Err(status) = refreshed {
+            let survey = self.survey().await;
+            let is_certain = survey.found || (survey.is_absent && self.effect != Effect::Create);
+            return if is_certain { Ok(()) } else { Err(status) };
+        }
+        if self.effect == Effect::Create { self.place(PLACE_TIMEOUT).await } else { Ok(()) }
+    }
+
+    async fn place(&self, time_limit: Duration) -> Result<(), Status> {
+        let tenant = self.tenant;
+        let placed = timeout(time_limit, self.router.site.place(tenant)).await;
+        match placed.unwrap_or_else(|_| Err(Status::unavailable("timed out"))) {
+            Ok(cell) => {
+                self.router.directory.report(tenant, Owner { cell, epoch: 0 });
+                Ok(())
+            }
+            Err(status) => {
+                let message = format!("failed to place tenant {tenant}: {}", status.message());
+                let is_retryable = protocol::client::is_retryable(&status);
+                Err(if is_retryable { failing(message) } else { Status::new(status.code(), message) })
+            }
+        }
+    }
+
+    /// Asks every cell whether it serves the tenant, and records the one that does.
+    async fn survey(&self) -> Survey {
+        let cells = self.router.cells.all();
+        let requests: Vec<_> = cells.iter().map(|cell| self.tenancy_at(cell)).collect();
+        let mut survey = Survey { found: false, is_absent: true };
+        for (cell, response) in cells.iter().zip(join_all(requests).await) {
+            let Ok(tenancy) = response else {
+                survey.is_absent = false;
+                continue;
+            };
+            let Some(tenancy) = tenancy else { continue };
+            survey.is_absent = false;
+            if is_served(&tenancy) {
+                self.router.directory.report(self.tenant, Owner { cell: cell.name.clone(), epoch: tenancy.epoch });
+                survey.found = true;
+            }
+        }
+        survey
+    }
+
+    async fn tenancy_at(&self, cell: &Arc<Cell>) -> Result<Option<v1::Tenancy>, Error> {
+        let request = encode(&v1::ListTenanciesRequest { tenant: self.tenant.to_string() });
+        let response = cell.unary("/dragnet.v1.Tenancies/ListTenancies", None, request, SURVEY_TIMEOUT).await?;
+        let tenancies = decode::<v1::ListTenanciesResponse>(&response)?.tenancies;
+        Ok(tenancies.into_iter().find(|tenancy| tenancy.phase() != TenancyPhase::Unspecified))
+    }
+}
+
+struct Survey {
+    /// A cell serves the tenant.
+    found: bool,
+    /// Every cell has responded, and none knows the tenant.
+    is_absent: bool,
+}
+
+fn is_served(tenancy: &v1::Tenancy) -> bool {
+    match tenancy.phase() {
+        TenancyPhase::Serving | TenancyPhase::Exporting | TenancyPhase::Draining | TenancyPhase::Frozen => {
+            !tenancy.suspended
+        }
+        TenancyPhase::Unspecified | TenancyPhase::Moved | TenancyPhase::Importing | TenancyPhase::Prepared => false,
+    }
+}

@@ -5,7 +5,7 @@ use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _};
 use cli::{program::Bundle, render::Out};
 use futures::future::LocalBoxFuture;
 
-use crate::{demo, up};
+use crate::{demo, site_program, up};
 
 pub(crate) const BUNDLE: Bundle = Bundle { command_line, programs, run_subcommand: run_up };
 
@@ -21,8 +21,10 @@ fn programs() -> Vec<clap::Command> {
     vec![
         kv_server::config::Args::command(),
         orchestrator::config::Args::command(),
+        router::config::Args::command(),
         scan_worker::config::Args::command(),
         shadow::config::Args::command(),
+        site_program::command(),
     ]
 }
 

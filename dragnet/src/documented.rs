@@ -19,6 +19,8 @@ fn parse_error(words: &[String]) -> Option<String> {
     let rejected = match words.get(1).map(String::as_str) {
         Some("kv-server") => kv_server::config::Args::try_parse_from(words_of(1)).err(),
         Some("orchestrator") => orchestrator::config::Args::try_parse_from(words_of(1)).err(),
+        Some("router") => router::config::Args::try_parse_from(words_of(1)).err(),
+        Some("site") => crate::site_program::command().try_get_matches_from(words_of(1)).err(),
         Some("scan-worker") => scan_worker::config::Args::try_parse_from(words_of(1)).err(),
         Some("shadow") => shadow::config::Args::try_parse_from(words_of(1)).err(),
         _ => command_line().try_get_matches_from(words_of(0)).err(),

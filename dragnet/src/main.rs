@@ -15,6 +15,7 @@ mod demo;
 mod documented;
 #[cfg(test)]
 mod reference;
+mod site_program;
 mod up;
 
 use std::{
@@ -27,11 +28,13 @@ use std::{
 type EntryPoint = fn(Vec<OsString>) -> ExitCode;
 
 /// The programs other than the CLI.
-const PROGRAMS: [(&str, EntryPoint); 4] = [
+const PROGRAMS: [(&str, EntryPoint); 6] = [
     ("kv-server", kv_server::program::run),
     ("orchestrator", orchestrator::program::run),
+    ("router", router::program::run),
     ("scan-worker", scan_worker::program::run),
     ("shadow", shadow::program::run),
+    ("site", site_program::run),
 ];
 
 fn main() -> ExitCode {

@@ -46,6 +46,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     let up::Args {
         dir,
         orchestrators,
+        cells: _,
         scanners,
         port,
         datasets,

@@ -89,7 +89,7 @@ impl KvConfig {
         servers.chain(self.metrics_port()).collect()
     }
 
-    /// Returns the worker's metrics port, which is opened only if datasets are configured.
+    /// Returns the first worker's metrics port, which is opened only if datasets are configured.
     pub(crate) fn metrics_port(&self) -> Option<u16> {
         (!self.datasets.is_empty() || !self.external.is_empty()).then_some(self.port + METRICS_PORT_OFFSET)
     }
@@ -117,9 +117,6 @@ impl KvConfig {
         let mut args: Vec<OsString> = Vec::new();
         for source in local.chain(self.external.iter().cloned()) {
             args.extend(["--kv".into(), source.into()]);
-        }
-        if let Some(port) = self.metrics_port() {
-            args.extend(["--metrics-listen".into(), address(port).into()]);
         }
         args
     }
@@ -262,8 +259,7 @@ mod tests {
         assign_databases(&mut two, 1).unwrap();
         assert_eq!(
             joined(kv(two.clone(), 1).worker_args()),
-            "--kv packages=redis://127.0.0.1:7621/0?prefix= --kv senders=redis://127.0.0.1:7621/1?prefix= \
-             --metrics-listen 127.0.0.1:7611"
+            "--kv packages=redis://127.0.0.1:7621/0?prefix= --kv senders=redis://127.0.0.1:7621/1?prefix="
         );
         assert!(assign_databases(&mut two, 2).unwrap_err().is::<UsageError>());
         let mut prefixed = vec![dataset("packages", "p:"), dataset("senders", "s:")];

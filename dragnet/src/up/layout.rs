@@ -10,6 +10,13 @@
 //! D/worked-out/               the worker's cache of analyzed rulesets, which speeds up restarts
 //! D/logs/NAME.log             output of each process
 //! ```
+//!
+//! A site keeps its placement in `D/objects/`, and also has:
+//!
+//! ```text
+//! D/site.yaml                 the site file, which the user may edit
+//! D/cells/NAME/               objects/, orchestrator-1/ and worked-out/ of each cell
+//! ```
 
 use std::{
     fs::{self, File, TryLockError},
@@ -23,7 +30,7 @@ use cli::{dirs, report::UsageError};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use super::dark_reads::DarkReads;
+use super::{dark_reads::DarkReads, site::CellCounts};
 
 /// The supported member counts. More than 3 members on one machine would add nothing.
 pub(crate) const MEMBER_COUNTS: [u16; 2] = [1, 3];
@@ -60,10 +67,15 @@ pub(crate) struct Settings {
     /// Absolute path of the file with archive passwords. The passwords themselves are never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) archive_passwords: Option<PathBuf>,
+    /// The cells of a site. `None` for a standalone cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) cells: Option<CellCounts>,
 }
 
 impl Settings {
     pub(crate) const FORMAT: u32 = 1;
+    /// The format of a site, which releases without cells must not start as a cluster.
+    pub(crate) const SITE_FORMAT: u32 = 2;
 
     /// Merges command-line options with the stored settings. Fails if they conflict with an existing cluster.
     pub(crate) fn merge(stored: Option<Self>, port: Option<u16>, orchestrators: Option<u16>) -> Result<Self> {
@@ -80,9 +92,10 @@ impl Settings {
                 dark_reads: DarkReads::default(),
                 group: None,
                 archive_passwords: None,
+                cells: None,
             });
         };
-        if stored.format != Self::FORMAT {
+        if ![Self::FORMAT, Self::SITE_FORMAT].contains(&stored.format) {
             bail!("this directory was written by another version of dragnet (format {})", stored.format);
         }
         if !stored.bootstrapped {
@@ -154,7 +167,7 @@ impl Settings {
         Ok(Self { archive_passwords, ..self })
     }
 
-    /// Returns the `HOST:PORT` of each member.
+    /// Returns the `HOST:PORT` of each member, or of a site's router.
     pub(crate) fn addresses(&self) -> Vec<String> {
         (0..self.orchestrators).map(|member| format!("127.0.0.1:{}", self.port + member)).collect()
     }
@@ -186,6 +199,19 @@ impl Layout {
 
     pub(crate) fn root(&self) -> &Path {
         &self.root
+    }
+
+    /// Returns the directory of a site's cell, which is laid out like that of a cluster.
+    pub(crate) fn cell(&self, name: &str) -> Self {
+        Self { root: self.cells().join(name) }
+    }
+
+    pub(crate) fn cells(&self) -> PathBuf {
+        self.root.join("cells")
+    }
+
+    pub(crate) fn site_file(&self) -> PathBuf {
+        self.root.join("site.yaml")
     }
 
     pub(crate) fn objects(&self) -> PathBuf {
@@ -310,6 +336,7 @@ mod tests {
             dark_reads: DarkReads::default(),
             group: None,
             archive_passwords: None,
+            cells: None,
         })
     }
 

@@ -6,15 +6,18 @@
 //! ```
 //!
 //! Each component is a separate process, as in a real cluster, so the others keep running if one is killed. State
-//! persists across restarts.
+//! persists across restarts. With `--cells`, the module `site` starts several clusters behind a router instead.
 
 pub(crate) mod cluster;
 mod dark_reads;
+mod group;
 pub(crate) mod kv;
 pub(crate) mod layout;
 mod permissions;
 mod ports;
 mod process;
+mod site;
+mod specs;
 
 use std::{
     path::{Path, PathBuf},
@@ -55,6 +58,7 @@ Examples:
   dragnet up --demo                           run a guided tour with this machine's files, then exit
   dragnet up --demo --corpus-dir /usr/sbin    run the tour on a directory of your choice
   dragnet up --orchestrators 1 --scanners 2   a smaller cluster
+  dragnet up --cells 2                        two cells behind a router, with tenants that can move
   dragnet up --dir /srv/dragnet --port 7801   a second cluster on the same machine
   dragnet up --group analysts                 also allow the members of a group
   dragnet up --dataset file:///srv/packages   serve a dataset for lookups by file hash
@@ -66,10 +70,15 @@ pub(crate) struct Args {
     /// Number of orchestrators, 1 or 3; with 3 the cluster tolerates one failure [default: 3]
     #[arg(long, value_name = "N", value_parser = parse_member_count)]
     pub(crate) orchestrators: Option<u16>,
-    /// Number of files to scan in parallel [default: one per core]
+    /// Run a site of N cells behind a router, each with one orchestrator, one worker and its own storage. Remembered
+    /// across restarts, and can be increased
+    #[arg(long, value_name = "N", conflicts_with_all = ["orchestrators", "demo"])]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(site::MAX_CELLS)))]
+    pub(crate) cells: Option<u16>,
+    /// Number of files that a worker scans in parallel [default: one per core]
     #[arg(long, value_name = "N", value_parser = parse::scanners)]
     pub(crate) scanners: Option<std::num::NonZeroUsize>,
-    /// Port of the first orchestrator; the others use the following ports [default: 7601]
+    /// Port of the first orchestrator, or of the router; the others use the following ports [default: 7601]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..65_000))]
     pub(crate) port: Option<u16>,
     /// Dataset to serve locally for use by corpora: file:///DIR or s3://BUCKET/PREFIX. May be repeated. Remembered
@@ -130,6 +139,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let Args {
         dir,
         orchestrators,
+        cells,
         scanners: requested_scanners,
         port,
         datasets,
@@ -151,7 +161,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     };
     let layout = Layout::create(&root)?;
     let _lock = layout.lock()?;
-    let settings = Settings::merge(layout.settings()?, port, orchestrators)?;
+    let settings = Settings::merge(layout.settings()?, port, orchestrators)?.with_cells(cells)?;
     let settings = settings.with_datasets(datasets, kv, kv_servers, no_datasets).with_group(group, no_group);
     let settings = settings.with_archive_passwords(archive_passwords, no_archive_passwords)?;
     let settings = Settings { dark_reads: settings.dark_reads.merge(dark_reads)?, ..settings };
@@ -183,7 +193,8 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
 pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig) -> Result<()> {
     layout.storage_url()?;
     let timeout = if settings.bootstrapped { ORPHAN_DRAIN_TIMEOUT } else { Duration::ZERO };
-    ports::check_free(settings.port, settings.orchestrators, &kv.ports(), timeout, settings.bootstrapped)
+    let others = [kv.ports(), site::ports(settings, kv)].concat();
+    ports::check_free(settings.port, settings.orchestrators, &others, timeout, settings.bootstrapped)
         .await
         .context(UsageError("the required ports are not available".to_owned()))?;
     permissions::create_dirs(layout, settings)
@@ -218,17 +229,28 @@ fn print_status(line: &str) {
 
 fn print_summary(config: &ClusterConfig, out: &mut Out) -> Result<()> {
     let ClusterConfig { layout, settings, scanners, kv } = config;
-    let addresses = settings.addresses();
+    let (addresses, cells) = (settings.addresses(), settings.local_cells());
     if out.is_json() {
         let dir = layout.root().to_string_lossy();
-        return out.object(&serde_json::json!({
+        let mut summary = serde_json::json!({
             "ready": true, "cluster": addresses, "dir": dir, "scanners": scanners, "datasets": dataset_names(kv),
             "kv_admin": kv.admin_addresses(), "metrics": kv.metrics_port().map(|port| format!("127.0.0.1:{port}"))
-        }));
+        });
+        if settings.is_site() {
+            summary["cells"] = cells.iter().map(|cell| (cell.name.clone(), cell.address())).collect();
+        }
+        return out.object(&summary);
     }
-    let members = plural(settings.orchestrators.into(), "orchestrator");
-    let scanners = plural(*scanners as u64, "scanner");
-    out.line(format!("Dragnet is up: {members} at {}, a worker with {scanners}", addresses.join(", ")))?;
+    let (address, scanners) = (addresses.join(", "), plural(*scanners as u64, "scanner"));
+    if settings.is_site() {
+        let count = plural(cells.len() as u64, "cell");
+        out.line(format!("Dragnet is up: a router at {address}, and {count} whose workers have {scanners} each"))?;
+        let cells: Vec<_> = cells.iter().map(|cell| format!("{} at {}", cell.name, cell.address())).collect();
+        out.line(format!("cells {}; settings in {}", cells.join(", "), layout.site_file().display()))?;
+    } else {
+        let members = plural(settings.orchestrators.into(), "orchestrator");
+        out.line(format!("Dragnet is up: {members} at {address}, a worker with {scanners}"))?;
+    }
     out.line(format!("data {}, logs {}\n", layout.root().display(), layout.logs().display()))?;
     if kv.servers() > 0 {
         let servers = plural(kv.servers().into(), "key-value server");
@@ -238,7 +260,7 @@ fn print_summary(config: &ClusterConfig, out: &mut Out) -> Result<()> {
         ))?;
     }
     out.line("In another terminal:")?;
-    for hint in hints(&addresses) {
+    for hint in hints(&addresses).into_iter().chain(site::hints(&cells)) {
         out.line(format!("  {hint}"))?;
     }
     out.line("\nCtrl-C stops it. The next `dragnet up` continues with the same data.")

@@ -23,6 +23,8 @@ const OWNER_AND_GROUP: u32 = 0o750;
 
 /// The files that `up` writes directly into the data directory.
 const FILES: [&str; 4] = ["lock", "up.json", "up.json.next", "topology.json"];
+/// The entries that only a site has.
+const SITE_ENTRIES: [&str; 3] = ["cells", "site.yaml", "site.yaml.next"];
 
 /// Creates the cluster's directories, accessible only to the owner, root and the configured group.
 ///
@@ -34,7 +36,13 @@ pub(super) fn create_dirs(layout: &Layout, settings: &Settings) -> Result<()> {
             Some(group_id(group)?.ok_or_else(|| UsageError(format!("group {group} does not exist on this machine")))?)
         }
     };
-    let members = (1..=settings.orchestrators).map(|member| layout.orchestrator(member));
+    let members: Vec<_> = if settings.is_site() {
+        let homes = settings.local_cells().into_iter().map(|cell| layout.cell(&cell.name));
+        let dirs = |home: Layout| [home.root().to_owned(), home.objects(), home.orchestrator(1), home.ruleset_cache()];
+        [layout.cells()].into_iter().chain(homes.flat_map(dirs)).collect()
+    } else {
+        (1..=settings.orchestrators).map(|member| layout.orchestrator(member)).chain([layout.ruleset_cache()]).collect()
+    };
     let servers = match settings.datasets.is_empty() {
         true => 0,
         false => settings.kv_servers.max(1),
@@ -42,14 +50,14 @@ pub(super) fn create_dirs(layout: &Layout, settings: &Settings) -> Result<()> {
     // Servers of earlier runs may have left copies of datasets behind.
     let unused = (servers + 1..=MAX_SERVERS).map(|server| layout.kv_server(server)).filter(|dir| dir.is_dir());
     let servers = (1..=servers).map(|server| layout.kv_server(server)).chain(unused);
-    let shared = [layout.objects(), layout.logs(), layout.ruleset_cache()];
+    let shared = [layout.objects(), layout.logs()];
     let dirs: Vec<PathBuf> = shared.into_iter().chain(members).chain(servers).collect();
     for dir in &dirs {
         let created = DirBuilder::new().recursive(true).mode(OWNER_ONLY).create(dir);
         created.with_context(|| format!("failed to create {}", dir.display()))?;
         restrict(dir, group)?;
     }
-    if has_only_cluster_files(layout.root())? {
+    if has_only_cluster_files(layout.root(), settings.is_site())? {
         restrict(layout.root(), group)?;
     }
     Ok(())
@@ -76,14 +84,15 @@ fn restrict(dir: &Path, group: Option<u32>) -> Result<()> {
     result.with_context(|| format!("failed to restrict the permissions of {}", dir.display()))
 }
 
-fn has_only_cluster_files(root: &Path) -> Result<bool> {
+fn has_only_cluster_files(root: &Path, is_site: bool) -> Result<bool> {
     let failed = || format!("failed to read {}", root.display());
     for entry in fs::read_dir(root).with_context(failed)? {
         let name = entry.with_context(failed)?.file_name();
         let name = name.to_string_lossy();
         let is_cluster_dir = matches!(&*name, "objects" | "logs" | "worked-out")
             || name.starts_with("orchestrator-")
-            || name.starts_with("kv-server-");
+            || name.starts_with("kv-server-")
+            || (is_site && SITE_ENTRIES.contains(&&*name));
         if !is_cluster_dir && !FILES.contains(&&*name) {
             return Ok(false);
         }

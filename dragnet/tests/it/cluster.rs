@@ -37,11 +37,16 @@ impl Cluster {
 
     /// Starts a cluster after calling `prepare` with the test directory, which is also the working directory of `up`.
     pub(crate) fn start_in(flags: &[&str], prepare: impl FnOnce(&Path)) -> Self {
-        let mut cluster = Self { dir: tempfile::tempdir().unwrap(), port: free_port(3), up: None };
+        let mut cluster = Self::unstarted(free_port(3));
         prepare(cluster.dir.path());
         let port = cluster.port.to_string();
         cluster.up(&[&["--port", &port, "--scanners", "1"], flags].concat());
         cluster
+    }
+
+    /// Creates the test directory, for a later call of `up` with this port.
+    pub(crate) fn unstarted(port: u16) -> Self {
+        Self { dir: tempfile::tempdir().unwrap(), port, up: None }
     }
 
     /// Starts `up` and waits until it reports that it is ready.

@@ -5,6 +5,7 @@
 mod accounts;
 mod archives_hunt;
 mod archives_scan;
+mod cells;
 mod certificates;
 mod cluster;
 mod corpus_fixture;
@@ -25,6 +26,7 @@ mod plugin;
 mod portability;
 mod remote;
 mod rewrites;
+mod router;
 mod scan;
 mod scan_accounting;
 mod shadow;

@@ -1,0 +1,104 @@
+//! The command lines of the programs that both a local cluster and a local site run.
+
+use std::{ffi::OsString, time::Duration};
+
+use anyhow::Result;
+
+use super::{cluster::ClusterConfig, kv, layout::Layout, process::ProcessSpec};
+
+/// Shutdown grace period for the worker, which commits or returns its jobs within 20 s.
+const WORKER_GRACE_PERIOD: Duration = Duration::from_secs(25);
+/// Shutdown grace period for a member, which transfers leadership and closes its log within 10 s.
+const ORCHESTRATOR_GRACE_PERIOD: Duration = Duration::from_secs(15);
+/// Shutdown grace period for a key-value server, which finishes its requests within 10 s.
+const KV_SERVER_GRACE_PERIOD: Duration = Duration::from_secs(15);
+/// The display name of the only worker of a cluster or cell.
+pub(crate) const WORKER_NAME: &str = "local";
+
+/// The startup mode of a member without data. A member that already has a node ID ignores the mode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum StartMode {
+    Bootstrap,
+    Join,
+}
+
+/// An orchestrator of a cluster or cell.
+pub(super) struct Member<'a> {
+    /// The name of the process.
+    pub(super) name: String,
+    /// The directory of the cluster or cell.
+    pub(super) home: &'a Layout,
+    /// The position in `addresses`, counting from 1.
+    pub(super) number: u16,
+    pub(super) addresses: &'a [String],
+}
+
+/// The worker of a cluster or cell.
+pub(super) struct Worker<'a> {
+    /// The name of the process.
+    pub(super) name: String,
+    /// The directory of the cluster or cell.
+    pub(super) home: &'a Layout,
+    /// The position among this machine's workers, counting from 0.
+    pub(super) index: u16,
+    /// The addresses of its orchestrators.
+    pub(super) addresses: &'a [String],
+}
+
+pub(super) fn orchestrator(layout: &Layout, member: Member<'_>, mode: StartMode) -> Result<ProcessSpec> {
+    let Member { name, home, number, addresses } = member;
+    let own = &addresses[usize::from(number) - 1];
+    let mut args: Vec<OsString> = Vec::new();
+    let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
+    flag("--dir", home.orchestrator(number).into());
+    flag("--listen", own.into());
+    flag("--storage", home.storage_url()?.into());
+    flag("--local-auth", layout.objects().into());
+    match mode {
+        StartMode::Bootstrap => args.push("--bootstrap".into()),
+        StartMode::Join => {
+            let others: Vec<_> = addresses.iter().filter(|address| *address != own).cloned().collect();
+            // A single member has no peers to join and starts from its own data.
+            let join = if others.is_empty() { own.clone() } else { others.join(",") };
+            args.extend(["--join".into(), join.into()]);
+        }
+    }
+    let log = layout.log(&name);
+    Ok(ProcessSpec { name, program: "orchestrator", args, log, grace_period: ORCHESTRATOR_GRACE_PERIOD })
+}
+
+/// Writes the topology file and returns the key-value servers. Nothing needs to wait for them: a worker that cannot
+/// reach them notes this in its findings and retries.
+pub(super) fn kv_servers(config: &ClusterConfig) -> Result<Vec<ProcessSpec>> {
+    let ClusterConfig { layout, kv, .. } = config;
+    kv.write_topology(layout)?;
+    let spec = |server| {
+        let name = kv::server_name(server + 1);
+        let (args, log) = (kv.server_args(layout, server), layout.log(&name));
+        ProcessSpec { name, program: "kv-server", args, log, grace_period: KV_SERVER_GRACE_PERIOD }
+    };
+    Ok((0..kv.servers()).map(spec).collect())
+}
+
+pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> ProcessSpec {
+    let ClusterConfig { layout, settings, scanners, kv } = config;
+    let Worker { name, home, index, addresses } = worker;
+    let mut args: Vec<OsString> = Vec::new();
+    let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
+    flag("--orchestrators", addresses.join(",").into());
+    flag("--exclude-dir", layout.root().into());
+    flag("--cache-dir", home.ruleset_cache().into());
+    flag("--scanners", scanners.to_string().into());
+    flag("--name", WORKER_NAME.into());
+    if let Some(path) = &settings.archive_passwords {
+        flag("--archive-passwords", path.into());
+    }
+    if let Some(port) = kv.metrics_port() {
+        flag("--metrics-listen", format!("127.0.0.1:{}", port + index).into());
+        flag("--local-auth", layout.objects().into());
+    }
+    args.extend(kv.worker_args());
+    args.extend(settings.dark_reads.worker_args(kv));
+    let log = layout.log(&name);
+    ProcessSpec { name, program: "scan-worker", args, log, grace_period: WORKER_GRACE_PERIOD }
+}

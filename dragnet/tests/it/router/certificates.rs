@@ -1,0 +1,135 @@
+//! Tests that callers have the same rights through a router as on a cell, on a site that requires certificates.
+
+use std::{
+    fs,
+    process::{Child, Output, Stdio},
+};
+
+use auth::credentials::Credentials;
+use protocol::{
+    CALLER_METADATA,
+    dialer::Dialer,
+    v1::{self, scan_client::ScanClient},
+};
+use tempfile::TempDir;
+use tonic::{Code, Request};
+
+use super::RULE;
+use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
+
+/// A router, a controller, and two cells without workers.
+struct SecuredSite {
+    dir: TempDir,
+    router: String,
+    processes: Vec<Child>,
+}
+
+impl SecuredSite {
+    fn start() -> Self {
+        let port = free_port(3);
+        let [router, a, b] = [0, 1, 2].map(|offset| format!("127.0.0.1:{}", port + offset));
+        let mut site = Self { dir: tempfile::tempdir().unwrap(), router: router.clone(), processes: Vec::new() };
+        let root = site.dir.path().to_owned();
+        site.ok("identity ca ca");
+        for subject in ["member node", "router front", "admin boss", "worker scanner"] {
+            site.issue(subject, subject.split(' ').nth(1).unwrap());
+        }
+        site.issue("admin ada --tenant red", "ada");
+        site.issue("viewer vera --tenant green", "vera");
+        for (cell, address) in [("a", &a), ("b", &b)] {
+            site.issue("router front", &format!("routers/{cell}"));
+            site.issue("admin control", &format!("controllers/{cell}"));
+            let storage = format!("file://{}/objects-{cell}", root.display());
+            site.spawn(&format!(
+                "orchestrator --dir {cell} --listen {address} --storage {storage} --bootstrap --access strict \
+                 --identity node"
+            ));
+        }
+        fs::create_dir(root.join("site")).unwrap();
+        let file = format!("storage: site\ncells:\n  a: {{addresses: [\"{a}\"]}}\n  b: {{addresses: [\"{b}\"]}}\n");
+        fs::write(root.join("site.yaml"), file).unwrap();
+        fs::write(root.join("words.yar"), RULE).unwrap();
+        site.spawn("site control --site site.yaml --cell-identities controllers");
+        site.spawn(&format!(
+            "router --site site.yaml --listen {router} --access strict --identity front --cell-identities routers"
+        ));
+        wait_for("a tenant can be placed", || site.run("tenant pin blue b --identity boss").status.success());
+        site
+    }
+
+    fn issue(&self, subject: &str, dir: &str) {
+        self.ok(&format!("identity issue {subject} --ca ca --out {dir}"));
+    }
+
+    fn spawn(&mut self, line: &str) {
+        let mut command = dragnet(&line.split_whitespace().collect::<Vec<_>>());
+        self.processes.push(command.current_dir(self.dir.path()).stdout(Stdio::null()).spawn().unwrap());
+    }
+
+    fn run(&self, line: &str) -> Output {
+        let mut command = dragnet(&line.split_whitespace().collect::<Vec<_>>());
+        command.current_dir(self.dir.path()).env("DRAGNET_CLUSTER", &self.router).output().unwrap()
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let output = self.run(line);
+        assert!(output.status.success(), "{line}: {}", stderr(&output));
+        stdout(&output)
+    }
+
+    #[track_caller]
+    fn fails(&self, line: &str, reason: &str) {
+        let output = self.run(line);
+        assert!(!output.status.success() && stderr(&output).contains(reason), "{line}: {}", stderr(&output));
+    }
+
+    /// Lists the rulesets of the tenant `named`, optionally claiming to be `caller`. Returns their tenants.
+    fn list_rulesets(&self, identity: &str, named: &str, caller: Option<&str>) -> Result<Vec<String>, Code> {
+        let mut request = Request::new(v1::ListRulesetsRequest { tenant: named.to_owned(), ..Default::default() });
+        if let Some(caller) = caller {
+            request.metadata_mut().insert(CALLER_METADATA, caller.parse().unwrap());
+        }
+        let dialer = Dialer::mtls(Credentials::read(&self.dir.path().join(identity)).unwrap());
+        let call = async { ScanClient::new(dialer.channel(&self.router).unwrap()).list_rulesets(request).await };
+        let response = tokio::runtime::Runtime::new().unwrap().block_on(call).map_err(|status| status.code())?;
+        Ok(response.into_inner().rulesets.into_iter().map(|ruleset| ruleset.key.unwrap().tenant).collect())
+    }
+}
+
+impl Drop for SecuredSite {
+    fn drop(&mut self) {
+        for process in &mut self.processes {
+            process.kill().unwrap();
+            process.wait().unwrap();
+        }
+    }
+}
+
+#[test]
+fn callers_have_exactly_their_own_rights() {
+    let site = SecuredSite::start();
+    site.ok("rules push words.yar --identity boss --tenant blue");
+    site.ok("rules push words.yar --identity ada");
+    site.ok("status --identity ada");
+    assert_eq!(site.list_rulesets("boss", "", None).unwrap(), ["blue", "red"]);
+    assert_eq!(site.list_rulesets("ada", "", None).unwrap(), ["red"]);
+    assert_eq!(site.list_rulesets("ada", "blue", None), Err(Code::PermissionDenied));
+    assert_eq!(site.list_rulesets("ada", "blue", Some("anyone")), Err(Code::PermissionDenied));
+    assert!(!site.ok("tenant list --identity ada").contains("blue"));
+
+    site.fails("rules list", "certificate");
+    site.fails("status --identity scanner", "must connect to a cell");
+    site.fails("tenant move red --to b --identity ada", "affects all tenants");
+    site.fails("rules push words.yar --identity vera", "requires the role");
+    site.fails("approval add s3://samples --identity ada --tenant pink", "tenant red");
+    let tenants = site.ok("tenant list --identity boss");
+    assert!(!tenants.contains("green") && !tenants.contains("pink"), "denied writes created a tenant: {tenants}");
+
+    wait_for("the cell has recorded the denials", || {
+        let audit = site.ok("audit --identity ada --json");
+        let has = |call, text| audit.lines().any(|line| line.contains(call) && line.contains(text));
+        assert!(has("Scan/PutRuleset", "/admin/ada via spiffe://"), "{audit}");
+        has("Scan/ListRulesets", "cannot access tenant blue") && has("Site/MoveTenant", "affects all tenants")
+    });
+}

@@ -1,0 +1,77 @@
+//! Tests `dragnet router` and `dragnet up --cells` with real cells.
+
+mod certificates;
+mod commands;
+mod grpc;
+mod outages;
+mod up;
+
+use std::{
+    collections::BTreeMap,
+    net::TcpListener,
+    sync::atomic::{AtomicU16, Ordering},
+};
+
+use serde_json::Value;
+
+use crate::cluster::{Cluster, wait_for};
+
+const RULE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
+
+/// Starts a site with the cells `a` and `b`.
+fn start_site() -> Cluster {
+    let mut site = Cluster::unstarted(free_site_port());
+    let port = site.port.to_string();
+    site.up(&["--cells", "2", "--port", &port, "--scanners", "1"]);
+    site
+}
+
+/// Returns the first of 60 free ports, which a site needs. They are below those of `free_port`.
+fn free_site_port() -> u16 {
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    loop {
+        let own = u16::try_from(std::process::id() % 16).unwrap() * 8;
+        let first = 10_000 + (own + NEXT.fetch_add(1, Ordering::Relaxed)) % 128 * 60;
+        if (first..first + 60).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
+            return first;
+        }
+    }
+}
+
+/// Creates a tenant on a cell, with a completed hunt whose only finding is the file `TENANT.txt`.
+fn add_tenant(site: &Cluster, tenant: &str, cell: &str) {
+    site.ok(&["tenant", "pin", tenant, cell]);
+    site.ok(&["tenant", "unpin", tenant]);
+    hunt(site, tenant);
+}
+
+fn hunt(site: &Cluster, tenant: &str) {
+    let files = site.write_dir(tenant, &[(&format!("{tenant}.txt"), "a needle"), ("clean.txt", "hay")]);
+    let rules = site.write_dir("words", &[("words.yar", RULE)]);
+    site.ok(&["corpus", "add", "files", files.to_str().unwrap(), "--tenant", tenant]);
+    site.ok(&["rules", "push", rules.to_str().unwrap(), "--tenant", tenant]);
+    site.ok(&["hunt", "watch", "--until-caught-up", "--tenant", tenant]);
+}
+
+/// Returns the names of a tenant's files with findings.
+fn matched_files(site: &Cluster, tenant: &str, flags: &[&str]) -> Vec<String> {
+    let findings = site.objects(&[&["findings", "--tenant", tenant], flags].concat());
+    findings.iter().map(|it| it["path"].as_str().unwrap().rsplit('/').next().unwrap().to_owned()).collect()
+}
+
+/// Returns the cell of each tenant.
+fn placement(site: &Cluster) -> BTreeMap<String, String> {
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let stored: Value = serde_json::from_slice(&std::fs::read(placement_file(site)).unwrap()).unwrap();
+    let tenants = stored["tenants"].as_object().into_iter().flatten();
+    tenants.map(|(tenant, placed)| (tenant.clone(), text(&placed["cell"]))).collect()
+}
+
+fn placement_file(site: &Cluster) -> std::path::PathBuf {
+    site.data().join("objects/placement.json")
+}
+
+fn move_tenant(site: &Cluster, tenant: &str, cell: &str) {
+    site.ok(&["tenant", "move", tenant, "--to", cell]);
+    wait_for("the placement has the new cell", || placement(site)[tenant] == cell);
+}

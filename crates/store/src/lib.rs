@@ -11,6 +11,7 @@
 //! `s3://` reads its endpoint and credentials from the environment (`AWS_ENDPOINT`, `AWS_ACCESS_KEY_ID`, …) or from key
 //! files that may be rotated. `gs://` and `az://` use the process's Google or Azure identity.
 
+mod backend;
 mod cas;
 mod clouds;
 mod conditional_write_probe;

@@ -65,12 +65,12 @@ enum Command {
         #[arg(default_value_t = 10)]
         times: u64,
     },
-    /// Run cluster simulations with fault injection, one per seed
+    /// Simulate a cluster and a site of two cells with fault injection, once per seed
     Sim {
         /// First seed; without --seeds, reproduces that one run
         #[arg(long)]
         seed: Option<u64>,
-        /// Number of seeds [default: 1 with --seed, otherwise 5000]
+        /// Number of seeds, of which the site runs the first tenth [default: 1 with --seed, otherwise 5000]
         #[arg(long)]
         seeds: Option<u64>,
     },

@@ -1,4 +1,4 @@
-//! `cargo xtask sim`: runs the cluster simulator with more seeds than the test suite does.
+//! `cargo xtask sim`: runs the simulations of a cluster and of a site with more seeds than the test suite does.
 
 use anyhow::Result;
 
@@ -13,6 +13,7 @@ pub(crate) fn run(seed: u64, seeds: u64) -> Result<()> {
         "--",
         "--nocapture",
         "sim::faults_never_lose_or_duplicate_results",
+        "sim::cells::faults_never_lose_or_duplicate_a_moving_tenant",
     ];
     let process = cargo(&test).with_env("DRAGNET_SIM_SEED", &seed.to_string());
     process.with_env("DRAGNET_SIM_SEEDS", &seeds.to_string()).run()

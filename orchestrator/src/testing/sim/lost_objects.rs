@@ -68,7 +68,7 @@ fn segments(corpus: &Corpus) -> impl Iterator<Item = (SegmentOrdinal, Digest)> {
 pub(super) async fn run(shared: Arc<Shared>, mut rng: Rng, end: Instant) {
     loop {
         Runtime::sleep(rng.millis(500, 2_500)).await;
-        let commands = shared.with_state(|state| {
+        let commands = shared.cluster.with_state(|state| {
             let mut contents = shared.storage.lock();
             let mut commands = maintain_hunt(state);
             if Instant::now() < end {
@@ -79,7 +79,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut rng: Rng, end: Instant) {
             commands
         });
         for command in commands {
-            for handle in shared.members().into_iter().filter_map(|member| shared.handle(member)) {
+            for handle in shared.cluster.members().into_iter().filter_map(|member| shared.cluster.handle(member)) {
                 let proposed = Runtime::timeout(Duration::from_secs(1), handle.propose(command.clone(), None));
                 if matches!(proposed.await, Ok(Ok(_))) {
                     break;

@@ -10,12 +10,17 @@
 //!
 //! The driver, openraft, the state machine and its snapshots are the real code. gRPC, `raft-log` and scanners are not
 //! covered. The seed determines the whole run: reproduce one with `cargo xtask sim --seed N`.
+//!
+//! `cells` builds a site from two such clusters.
 
+mod cells;
+mod cluster;
 mod disk;
 mod lost_objects;
 mod maintenance;
 mod mounts;
 mod network;
+mod random_jobs;
 mod reference;
 mod runtime;
 mod snapshot_dir;
@@ -25,7 +30,13 @@ mod work_stealing;
 mod worker;
 mod world;
 
-use std::{env, panic, sync::Arc, time::Duration};
+use std::{
+    env,
+    ops::Range,
+    panic,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
 
 use disk::Flaw;
 pub use runtime::Runtime;
@@ -38,24 +49,38 @@ const DURATION: Duration = Duration::from_secs(40);
 /// Runs one simulation and returns a hash of its trace.
 fn simulate(seed: u64, duration: Duration, flaw: Flaw) -> u64 {
     let world = World::new(seed, flaw);
-    let (shared, inspected) = (Arc::clone(&world.shared), Arc::clone(&world.shared));
+    let (cluster, inspected) = (Arc::clone(&world.cluster), Arc::clone(&world.cluster));
     runtime::run(seed, world.run(duration), move || inspected.inspect());
-    shared.trace()
+    cluster.trace()
 }
 
 fn env_number(name: &str) -> Option<u64> {
     env::var(name).ok()?.parse().ok()
 }
 
-#[test]
-fn faults_never_lose_or_duplicate_results() {
+/// Returns the seeds of a test. `cargo xtask sim` sets their number for the single cluster, and other tests scale with
+/// it.
+fn seeds(default_count: u64) -> Range<u64> {
     let first = env_number("DRAGNET_SIM_SEED").unwrap_or(1);
-    for seed in first..first + env_number("DRAGNET_SIM_SEEDS").unwrap_or(SEEDS) {
-        if let Err(panic) = panic::catch_unwind(|| simulate(seed, DURATION, Flaw::None)) {
+    first..first + (env_number("DRAGNET_SIM_SEEDS").unwrap_or(SEEDS) * default_count).div_ceil(SEEDS)
+}
+
+fn for_each_seed(seeds: impl Iterator<Item = u64>, simulate: fn(u64) -> u64) {
+    for seed in seeds {
+        if let Err(panic) = panic::catch_unwind(|| simulate(seed)) {
             eprintln!("to reproduce: cargo xtask sim --seed {seed}");
             panic::resume_unwind(panic);
         }
     }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[test]
+fn faults_never_lose_or_duplicate_results() {
+    for_each_seed(seeds(SEEDS), |seed| simulate(seed, DURATION, Flaw::None));
 }
 
 #[test]

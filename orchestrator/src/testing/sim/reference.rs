@@ -10,10 +10,13 @@ use scheduling::{
 use types::LeaseId;
 
 use super::{disk::Disk, maintenance};
-use crate::raft::{LogEntry, LogId, machine::StateView};
+use crate::raft::{AuditedCommand, LogEntry, LogId, machine::StateView};
 
 /// Number of past states kept for comparison with lagging members.
 const MAX_HISTORY: usize = 2_000;
+
+/// Receives each committed command.
+pub(super) type Observer = Box<dyn FnMut(&Step<'_>) + Send>;
 
 #[derive(Default)]
 pub(super) struct Reference {
@@ -22,6 +25,7 @@ pub(super) struct Reference {
     /// Recent states, by log index.
     states: BTreeMap<u64, (LogId, State)>,
     invariants: Invariants,
+    pub(super) observer: Option<Observer>,
     /// Each member's last applied entry at its previous check.
     last_checked: BTreeMap<u64, Option<LogId>>,
     /// Leases whose result has been committed.
@@ -61,12 +65,15 @@ impl Reference {
     }
 
     fn apply(&mut self, id: LogId, payload: EntryPayload<LogEntry, u64, openraft::BasicNode>) {
-        if let EntryPayload::Normal(LogEntry { at, commands, actions: _ }) = payload {
-            let mut first_slot = 0;
+        if let EntryPayload::Normal(LogEntry { at, commands, actions }) = payload {
+            let (mut first_slot, mut events) = (0, Vec::new());
             for command in commands {
                 let stamp = Stamp { index: id.index, at, first_slot };
                 first_slot += command.slots();
-                self.command(stamp, &command);
+                events.push(self.command(stamp, &command));
+            }
+            for AuditedCommand { command, action } in actions {
+                self.state.record(Stamp { index: id.index, at, first_slot: 0 }, action, &events[command]);
             }
         }
         self.last = Some(id);
@@ -76,11 +83,15 @@ impl Reference {
         }
     }
 
-    fn command(&mut self, stamp: Stamp, command: &Command) {
+    fn command(&mut self, stamp: Stamp, command: &Command) -> Vec<Event> {
         let before = self.state.clone();
         let events = self.state.apply(stamp, command.clone());
         let (after, now) = (&self.state, self.state.now());
-        self.invariants.check(&Step { before: &before, stamp, command, events: &events, after, grantable: None, now });
+        let step = Step { before: &before, stamp, command, events: &events, after, grantable: None, now };
+        self.invariants.check(&step);
+        if let Some(observer) = &mut self.observer {
+            observer(&step);
+        }
         let is_refused = events.iter().any(|event| matches!(event, Event::Rejected { .. }));
         if let Command::SettleAttempt { lease, .. }
         | Command::SettleCompact { lease, .. }
@@ -91,6 +102,7 @@ impl Reference {
         }
         events.iter().for_each(maintenance::count);
         self.mix(events.len() as u64);
+        events
     }
 
     /// Returns whether a lease's result has been committed.

@@ -6,11 +6,20 @@ use super::{DURATION, SEEDS, disk::Flaw, simulate};
 
 thread_local! {
     /// A simulation runs in one thread, so each test has its own counts.
-    static COUNTS: RefCell<BTreeMap<&'static str, u64>> = const { RefCell::new(BTreeMap::new()) };
+    static COUNTS: RefCell<BTreeMap<String, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 
-pub(super) fn count(event: &'static str) {
-    COUNTS.with_borrow_mut(|counts| *counts.entry(event).or_default() += 1);
+pub(super) fn count(event: &str) {
+    COUNTS.with_borrow_mut(|counts| *counts.entry(event.to_owned()).or_default() += 1);
+}
+
+pub(super) fn reset() {
+    COUNTS.with_borrow_mut(BTreeMap::clear);
+}
+
+/// Returns those of the events that have not occurred.
+pub(super) fn missing<'a>(events: &[&'a str]) -> Vec<&'a str> {
+    COUNTS.with_borrow(|counts| events.iter().copied().filter(|event| !counts.contains_key(*event)).collect())
 }
 
 /// Runs seeds until each of the events has occurred.
@@ -18,10 +27,10 @@ pub(super) fn count(event: &'static str) {
 /// # Panics
 /// If the usual seeds are not enough.
 pub(super) fn assert_all_occur(events: &[&'static str]) {
-    COUNTS.with_borrow_mut(BTreeMap::clear);
+    reset();
     for seed in 1..=SEEDS {
         simulate(seed, DURATION, Flaw::None);
-        if COUNTS.with_borrow(|counts| events.iter().all(|event| counts.contains_key(event))) {
+        if missing(events).is_empty() {
             return;
         }
     }

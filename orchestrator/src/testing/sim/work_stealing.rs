@@ -72,6 +72,7 @@ impl WorkStealing {
             LeaderMessage::Welcome(_)
             | LeaderMessage::Grant(_)
             | LeaderMessage::Answer(_)
+            | LeaderMessage::Revoke(_)
             | LeaderMessage::SessionEnded(_) => {
                 unreachable!("the worker handles these itself")
             }

@@ -1,4 +1,5 @@
-//! A simulated worker. It follows the protocol of the real worker's ledger and generates random results.
+//! A simulated worker. It follows the protocol of the real worker's ledger and takes its results from a
+//! [`Workload`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -10,13 +11,13 @@ use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
 use protocol::v1::{self, leader_message::Message as LeaderMessage, worker_message::Message};
 use testkit::Rng;
 use tokio::sync::mpsc;
-use types::{Digest, LeaseId, SessionId};
+use types::{LeaseId, SessionId};
 
 use super::{
+    cluster::Cluster,
     runtime::Runtime,
     stream::{self, Inbox, Stream},
     work_stealing::WorkStealing,
-    world::Shared,
 };
 use crate::{leader::Attached, raft::Instant};
 
@@ -24,12 +25,35 @@ const CAPACITY: u32 = 3;
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 const SEND_TIMEOUT: Duration = Duration::from_secs(10);
-/// Exclusive upper bound on the segments that one listing finds.
-const MAX_LISTED_SEGMENTS: u64 = 6;
+
+/// Decides what jobs do.
+pub(super) trait Workload: Send + Sync {
+    /// Starts a job. Returns its duration, and the messages to send on completion.
+    fn start(&self, job: v1::grant::Job, context: &mut JobContext<'_>) -> (Duration, Vec<Message>);
+
+    /// Called when a job completes, before its messages are sent.
+    fn finish(&self, _lease: LeaseId) {}
+}
+
+/// The lease and worker of a job.
+pub(super) struct JobContext<'a> {
+    pub(super) worker: u64,
+    pub(super) lease: LeaseId,
+    pub(super) last_request: &'a mut u64,
+    pub(super) rng: &'a mut Rng,
+}
+
+impl JobContext<'_> {
+    pub(super) fn next_request(&mut self) -> u64 {
+        *self.last_request += 1;
+        *self.last_request
+    }
+}
 
 pub(super) struct Worker {
     number: u64,
-    shared: Arc<Shared>,
+    cluster: Arc<Cluster>,
+    workload: Arc<dyn Workload>,
     rng: Rng,
     session: Option<SessionId>,
     holding: BTreeSet<LeaseId>,
@@ -42,10 +66,11 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(number: u64, shared: Arc<Shared>, rng: Rng) -> Self {
+    pub(super) fn new(number: u64, cluster: Arc<Cluster>, workload: Arc<dyn Workload>, rng: Rng) -> Self {
         Self {
             number,
-            shared,
+            cluster,
+            workload,
             rng,
             session: None,
             holding: BTreeSet::new(),
@@ -59,7 +84,7 @@ impl Worker {
 
     pub(super) async fn run(mut self) {
         loop {
-            for member in self.shared.members() {
+            for member in self.cluster.members() {
                 if let Some((attached, welcome, inbox)) = self.attach(member).await {
                     self.serve(member, attached, welcome, inbox).await;
                 }
@@ -70,9 +95,10 @@ impl Worker {
 
     /// Opens a stream and waits for `Welcome`, which tells the worker whether its session was resumed.
     async fn attach(&mut self, member: u64) -> Option<(Attached, v1::Welcome, Inbox)> {
-        let handle = self.shared.handle(member)?;
+        let handle = self.cluster.handle(member)?;
         let (to_worker, sent) = mpsc::channel(stream::BUFFER_SIZE);
-        let stream = Stream { network: self.shared.network.clone(), member, worker: self.number, rng: self.rng.fork() };
+        let stream =
+            Stream { network: self.cluster.network.clone(), member, worker: self.number, rng: self.rng.fork() };
         let hello = v1::Hello {
             worker: format!("w{}", self.number),
             resume: self.session.map(Into::into),
@@ -81,7 +107,7 @@ impl Worker {
             ..v1::Hello::default()
         };
         let hello = async {
-            self.shared.network.transmit(self.number, member).await;
+            self.cluster.network.transmit(self.number, member).await;
             let attached = handle.attach(crate::leader::Registration { hello, tenant: None }, to_worker).await.ok()?;
             let mut inbox = stream.open(sent);
             let first = inbox.recv().await?;
@@ -123,7 +149,11 @@ impl Worker {
             while let Some(first) = self.running.first_entry()
                 && first.key().0 <= now
             {
-                messages.extend(first.remove().1);
+                let (lease, results) = first.remove();
+                if !matches!(results[..], [Message::PieceDone(_)]) {
+                    self.workload.finish(lease);
+                }
+                messages.extend(results);
             }
             for outgoing in &messages {
                 if let Some(request) = request_id(outgoing) {
@@ -141,9 +171,9 @@ impl Worker {
 
     /// Sends a message. Returns false if the stream is broken.
     async fn send(&mut self, member: u64, attached: Attached, message: Message) -> bool {
-        let Some(handle) = self.shared.handle(member) else { return false };
+        let Some(handle) = self.cluster.handle(member) else { return false };
         let sent = async {
-            self.shared.network.transmit(self.number, member).await;
+            self.cluster.network.transmit(self.number, member).await;
             handle.send_worker_message(attached, message).await.is_ok()
         };
         Runtime::timeout(SEND_TIMEOUT, sent).await.unwrap_or(false) && !self.rng.one_in(400)
@@ -177,11 +207,23 @@ impl Worker {
                 Vec::new()
             }
             LeaderMessage::SessionEnded(_) => Vec::new(),
+            LeaderMessage::Revoke(revoke) => self.revoke(revoke.lease.unwrap().into()),
             message @ (LeaderMessage::AskForPiece(_)
             | LeaderMessage::Piece(_)
             | LeaderMessage::PieceDone(_)
             | LeaderMessage::DropPiece(_)) => self.handle_piece(message),
         }
+    }
+
+    /// Drops a running job and requests another. Some workers ignore the message, as earlier releases do.
+    fn revoke(&mut self, lease: LeaseId) -> Vec<Message> {
+        let is_running = self.holding.contains(&lease) && self.running.values().any(|(running, _)| *running == lease);
+        if !is_running || self.number.is_multiple_of(2) {
+            return Vec::new();
+        }
+        self.running.retain(|_, (running, _)| *running != lease);
+        self.holding.remove(&lease);
+        vec![Message::Ask(v1::Ask { jobs: 1 })]
     }
 
     fn handle_piece(&mut self, message: LeaderMessage) -> Vec<Message> {
@@ -205,7 +247,7 @@ impl Worker {
             let lease = LeaseId::from(lease.unwrap());
             self.holding.remove(&lease);
             assert!(
-                !response.refusal.is_empty() || self.shared.is_settled(lease),
+                !response.refusal.is_empty() || self.cluster.is_settled(lease),
                 "{lease} was acknowledged and is lost"
             );
         }
@@ -221,69 +263,15 @@ impl Worker {
     fn start_job(&mut self, grant: v1::Grant) {
         let lease = LeaseId::from(grant.lease.unwrap());
         assert!(self.holding.insert(lease), "{lease} was granted twice");
-        let job = grant.job.unwrap();
-        let messages =
-            self.shared.with_state(|state| self.shared.storage.work(state, lease, &job, &mut self.last_request));
-        let messages = messages.unwrap_or_else(|| match job {
-            v1::grant::Job::Scan(scan) => vec![self.scan_result(lease, scan)],
-            v1::grant::Job::List(list) => self.listing_result(lease, list),
-        });
-        let duration = if self.rng.one_in(20) { self.rng.millis(2_000, 12_000) } else { self.rng.millis(5, 600) };
+        let (worker, last_request, rng) = (self.number, &mut self.last_request, &mut self.rng);
+        let mut context = JobContext { worker, lease, last_request, rng };
+        let (duration, messages) = self.workload.start(grant.job.unwrap(), &mut context);
         self.running.insert((Instant::now() + duration, self.last_request), (lease, messages));
     }
 
     fn next_request(&mut self) -> u64 {
         self.last_request += 1;
         self.last_request
-    }
-
-    fn scan_result(&mut self, lease: LeaseId, scan: v1::ScanJob) -> Message {
-        let files = scan.segment.as_ref().unwrap().files;
-        let results = scan.targets.iter().map(|target| {
-            let matched = u32::try_from(self.rng.below(u64::from(files) * 3 + 1)).unwrap();
-            let matched = if matched > files { 0 } else { matched };
-            let verdict = match self.rng.below(30) {
-                0 => v1::ruleset_result::Verdict::Failed("it does not compile".to_owned()),
-                1 => v1::ruleset_result::Verdict::Hindered("storage is unavailable".to_owned()),
-                _ => {
-                    v1::ruleset_result::Verdict::Done(v1::ScanDone { matched, findings: matched, ..Default::default() })
-                }
-            };
-            let to = target.to.as_ref().map_or(0, |to| to.number);
-            v1::RulesetResult { ruleset_id: target.ruleset_id, to, verdict: Some(verdict) }
-        });
-        let mut results: Vec<_> = results.collect();
-        self.shared.mounts().scan(self.number, &scan, &mut results);
-        Message::Settle(v1::Settle {
-            request: self.next_request(),
-            lease: Some(lease.into()),
-            results,
-            ask: 1,
-            cost_ms: None,
-        })
-    }
-
-    fn listing_result(&mut self, lease: LeaseId, list: v1::ListJob) -> Vec<Message> {
-        let corpus = list.corpus.unwrap().id;
-        // Draw from a small set of manifests, so that listings eventually find nothing new.
-        let segments = (0..self.rng.below(MAX_LISTED_SEGMENTS)).map(|_| {
-            let number = self.rng.below(40);
-            let manifest = Digest::of(format!("{corpus} {number}").as_bytes()).as_bytes().to_vec();
-            v1::Segment { ordinal: 0, manifest, files: 1 + u32::try_from(number).unwrap() % 5, bytes: number << 10 }
-        });
-        let (segments, lease) = (segments.collect(), Some(lease.into()));
-        let gone = self.shared.mounts().list(self.number, types::CorpusId(corpus));
-        let is_mounted = gone.is_some();
-        let append =
-            v1::AppendSegments { request: self.next_request(), lease, segments, gone: gone.unwrap_or_default() };
-        let result = match self.rng.below(15) {
-            _ if !is_mounted => v1::settle_listing::Result::Failed("the volume is not mounted".to_owned()),
-            0 => v1::settle_listing::Result::Failed("no bucket".to_owned()),
-            _ => v1::settle_listing::Result::Done(v1::Skipped::default()),
-        };
-        let mounts = vec![v1::Mount { inode: 2, ..v1::Mount::default() }];
-        let settle = v1::SettleListing { request: self.next_request(), lease, result: Some(result), ask: 1, mounts };
-        vec![Message::AppendSegments(append), Message::SettleListing(settle)]
     }
 }
 

@@ -1,0 +1,175 @@
+//! One simulated cell: a cluster with its bucket, services and garbage collector.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use openraft::async_runtime::AsyncRuntime as _;
+use protocol::dialer::Dialer;
+use scheduling::Command;
+use store::Store;
+use testkit::Rng;
+use tokio::sync::oneshot;
+use tonic::Status;
+use types::Name;
+
+use super::bucket::Bucket;
+use crate::{
+    audit::ActionPreparer,
+    cluster::{
+        LogVersions, Replica,
+        identity::{Identity, Origin},
+    },
+    leader::Proposer,
+    maintenance::retention::gc::GarbageCollector,
+    raft::log_store::LogStore,
+    testing::sim::{
+        cluster::{Cluster, Process, wall_clock},
+        disk::Flaw,
+        lock,
+        network::Network,
+        runtime::{Runtime, spawn_for},
+        tally,
+    },
+};
+
+const COLLECTED: &str = "garbage was deleted";
+pub(super) const EVENTS: &[&str] = &[COLLECTED];
+
+/// Owner of the tasks that carry requests, which outlive their senders.
+const IN_TRANSIT: u64 = 90;
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+const GC_INTERVAL: Duration = Duration::from_millis(400);
+const HOUR_MS: u64 = 3_600_000;
+
+/// The components of one running member.
+pub(super) struct Services {
+    pub(super) replica: Arc<Replica>,
+    pub(super) proposer: Arc<Proposer>,
+    pub(super) tenancies: crate::cell::Cell,
+}
+
+pub(super) struct Cell {
+    pub(super) name: Name,
+    pub(super) cluster: Arc<Cluster>,
+    pub(super) bucket: Bucket,
+    services: Mutex<BTreeMap<u64, Arc<Services>>>,
+    /// A replica must have a log store. This one stays empty, because Raft uses the simulated disk.
+    unused_log: LogStore,
+    rng: Mutex<Rng>,
+}
+
+impl Cell {
+    pub(super) fn new(name: &str, members: [u64; 3], network: Network, unused_log: LogStore, rng: &mut Rng) -> Self {
+        Self {
+            name: name.parse().unwrap(),
+            cluster: Cluster::new(members, network, rng, Flaw::None),
+            bucket: Bucket::new(rng.fork()),
+            services: Mutex::default(),
+            unused_log,
+            rng: Mutex::new(rng.fork()),
+        }
+    }
+
+    pub(super) fn start(self: &Arc<Self>, member: u64) {
+        let cell = Arc::clone(self);
+        self.cluster.start(member, move |process| {
+            let store = cell.bucket.open(cell.name.as_str());
+            let services = Arc::new(cell.create_services(member, process, store.clone()));
+            lock(&cell.services).insert(member, Arc::clone(&services));
+            spawn_for(member, collect_garbage(services, store));
+        });
+    }
+
+    pub(super) fn crash(&self, member: u64) {
+        lock(&self.services).remove(&member);
+        self.cluster.crash(member);
+    }
+
+    fn create_services(&self, member: u64, process: &Process, store: Store) -> Services {
+        process.format.set(scheduling::NEWEST_FORMAT);
+        let replica = Arc::new(Replica {
+            identity: Identity::new(self.name.to_string(), member, Origin::Bootstrapped),
+            advertise: String::new(),
+            raft: process.raft.clone(),
+            view: process.view.clone(),
+            log: self.unused_log.clone(),
+            dialer: Dialer::default(),
+        });
+        let versions = Arc::new(LogVersions::new(replica.clone(), process.format.clone()));
+        let actions = ActionPreparer::new(replica.clone(), versions.clone(), Arc::default());
+        let proposer = Arc::new(Proposer::new(replica.clone(), process.handle.clone(), versions.clone(), actions));
+        let tenancies = crate::cell::Cell::new(replica.clone(), proposer.clone(), versions, store);
+        Services { replica, proposer, tenancies }
+    }
+
+    /// Returns a member that considers itself the leader, which may have been deposed.
+    pub(super) fn leader(&self) -> Option<u64> {
+        let services = lock(&self.services);
+        let leaders = services.iter().filter(|(_, services)| services.replica.raft.is_leader());
+        lock(&self.rng).try_pick(&leaders.map(|(member, _)| *member).collect::<Vec<_>>())
+    }
+
+    /// Runs `serve` in a leader's process. The request takes `extra_delay` longer than the network needs, and is
+    /// served even if the caller has timed out or crashed by then.
+    pub(super) async fn call<T, F>(
+        self: &Arc<Self>,
+        caller: u64,
+        extra_delay: Duration,
+        serve: impl FnOnce(Arc<Services>) -> F + Send + 'static,
+    ) -> Result<T, Status>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Status>> + Send + 'static,
+    {
+        let Some(member) = self.leader() else {
+            Runtime::sleep(Duration::from_millis(100)).await;
+            return Err(Status::unavailable("there is no leader"));
+        };
+        let (cell, (reply, response)) = (Arc::clone(self), oneshot::channel());
+        spawn_for(IN_TRANSIT, async move {
+            let network = cell.cluster.network.clone();
+            network.transmit(caller, member).await;
+            Runtime::sleep(extra_delay).await;
+            let Some(services) = lock(&cell.services).get(&member).cloned() else { return };
+            spawn_for(member, async move {
+                let result = serve(services).await;
+                network.transmit(member, caller).await;
+                drop(reply.send(result)); // the caller may have stopped waiting
+            });
+        });
+        let response = Runtime::timeout(CALL_TIMEOUT, response).await;
+        let response = response.map_err(|_| Status::deadline_exceeded("the call timed out"))?;
+        response.map_err(|_| Status::unavailable("the connection was reset"))?
+    }
+
+    /// Proposes a command once, without checking the members' log format. Returns whether it was committed.
+    pub(super) async fn propose(&self, command: Command) -> bool {
+        let Some(handle) = self.leader().and_then(|leader| self.cluster.handle(leader)) else { return false };
+        matches!(Runtime::timeout(CALL_TIMEOUT, handle.propose(command, None)).await, Ok(Ok(_)))
+    }
+}
+
+/// Collects garbage at zero retention while the member is the leader.
+///
+/// The collector's clock gains more than an hour between passes, which voids the minimum retention of manifests and
+/// sources.
+async fn collect_garbage(services: Arc<Services>, store: Store) {
+    let started = wall_clock();
+    loop {
+        Runtime::sleep(GC_INTERVAL).await;
+        if !services.replica.raft.is_leader() || services.replica.ensure_leader().await.is_err() {
+            continue;
+        }
+        let (index, state) = services.replica.view.freeze();
+        let now = wall_clock().plus_ms((wall_clock().0 - started.0) * HOUR_MS / 100);
+        let collector = GarbageCollector { index, state: &state, now, skew_ms: 0, retention_ms: 0 };
+        let plan = collector.plan(&store).await.unwrap();
+        let has_garbage = plan.stats.removed.objects > 0;
+        if collector.sweep(&store, plan, &services.tenancies.deletions).await.is_ok() && has_garbage {
+            tally::count(COLLECTED);
+        }
+    }
+}

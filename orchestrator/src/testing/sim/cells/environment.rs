@@ -1,0 +1,72 @@
+//! The clock and the site's storage, as controllers and routers see them.
+
+use std::{collections::BTreeMap, sync::Mutex, time::Duration};
+
+use futures::{FutureExt as _, future::BoxFuture};
+use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
+use site::Reply;
+use testkit::Rng;
+use tonic::Status;
+
+use crate::{
+    raft::Instant,
+    testing::sim::{cluster::wall_clock, lock, runtime::Runtime},
+};
+
+pub(super) struct Clock;
+
+impl site::Clock for Clock {
+    fn now_ms(&self) -> u64 {
+        wall_clock().0
+    }
+
+    fn elapsed(&self) -> Duration {
+        Instant::now().since_start()
+    }
+
+    fn sleep(&self, duration: Duration) -> BoxFuture<'_, ()> {
+        Runtime::sleep(duration).boxed()
+    }
+}
+
+/// Holds the placement. Requests and responses are delayed, and sometimes lost.
+pub(super) struct SiteStore {
+    objects: Mutex<BTreeMap<String, Vec<u8>>>,
+    rng: Mutex<Rng>,
+}
+
+impl SiteStore {
+    pub(super) fn new(rng: Rng) -> Self {
+        Self { objects: Mutex::default(), rng: Mutex::new(rng) }
+    }
+
+    async fn transmit(&self) -> Result<(), Status> {
+        let time = lock(&self.rng).millis(0, 10);
+        Runtime::sleep(time).await;
+        if lock(&self.rng).one_in(200) { Err(Status::unavailable("the connection was reset")) } else { Ok(()) }
+    }
+
+    async fn request<T>(&self, serve: impl FnOnce(&mut BTreeMap<String, Vec<u8>>) -> T) -> Result<T, Status> {
+        self.transmit().await?;
+        let response = serve(&mut lock(&self.objects));
+        self.transmit().await?;
+        Ok(response)
+    }
+}
+
+impl site::SiteStore for SiteStore {
+    fn get<'a>(&'a self, key: &'a str) -> Reply<'a, Option<Vec<u8>>> {
+        self.request(move |objects| objects.get(key).cloned()).boxed()
+    }
+
+    fn compare_and_swap<'a>(&'a self, key: &'a str, expected: Option<&'a [u8]>, new: Vec<u8>) -> Reply<'a, bool> {
+        let swap = move |objects: &mut BTreeMap<String, Vec<u8>>| {
+            let is_unchanged = objects.get(key).map(Vec::as_slice) == expected;
+            if is_unchanged {
+                objects.insert(key.to_owned(), new);
+            }
+            is_unchanged
+        };
+        self.request(swap).boxed()
+    }
+}

@@ -1,0 +1,106 @@
+//! The workload of a cell: jobs that write the same kinds of objects as real ones.
+
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+use protocol::v1::{self, grant::Job, ruleset_result::Verdict, worker_message::Message};
+use store::keys;
+use types::{CorpusId, CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal};
+
+use super::objects::Objects;
+use crate::testing::sim::{
+    cluster::Cluster,
+    lock,
+    worker::{JobContext, Workload},
+};
+
+/// Listings stop finding files at this size, so that hunts catch up.
+const MAX_SEGMENTS: usize = 6;
+const FILES_PER_SEGMENT: u32 = 3;
+
+pub(super) struct Jobs {
+    cell: usize,
+    cluster: Arc<Cluster>,
+    objects: Arc<Mutex<Objects>>,
+    /// The keys that each running job writes when it completes, even if its lease has ended by then.
+    outputs: Mutex<BTreeMap<LeaseId, Vec<String>>>,
+    /// If true, new jobs outlast a drain.
+    pub(super) are_slow: AtomicBool,
+}
+
+impl Workload for Jobs {
+    fn start(&self, job: Job, context: &mut JobContext<'_>) -> (Duration, Vec<Message>) {
+        let mut output = Vec::new();
+        let messages = match job {
+            Job::Scan(job) => self.scan(job, context, &mut output),
+            Job::List(job) => self.list(&job, context, &mut output),
+        };
+        lock(&self.outputs).insert(context.lease, output);
+        let is_slow = self.are_slow.load(Ordering::Relaxed) || context.rng.one_in(30);
+        (if is_slow { context.rng.millis(4_000, 8_000) } else { context.rng.millis(5, 600) }, messages)
+    }
+
+    fn finish(&self, lease: LeaseId) {
+        let output = lock(&self.outputs).remove(&lease).unwrap();
+        lock(&self.objects).write(self.cell, lease, output);
+    }
+}
+
+impl Jobs {
+    pub(super) fn new(cell: usize, cluster: Arc<Cluster>, objects: Arc<Mutex<Objects>>) -> Self {
+        Self { cell, cluster, objects, outputs: Mutex::default(), are_slow: AtomicBool::new(false) }
+    }
+
+    fn list(&self, job: &v1::ListJob, context: &mut JobContext<'_>, output: &mut Vec<String>) -> Vec<Message> {
+        let id = CorpusId(job.corpus.as_ref().unwrap().id);
+        let stored = self.cluster.with_state(|state| state.corpus(id).map(|corpus| corpus.segments().to_vec()));
+        let stored = stored.unwrap_or_default();
+        // A listing updates change times without changing the segment.
+        output.extend(context.rng.try_pick(&stored).map(|segment| keys::ctimes(&segment.manifest)));
+        let mut segments = Vec::new();
+        for _ in 0..context.rng.index(4).min(MAX_SEGMENTS.saturating_sub(stored.len())) {
+            let manifest = Digest::of(&context.rng.next_u64().to_le_bytes());
+            output.extend([keys::manifest(&manifest), keys::ctimes(&manifest)]);
+            let manifest = manifest.as_bytes().to_vec();
+            segments.push(v1::Segment { ordinal: 0, manifest, files: FILES_PER_SEGMENT, bytes: 1 << 10 });
+        }
+        let lease = Some(context.lease.into());
+        let append = v1::AppendSegments { request: context.next_request(), lease, segments, gone: Vec::new() };
+        let result = Some(v1::settle_listing::Result::Done(v1::Skipped::default()));
+        let settle = v1::SettleListing { request: context.next_request(), lease, result, ask: 1, mounts: Vec::new() };
+        vec![Message::AppendSegments(append), Message::SettleListing(settle)]
+    }
+
+    fn scan(&self, job: v1::ScanJob, context: &mut JobContext<'_>, output: &mut Vec<String>) -> Vec<Message> {
+        let (segment, lease) = (job.segment.unwrap(), context.lease);
+        let corpus = CorpusKey::try_from(job.corpus.unwrap().key.unwrap()).unwrap();
+        let ordinal = SegmentOrdinal(segment.ordinal);
+        let mut results = Vec::new();
+        for target in job.targets {
+            let (ruleset, to) = (RulesetKey::try_from(target.ruleset.unwrap()).unwrap(), target.to.unwrap().number);
+            let matched = context.rng.below_u32(FILES_PER_SEGMENT);
+            if matched > 0 {
+                output.push(keys::findings(&ruleset, RulesetVersion(to), &corpus, ordinal, lease));
+            }
+            let gaps = context.rng.one_in(4).then(|| {
+                output.push(keys::rule_failures(&ruleset, RulesetVersion(to), &corpus, ordinal, lease));
+                v1::Gaps { files: 1, rules: vec![v1::RuleWithoutAnswer { rule: "slow".into(), why: "timeout".into() }] }
+            });
+            let verdict = Some(Verdict::Done(v1::ScanDone { matched, findings: matched, gaps, ..Default::default() }));
+            results.push(v1::RulesetResult { ruleset_id: target.ruleset_id, to, verdict });
+        }
+        // A real scan rewrites the hashes only if it can read more files than before, so its result differs too.
+        let hashes = keys::hashes(&segment.manifest().unwrap());
+        if output.iter().any(|key| key.ends_with(".parquet")) || !lock(&self.objects).is_committed(&hashes) {
+            output.push(hashes);
+        }
+        let request = context.next_request();
+        vec![Message::Settle(v1::Settle { request, lease: Some(lease.into()), results, ask: 1, cost_ms: None })]
+    }
+}

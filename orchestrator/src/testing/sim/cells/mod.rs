@@ -1,0 +1,75 @@
+//! Simulates a site of two cells, between which tenants move while they hunt.
+//!
+//! ```text
+//! routers (stale) ──► Proposer ──┐   each cell: 3 members, 2 workers, a bucket, garbage collection
+//! 2 controllers ──► cell::Cell ──┴─► log ──► history: follows each tenant through both logs
+//! ```
+//!
+//! The controller, the placement, each cell's part in a move and the garbage collector are the real code, in addition
+//! to what the single cluster covers. The routers are a model. The simulation checks these invariants:
+//!
+//! 1. At most one cell accepts a tenant's writes or grants its work.
+//! 2. Every acknowledged write and result survives, and receipts are equal at handoff and activation.
+//! 3. No result counts twice, only revoked jobs are repeated, and revoking counts no failure.
+//! 4. A tenant's lease IDs strictly increase across cells.
+//! 5. Every referenced object exists, even with garbage collection at zero retention.
+//! 6. A copy never replaces newer state, nor any manifest, ruleset or findings.
+//! 7. A move does not touch other tenants.
+//! 8. Once faults stop, every move commits or aborts.
+
+mod bucket;
+mod cell;
+mod connection;
+mod environment;
+mod faults;
+mod history;
+mod jobs;
+mod objects;
+mod router;
+mod summary;
+mod traps;
+mod world;
+
+use super::{for_each_seed, runtime, seeds, tally};
+use traps::Trap;
+use world::World;
+
+/// Default number of seeds per test run. Together they set every trap at least once.
+const SEEDS: u64 = 20;
+/// Maximum number of further seeds, which run until every expected event has occurred.
+const MAX_EXTRA_SEEDS: u64 = 60;
+
+/// Runs one simulation and returns a hash of its trace.
+fn simulate(seed: u64) -> u64 {
+    // The real code creates Tokio timeouts. Nothing drives this runtime, so they never expire.
+    let timers = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+    let _context = timers.enter();
+    let world = World::new(seed);
+    let (cells, inspected) = (world.cells.clone(), world.cells.clone());
+    runtime::run(seed, world.run(), move || inspected.iter().for_each(|cell| cell.cluster.inspect()));
+    cells[0].cluster.trace() ^ cells[1].cluster.trace().rotate_left(1)
+}
+
+#[test]
+fn faults_never_lose_or_duplicate_a_moving_tenant() {
+    let seeds = seeds(SEEDS);
+    if seeds.end - seeds.start < SEEDS {
+        return for_each_seed(seeds, simulate); // too few to expect every event
+    }
+    tally::reset();
+    for_each_seed(seeds.clone(), simulate);
+    let traps: Vec<_> = Trap::all().iter().map(Trap::to_string).collect();
+    let mut expected = [history::EVENTS, router::EVENTS, cell::EVENTS].concat();
+    expected.extend(traps.iter().map(String::as_str));
+    // A move can end before it reaches its trap.
+    let extra_seeds = (seeds.end..seeds.end + MAX_EXTRA_SEEDS).take_while(|_| !tally::missing(&expected).is_empty());
+    for_each_seed(extra_seeds, simulate);
+    assert_eq!(tally::missing(&expected), [""; 0], "some events never occurred");
+}
+
+#[test]
+fn same_seed_gives_the_same_trace() {
+    let [first, repeated, other] = [7, 7, 8].map(simulate);
+    assert_eq!(first, repeated);
+    assert_ne!(first, other);
+}

@@ -1,0 +1,144 @@
+//! A model of a router and its clients. Its placement is often outdated, so it depends on the cells' redirects.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use openraft::async_runtime::AsyncRuntime as _;
+use scheduling::{Command, Event, Priority};
+use site::Site;
+use testkit::Rng;
+use tonic::Status;
+use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Name, RulesetKey, RulesetVersion, Tenant};
+
+use super::cell::{Cell, Services};
+use crate::{
+    leader::rejection_status,
+    testing::sim::{lock, runtime::Runtime, tally},
+};
+
+const REDIRECTED: &str = "a stale router was redirected";
+const HELD: &str = "a router had to wait for a tenant";
+const READ: &str = "a read returned an acknowledged write";
+pub(super) const EVENTS: &[&str] = &[REDIRECTED, HELD, READ];
+
+const MAX_ATTEMPTS: usize = 10;
+
+pub(super) struct Router {
+    pub(super) id: u64,
+    pub(super) site: Site,
+    pub(super) cells: [Arc<Cell>; 2],
+    /// The tenants that send requests. One that is listed twice sends twice as many.
+    pub(super) tenants: Vec<Tenant>,
+    /// The newest version of each ruleset that any router has acknowledged.
+    pub(super) acknowledged: Arc<Mutex<BTreeMap<RulesetKey, RulesetVersion>>>,
+    /// The cells that have owned each tenant, latest last.
+    pub(super) owners: BTreeMap<Tenant, Vec<Name>>,
+    pub(super) rng: Rng,
+}
+
+pub(super) fn put_corpus(key: CorpusKey) -> Command {
+    let spec = CorpusSpec {
+        url: format!("file:///{}/{}", key.tenant, key.name),
+        max_file_bytes: 1 << 20,
+        listing_interval_ms: 4_000,
+        datasets: Vec::new(),
+        include: Vec::new(),
+        exclude: Vec::new(),
+        archives: None,
+    };
+    Command::PutCorpus { key, spec }
+}
+
+impl Router {
+    pub(super) async fn run(mut self) {
+        loop {
+            Runtime::sleep(self.rng.millis(20, 800)).await;
+            let (tenant, name) = (self.rng.pick(&self.tenants), self.rng.pick(&["x", "y"]).parse().unwrap());
+            match self.rng.below(16) {
+                0 => drop(self.write(&tenant.clone(), Command::DeleteCorpus { key: CorpusKey { tenant, name } }).await),
+                1..5 => drop(self.write(&tenant.clone(), put_corpus(CorpusKey { tenant, name })).await),
+                5..11 => self.push(RulesetKey { tenant, name }).await,
+                _ => self.read(RulesetKey { tenant, name }).await,
+            }
+        }
+    }
+
+    async fn push(&mut self, key: RulesetKey) {
+        let digest = Digest::of(&self.rng.next_u64().to_le_bytes());
+        let (units, corpora, priority) = (vec![digest], CorpusSelection::All, Priority::Sweep);
+        let command = Command::PutRuleset { key: key.clone(), digest, units, corpora, source_bytes: 1, priority };
+        for event in self.write(&key.tenant, command).await.unwrap_or_default() {
+            if let Event::RulesetPut { version, .. } = event {
+                let mut acknowledged = lock(&self.acknowledged);
+                let newest = acknowledged.entry(key.clone()).or_insert(version);
+                *newest = version.max(*newest);
+            }
+        }
+    }
+
+    /// Checks that a read returns a version at least as new as any that was acknowledged before it.
+    async fn read(&mut self, key: RulesetKey) {
+        let Some(expected) = lock(&self.acknowledged).get(&key).copied() else { return };
+        let wanted = key.clone();
+        let serve = move |member: Arc<Services>| async move {
+            member.replica.ensure_leader().await?;
+            member.replica.view.read(|state| {
+                state.check_read(&wanted.tenant).map_err(|rejection| rejection_status(&rejection))?;
+                Ok(state.ruleset_id(&wanted).map(|id| state.ruleset(id).unwrap().current().number))
+            })
+        };
+        if let Some(version) = self.route(&key.tenant, serve).await {
+            assert!(version >= Some(expected), "invariant 2: read {version:?} of {key} after version {expected}");
+            tally::count(READ);
+        }
+    }
+
+    async fn write(&mut self, tenant: &Tenant, command: Command) -> Option<Vec<Event>> {
+        self.route(tenant, move |member: Arc<Services>| async move { member.proposer.propose(command, None).await })
+            .await
+    }
+
+    /// Sends a request to the tenant's cell, following redirects. Returns `None` if every attempt fails.
+    async fn route<T, F>(
+        &mut self,
+        tenant: &Tenant,
+        serve: impl FnOnce(Arc<Services>) -> F + Clone + Send + 'static,
+    ) -> Option<T>
+    where
+        T: Send + 'static,
+        F: Future<Output = Result<T, Status>> + Send + 'static,
+    {
+        let owners = self.owners.entry(tenant.clone()).or_default();
+        let known = if self.rng.one_in(3) { self.rng.try_pick(owners) } else { owners.last().cloned() };
+        let mut name = match known {
+            Some(name) => name,
+            None => self.site.place(tenant).await.ok()?,
+        };
+        for _ in 0..MAX_ATTEMPTS {
+            let cell = self.cells.iter().find(|cell| cell.name == name).unwrap();
+            let status = match cell.call(self.id, Duration::ZERO, serve.clone()).await {
+                Ok(response) => {
+                    owners.retain(|owner| *owner != name);
+                    owners.push(name);
+                    return Some(response);
+                }
+                Err(status) => status,
+            };
+            match status.metadata().get(protocol::MOVED_METADATA)?.to_str().unwrap() {
+                "-" => {
+                    tally::count(HELD);
+                    Runtime::sleep(Duration::from_millis(100)).await;
+                    name = self.site.place(tenant).await.ok()?;
+                }
+                owner => {
+                    tally::count(REDIRECTED);
+                    name = owner.parse().unwrap();
+                }
+            }
+        }
+        None
+    }
+}

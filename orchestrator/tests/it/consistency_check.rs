@@ -46,7 +46,7 @@ async fn metric(cluster: &Cluster, member: usize, name: &str) -> u64 {
 }
 
 #[tokio::test]
-async fn followers_check_on_a_schedule_and_skip_an_unchanged_log() {
+async fn followers_check_on_a_schedule_and_replay_each_entry_once() {
     let cluster = Cluster::start_with(3, &["--check-interval", "1s"]).await;
     cluster.put_corpus("files").await;
     let follower = (cluster.wait_for_leader().await + 1) % 3;
@@ -65,5 +65,8 @@ async fn followers_check_on_a_schedule_and_skip_an_unchanged_log() {
     cluster.put_ruleset("one", "rule one {condition: true}").await;
     eventually("the new entry is checked", async || (next_check().await > replayed).then_some(())).await;
 
+    let total = read("checked_commands_total").await;
+    let whole_log = cluster.node(follower).check(v1::CheckRequest::default()).await.unwrap().into_inner();
+    assert!(total <= whole_log.commands, "{total} commands were replayed: {whole_log:?}");
     assert_eq!((read("disagreements_total").await, read("check_interval_seconds").await), (0, 1));
 }

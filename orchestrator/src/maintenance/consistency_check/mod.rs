@@ -4,7 +4,8 @@
 //! log from the start or the latest snapshot ─┬─► scheduling::State ─┐
 //!                                            └─► scheduling::Model ─┴─► compare events and final state
 //! ```
-//! The check occupies a core at low priority. It runs on request, and on a schedule on followers.
+//! The check occupies a core at low priority. It runs on request, and on a schedule on followers. A scheduled check
+//! continues where the previous one ended, as long as the log still has those entries.
 
 mod replay;
 #[cfg(test)]
@@ -54,53 +55,66 @@ impl ConsistencyCheck {
             return Err(Status::resource_exhausted(message));
         };
         let time_limit = if time_limit.is_zero() { DEFAULT_TIME_LIMIT } else { time_limit.min(MAX_TIME_LIMIT) };
-        let checked = self.check(permit, time_limit).await;
+        let checked = self.check(permit, None, time_limit).await.map(|(checked, _)| checked);
         checked.map_err(|error| Status::internal(format!("the consistency check failed: {error}")))
     }
 
     /// Runs a check every `interval`. A leader leaves this to the other members, if there are any.
     pub(crate) async fn check_loop(&self, interval: Duration) {
         self.metrics.set_check_interval(interval);
-        let (mut pause, mut checked_through) = (interval.min(MAX_FIRST_DELAY), None);
+        let (mut pause, mut previous) = (interval.min(MAX_FIRST_DELAY), None::<ReplayStart>);
         loop {
             sleep(pause).await;
             pause = interval;
             let Some(applied) = self.replica.view.last_applied() else { continue };
             if self.replica.raft.is_leader() && self.replica.members().len() > 1 {
+                previous = None;
                 continue;
             }
-            if checked_through == Some(applied.index) {
+            if previous.as_ref().is_some_and(|previous| previous.next_index > applied.index) {
                 self.metrics.record_check(0, 0); // nothing has changed, so the last result still holds
                 continue;
             }
             let Ok(permit) = Arc::clone(&self.permit).try_acquire_owned() else { continue };
             let started = Instant::now();
-            match self.check(permit, DEFAULT_TIME_LIMIT).await {
-                Ok(checked) => checked_through = Some(checked.applied_index),
+            match self.check(permit, previous.take(), DEFAULT_TIME_LIMIT).await {
+                Ok((_, end)) => previous = Some(end),
                 Err(error) => tracing::warn!(%error, "scheduled consistency check failed"),
             }
             pause = interval.max(started.elapsed() * COOLDOWN_FACTOR);
         }
     }
 
-    async fn check(&self, permit: OwnedSemaphorePermit, time_limit: Duration) -> io::Result<v1::CheckResponse> {
-        let start = self.replay_start().await?;
+    /// Runs a check. Also returns the start for the next one, which shares its unchanged parts with the live state.
+    async fn check(
+        &self,
+        permit: OwnedSemaphorePermit,
+        previous: Option<ReplayStart>,
+        time_limit: Duration,
+    ) -> io::Result<(v1::CheckResponse, ReplayStart)> {
+        let start = self.replay_start(previous).await?;
         let (applied_index, state) = self.replica.view.freeze();
         let (log, deadline) = (self.replica.log.clone(), Instant::now() + time_limit);
         let checked = spawn_low_priority(move || {
             let _permit = permit; // hold the permit even if the caller disconnects
-            replay(&log, start, (applied_index, &state), deadline)
+            let checked = replay(&log, start, (applied_index, &state), deadline)?;
+            Ok((checked, ReplayStart { next_index: applied_index + 1, state }))
         });
-        let checked = checked.await?;
+        let (checked, end) = checked.await?;
         self.metrics.record_check(checked.commands, checked.disagreements);
         if checked.disagreements > 0 {
             let (disagreements, first) = (checked.disagreements, checked.examples.first());
             tracing::error!(disagreements, first, "the state differs from the reference model");
         }
-        Ok(checked)
+        Ok((checked, end))
     }
 
-    async fn replay_start(&self) -> io::Result<ReplayStart> {
+    async fn replay_start(&self, previous: Option<ReplayStart>) -> io::Result<ReplayStart> {
+        if let Some(previous) = previous
+            && !self.replica.log.read_batch(previous.next_index, previous.next_index + 1)?.is_empty()
+        {
+            return Ok(previous);
+        }
         if !self.replica.log.is_purged()? {
             return Ok(ReplayStart { next_index: 0, state: State::default() });
         }

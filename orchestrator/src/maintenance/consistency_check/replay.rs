@@ -30,7 +30,7 @@ pub(super) struct Limits {
 /// 100,000 rows of 300 bytes and the window take about 60 MB.
 const LIMITS: Limits = Limits { rows: 100_000, window_bytes: 32 << 20 };
 
-/// The starting point of a replay: the empty state or the latest snapshot.
+/// The starting point of a replay: the empty state, the latest snapshot, or the end of the previous check.
 pub(crate) struct ReplayStart {
     pub(crate) next_index: u64,
     pub(crate) state: State,

@@ -1,0 +1,7 @@
+//! Tests sites of real programs: cells with their workers, a router and two controllers.
+
+mod clients;
+mod failover;
+mod hunt;
+mod moves;
+mod site;

@@ -1,0 +1,180 @@
+//! A test site whose programs are started one by one, so that a test can kill and restart any of them.
+
+use std::{
+    collections::BTreeMap,
+    fmt::Write as _,
+    fs::{self, File},
+    path::PathBuf,
+    process::{Child, Output, Stdio},
+};
+
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::cluster::{dragnet, free_port, poll_until, stderr, stdout};
+
+pub(super) struct Site {
+    programs: BTreeMap<String, Program>,
+    /// The addresses of each cell's members.
+    cells: BTreeMap<&'static str, Vec<String>>,
+    router: String,
+    dir: TempDir,
+}
+
+struct Program {
+    args: Vec<String>,
+    child: Option<Child>,
+}
+
+impl Site {
+    /// Starts the cells `a` and `b`. `settings` are more lines of the site file, and `b_settings` more fields of `b`.
+    pub(super) fn start(members: u16, settings: &str, b_settings: &str) -> Self {
+        let (dir, router) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port(1)));
+        let mut site = Self { programs: BTreeMap::new(), cells: BTreeMap::new(), router, dir };
+        fs::create_dir(site.path("site")).unwrap();
+        let mut file = format!("storage: file://{}\n{settings}\ncells:\n", site.path("site").display());
+        for (cell, settings) in [("a", ""), ("b", b_settings)] {
+            site.start_cell(cell, members);
+            writeln!(file, "  {cell}: {{addresses: {:?}, {settings}}}", site.cells[cell]).unwrap();
+        }
+        fs::write(site.path("site.yaml"), file).unwrap();
+        site.await_voters();
+        for name in ["controller-1", "controller-2"] {
+            site.add(name, &["site", "control", "--site", "site.yaml"]);
+        }
+        site.add("router", &["router", "--site", "site.yaml", "--listen", &site.router.clone()]);
+        site
+    }
+
+    fn start_cell(&mut self, cell: &'static str, members: u16) {
+        let port = free_port(members);
+        let addresses: Vec<_> = (port..port + members).map(|port| format!("127.0.0.1:{port}")).collect();
+        let (all, storage) = (addresses.join(","), format!("file://{}", self.path(cell).display()));
+        for address in &addresses {
+            let name = format!("member-{address}");
+            let start: &[&str] = if *address == addresses[0] { &["--bootstrap"] } else { &["--join", &all] };
+            let args = ["orchestrator", "--dir", &name, "--listen", address, "--storage", &storage];
+            self.add(&name, &[&args, start, &["--check-interval", "1s"]].concat());
+        }
+        let name = format!("worker-{cell}");
+        self.add(&name, &["scan-worker", "--orchestrators", &all, "--scanners", "1", "--name", &name]);
+        self.cells.insert(cell, addresses);
+    }
+
+    fn add(&mut self, name: &str, args: &[&str]) {
+        let args = args.iter().map(|arg| (*arg).to_owned()).collect();
+        self.programs.insert(name.to_owned(), Program { args, child: None });
+        self.start_stopped();
+    }
+
+    fn start_stopped(&mut self) {
+        for (name, program) in self.programs.iter_mut().filter(|(_, program)| program.child.is_none()) {
+            let path = self.dir.path().join(format!("{name}.log"));
+            let log = File::options().create(true).append(true).open(path).unwrap();
+            let mut command = dragnet(&[]);
+            command.args(&program.args).current_dir(self.dir.path()).stdin(Stdio::null());
+            program.child = Some(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap());
+        }
+    }
+
+    /// Kills a program with SIGKILL.
+    pub(super) fn kill(&mut self, name: &str) {
+        let mut child = self.programs.get_mut(name).unwrap().child.take().unwrap();
+        assert_eq!(child.try_wait().unwrap(), None, "{name} had already exited");
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    /// Returns the name of the program that leads a cell.
+    pub(super) fn leader(&self, cell: &str) -> String {
+        self.wait_for("the cell has a leader", || {
+            let status = self.status(cell)?;
+            let address = status["leader_address"].as_str().filter(|address| !address.is_empty())?;
+            Some(format!("member-{address}"))
+        })
+    }
+
+    /// Restarts the killed programs, and waits until every member is back.
+    pub(super) fn restart_killed(&mut self) {
+        self.start_stopped();
+        self.await_voters();
+    }
+
+    fn await_voters(&self) {
+        for (cell, members) in &self.cells {
+            let is_complete = |status: &Value| status["reachable_voters"] == members.len();
+            self.wait_for("all members are voters", || self.status(cell).filter(is_complete));
+        }
+    }
+
+    fn status(&self, cell: &str) -> Option<Value> {
+        let output = self.run_in(cell, &["status", "--json"]);
+        let first: Value = serde_json::from_str(stdout(&output).lines().next()?).ok()?;
+        Some(first["cluster"].clone())
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// Runs a command directly against a cell.
+    pub(super) fn run_in(&self, cell: &str, args: &[&str]) -> Output {
+        self.run_at(&self.cells[cell].join(","), args)
+    }
+
+    /// Runs a command through the router.
+    pub(super) fn run(&self, args: &[&str]) -> Output {
+        self.run_at(&self.router, args)
+    }
+
+    fn run_at(&self, addresses: &str, args: &[&str]) -> Output {
+        dragnet(args).env("DRAGNET_CLUSTER", addresses).current_dir(self.dir.path()).output().unwrap()
+    }
+
+    /// Runs a command through the router with `--json`. It must succeed.
+    pub(super) fn objects(&self, args: &[&str]) -> Vec<Value> {
+        let output = self.run(&[args, &["--json"]].concat());
+        assert!(output.status.success(), "{args:?}: {}{}", stdout(&output), stderr(&output));
+        stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    /// Creates a tenant in a cell, without a pin.
+    pub(super) fn place(&self, tenant: &str, cell: &str) {
+        self.wait_for("the site is ready", || {
+            self.run(&["tenant", "pin", tenant, cell]).status.success().then_some(())
+        });
+        self.objects(&["tenant", "unpin", tenant]);
+    }
+
+    /// Returns a tenant's row of `dragnet tenant list`.
+    pub(super) fn tenant(&self, name: &str) -> Value {
+        let mut rows = self.objects(&["tenant", "list"]).into_iter().map(|object| object["tenant"].clone());
+        rows.find(|row| row["name"] == name).unwrap()
+    }
+
+    /// Waits until `condition` returns a value.
+    pub(super) fn wait_for<T>(&self, description: &str, mut condition: impl FnMut() -> Option<T>) -> T {
+        let mut value = None;
+        poll_until(|| {
+            value = condition();
+            value.is_some()
+        });
+        value.unwrap_or_else(|| panic!("timed out waiting until {description}: {:?}", self.run(&["tenant", "list"])))
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        for (name, program) in &mut self.programs {
+            if let Some(child) = &mut program.child {
+                let _ = child.kill(); // it may have exited
+                let _ = child.wait();
+            }
+            if std::thread::panicking() {
+                let log = fs::read_to_string(self.dir.path().join(format!("{name}.log"))).unwrap_or_default();
+                let lines: Vec<_> = log.lines().collect();
+                eprintln!("--- {name}\n{}", lines[lines.len().saturating_sub(20)..].join("\n"));
+            }
+        }
+    }
+}

@@ -317,14 +317,16 @@ impl ChildProcess {
         }
     }
 
-    fn log(&self) -> String {
+    pub(crate) fn log(&self) -> String {
         std::fs::read_to_string(&self.log).unwrap_or_default()
     }
 }
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
-        if let Ok(pid) = i32::try_from(self.child.id())
+        // The ID of a process that has been reaped may belong to another one.
+        if matches!(self.child.try_wait(), Ok(None))
+            && let Ok(pid) = i32::try_from(self.child.id())
             && let Some(pid) = Pid::from_raw(pid)
         {
             _ = kill_process(pid, Signal::TERM); // it may have exited already

@@ -9,9 +9,11 @@
 //! operator ──► testcluster (three nodes, kubectl, helm) ───────────────► report ──► table, target/bench/operator.json
 //! scheduler ──► three orchestrators, PostgreSQL (the peer) ◄── load ───► report ──► table, target/bench/scheduler.json
 //! sweep ──► three orchestrators, workers with and without work stealing ► report ──► table, target/bench/sweep.json
+//! cells ──► two cells, a router and a controller ◄── simulated workers ─► report ──► table, target/bench/cells.json
 //! statsd ──► each forwarder in turn, between a sender and a sink ──► report ──► table, target/bench/statsd.json
 //! ```
 
+mod cells;
 mod cluster;
 mod generate;
 mod kv;
@@ -51,6 +53,8 @@ enum Bench {
     Scheduler(scheduler::Args),
     /// Measure work stealing at the end of a sweep, and leader stability under full CPU load
     Sweep(sweep::Args),
+    /// Measure moves of tenants between cells, their effect on clients and neighbours, and the router's latency
+    Cells(cells::Args),
     /// Compare statsd-filter with a Node.js filter and statsdproxy: CPU, lossless throughput, memory, latency
     Statsd(statsd::Args),
     /// Run one round of plain libyara (used by `scan`)
@@ -66,6 +70,7 @@ fn main() -> ExitCode {
         Bench::Operator(args) => operator::run(&args),
         Bench::Scheduler(args) => scheduler::run(&args),
         Bench::Sweep(args) => sweep::run(&args),
+        Bench::Cells(args) => cells::run(&args),
         Bench::Statsd(args) => statsd::run(&args),
         Bench::Libyara(args) => scan::run_bare(&args),
     };

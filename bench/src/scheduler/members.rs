@@ -48,12 +48,17 @@ impl Members {
         Ok(members)
     }
 
+    /// Returns the directory of the cluster's object storage.
+    pub(crate) fn storage(&self) -> PathBuf {
+        self.dir.path().join("objects")
+    }
+
     fn spawn(&self, number: usize) -> Result<ChildProcess> {
         let name = format!("orchestrator-{}", number + 1);
         let mut command = Command::new(&self.program);
         command.arg("--dir").arg(self.dir.path().join(&name));
         command.args(["--listen", &self.addresses[number]]);
-        command.arg("--storage").arg(format!("file://{}", self.dir.path().join("objects").display()));
+        command.arg("--storage").arg(format!("file://{}", self.storage().display()));
         // Disable object verification. Simulated workers write no objects, so all would be reported as lost.
         command.env("DRAGNET_VERIFY_OBJECTS_PER_S", "0");
         if let Some(identity) = &self.identity {
@@ -86,7 +91,7 @@ impl Members {
     }
 
     /// Kills the member at `address` with SIGKILL.
-    pub(super) fn kill(&mut self, address: &str) -> Result<()> {
+    pub(crate) fn kill(&mut self, address: &str) -> Result<()> {
         let number = self.addresses.iter().position(|other| other == address).context("no member has this address")?;
         self.running[number].kill()
     }

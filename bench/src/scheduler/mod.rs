@@ -13,7 +13,7 @@
 mod audit;
 mod connection;
 pub(crate) mod control;
-mod load;
+pub(crate) mod load;
 pub(crate) mod members;
 mod postgres;
 mod tenants;

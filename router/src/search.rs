@@ -94,12 +94,20 @@ impl<'a> Search<'a> {
         if self.router.directory.owner(self.tenant).is_some() {
             return Ok(());
         }
-        if let Err(status) = refreshed {
-            let survey = self.survey().await;
-            let is_certain = survey.found || (survey.is_absent && self.effect != Effect::Create);
-            return if is_certain { Ok(()) } else { Err(status) };
+        if refreshed.is_ok() && self.effect == Effect::Create {
+            return self.place(PLACE_TIMEOUT).await;
         }
-        if self.effect == Effect::Create { self.place(PLACE_TIMEOUT).await } else { Ok(()) }
+        // Even a current placement lacks the tenants of a cluster that is about to join.
+        let survey = self.survey().await;
+        if survey.found || (survey.is_absent && self.effect != Effect::Create) {
+            return Ok(());
+        }
+        refreshed?;
+        // Clients read before they create a tenant, and a stopped cell must not prevent that.
+        if self.effect == Effect::Read {
+            return Ok(());
+        }
+        Err(failing(format!("tenant {} is not placed, but a cell may have it; see `dragnet tenant list`", self.tenant)))
     }
 
     async fn place(&self, time_limit: Duration) -> Result<(), Status> {

@@ -12,6 +12,7 @@ use crate::{
 
 impl Call {
     pub(super) async fn site(&self, call: SiteCall, request: &[u8]) -> Result<Bytes, Status> {
+        self.router.cells.check_authentication(&self.caller)?;
         let (site, user) = (&self.router.site, self.caller.to_string());
         // Only administrators of all tenants have permission for the calls that change the placement.
         Ok(match call {

@@ -38,7 +38,7 @@ impl Call {
         let Scope::One(tenant) = self.scope((field.get)(&request)?, &request).await? else {
             return self.forward_to_any_cell(&Source::Message(request)).await;
         };
-        let mut search = Search::new(&self.router, &tenant, effect, HOLD);
+        let mut search = self.search_for_write(&tenant, effect, HOLD)?;
         if search.cell().await?.is_none() {
             return without_tenant(&tenant, effect).map(|()| Response::new(once(Bytes::new())));
         }
@@ -67,6 +67,19 @@ impl Call {
         };
         let search = Search::new(&self.router, &tenant, Effect::Read, HOLD);
         Ok(Response::new(self.send(search, self.route.path, &source).await?.boxed()))
+    }
+
+    /// Starts the search for a write, after checking that the caller may create the tenant if the write would.
+    pub(super) fn search_for_write<'a>(
+        &'a self,
+        tenant: &'a Tenant,
+        effect: Effect,
+        hold: Duration,
+    ) -> Result<Search<'a>, Status> {
+        if effect == Effect::Create && self.router.directory.owner(tenant).is_none() {
+            self.router.cells.check_authentication(&self.caller)?;
+        }
+        Ok(Search::new(&self.router, tenant, effect, hold))
     }
 
     /// Checks that the caller may access the tenant that `request` names. An empty name defaults to the caller's own.

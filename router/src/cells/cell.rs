@@ -15,7 +15,7 @@ use protocol::{
 };
 use site::Connections;
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
+    sync::{OwnedSemaphorePermit, Semaphore, watch},
     time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Request, Status, Streaming, client::Grpc, metadata::AsciiMetadataValue};
@@ -25,6 +25,7 @@ use super::{
     leader::{DOWN_AFTER, Leader},
     pool::{Connection, Pool},
     probe::reason,
+    profile::Profile,
 };
 use crate::{
     codec::RawCodec,
@@ -47,6 +48,8 @@ pub(crate) struct Cell {
     pub(crate) addresses: Vec<String>,
     pub(super) leader: Leader,
     pub(super) pool: Arc<Pool>,
+    /// `None` until a leader has responded.
+    pub(super) profile: watch::Sender<Option<Profile>>,
     calls: Arc<Semaphore>,
     uploads: Arc<Semaphore>,
 }
@@ -62,7 +65,12 @@ pub(crate) struct Reply {
 impl Cell {
     pub(super) fn new(name: Name, addresses: Vec<String>, connections: Arc<Connections>) -> Self {
         let (calls, uploads) = (Arc::new(Semaphore::new(MAX_CALLS)), Arc::new(Semaphore::new(MAX_UPLOADS)));
-        Self { pool: Pool::new(name.clone(), connections), name, addresses, leader: Leader::new(), calls, uploads }
+        let (pool, profile) = (Pool::new(name.clone(), connections), watch::Sender::new(None));
+        Self { pool, profile, name, addresses, leader: Leader::new(), calls, uploads }
+    }
+
+    pub(super) fn has_joined(&self) -> bool {
+        self.profile.borrow().as_ref().is_some_and(|profile| profile.has_joined)
     }
 
     pub(crate) fn is_up(&self) -> bool {
@@ -88,6 +96,9 @@ impl Cell {
         let mut first_failure = None;
         loop {
             let address = self.leader.other_than(None).await.ok_or_else(|| self.unavailable(&self.leader.problem()))?;
+            if caller.is_some() && !self.has_joined() {
+                return Err(self.unavailable("it has not joined the site; see the log of `dragnet site control`"));
+            }
             let messages =
                 source.open().ok_or_else(|| Status::unavailable("the upload was interrupted; send it again"))?;
             let mut request = Request::new(messages);

@@ -4,6 +4,7 @@ mod cell;
 mod leader;
 mod pool;
 mod probe;
+mod profile;
 
 use std::{
     collections::BTreeMap,
@@ -11,8 +12,11 @@ use std::{
     time::Duration,
 };
 
+use admission::Caller;
+use protocol::client::failing;
 use site::{Connections, Site, SiteFile};
 use tokio::{task::JoinSet, time::sleep};
+use tonic::Status;
 use types::Name;
 
 pub(crate) use self::cell::{Cell, Reply};
@@ -42,13 +46,28 @@ impl Cells {
 
     /// Returns the cell that responded last, which is the most likely to respond again.
     pub(crate) fn any(&self) -> Result<Arc<Cell>, Error> {
-        let cell = self.all().into_iter().max_by_key(|cell| cell.leader.last_contact());
-        Ok(cell.ok_or_else(|| tonic::Status::failed_precondition("the router's site file has no cells"))?)
+        let cell = self.all().into_iter().max_by_key(|cell| (cell.has_joined(), cell.leader.last_contact()));
+        Ok(cell.ok_or_else(|| Status::failed_precondition("the router's site file has no cells"))?)
     }
 
     /// Returns all cells, sorted by name.
     pub(crate) fn all(&self) -> Vec<Arc<Cell>> {
         self.by_name.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+
+    /// Checks that the caller has authenticated as strongly as every cell requires. No cell checks the calls that read
+    /// or change the placement, so a router with weaker authentication would otherwise open them to anyone.
+    pub(crate) fn check_authentication(&self, caller: &Caller) -> Result<(), Status> {
+        let profiles: Vec<_> = self.all().iter().filter_map(|cell| cell.profile.borrow().clone()).collect();
+        if profiles.is_empty() && caller.identity().is_none() {
+            return Err(failing("the router has not reached any cell yet; see `dragnet status`"));
+        }
+        if !profiles.iter().all(|profile| profile.accepts(caller)) {
+            return Err(Status::permission_denied(
+                "a cell requires stronger authentication than the router; start the router with the same kind",
+            ));
+        }
+        Ok(())
     }
 
     /// Follows changes of the site file, and probes every cell. Returns only if a probe panics.

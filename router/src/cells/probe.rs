@@ -7,10 +7,10 @@ use protocol::v1::{self, cluster_client::ClusterClient};
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
-use super::{Cell, leader::DOWN_AFTER};
+use super::{Cell, leader::DOWN_AFTER, profile::Profile};
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The interval while the leader is silent.
+/// The interval while the leader is silent, or the cell has not joined the site.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// The first log format whose members check a forwarded caller. Older ones would ignore it.
 const MIN_LOG_FORMAT: u32 = 8;
@@ -30,7 +30,7 @@ async fn poll_member(cell: &Cell, address: &str) {
             probe(cell, &leader).await;
         }
         let is_silent = cell.leader.last_contact().is_none_or(|contact| contact.elapsed() > INTERVAL);
-        sleep(if is_silent { SEARCH_INTERVAL } else { INTERVAL }).await;
+        sleep(if is_silent || !cell.has_joined() { SEARCH_INTERVAL } else { INTERVAL }).await;
     }
 }
 
@@ -39,9 +39,13 @@ async fn probe(cell: &Cell, address: &str) -> Option<String> {
     let status = timeout(DOWN_AFTER, member_status(cell, address)).await;
     let problem = match status.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response"))) {
         Ok(status) if status.log_format < MIN_LOG_FORMAT => format!("{address} runs a release without cells"),
+        Ok(status) if !status.cell.is_empty() && status.cell != cell.name.as_str() => {
+            format!("{address} belongs to cell {}; correct the site file", status.cell)
+        }
         Ok(status) if status.leader_id == 0 => "it has no leader".to_owned(),
         Ok(status) if status.leader_id != status.node_id => return Some(status.leader_address),
         Ok(status) => {
+            cell.profile.send_replace(Some(Profile { has_joined: !status.cell.is_empty(), access: status.access }));
             cell.leader.confirm(address, status.term);
             return None;
         }

@@ -133,3 +133,31 @@ fn callers_have_exactly_their_own_rights() {
         has("Scan/ListRulesets", "cannot access tenant blue") && has("Site/MoveTenant", "affects all tenants")
     });
 }
+
+#[test]
+fn misconfigured_router_grants_nothing_and_loses_nothing() {
+    let mut site = SecuredSite::start();
+    let port = free_port(2);
+    site.spawn(&format!("router --site site.yaml --listen 127.0.0.1:{port} --cell-identities routers"));
+    for command in ["tenant pin pink a", "tenant list", "approval add s3://samples --tenant pink"] {
+        let line = format!("{command} --cluster 127.0.0.1:{port}");
+        wait_for("the open router refuses", || {
+            let output = site.run(&line);
+            assert!(!output.status.success(), "{line}");
+            stderr(&output).contains("stronger authentication")
+        });
+    }
+    assert!(!site.ok("tenant list --identity boss").contains("pink"));
+
+    // Cell a would report that the tenant of cell b is empty.
+    let file = fs::read_to_string(site.dir.path().join("site.yaml")).unwrap();
+    let swapped = file.replace(" a:", " x:").replace(" b:", " a:").replace(" x:", " b:");
+    fs::write(site.dir.path().join("swapped.yaml"), swapped).unwrap();
+    site.router = format!("127.0.0.1:{}", port + 1);
+    site.spawn(&format!(
+        "router --site swapped.yaml --listen {} --access strict --identity front --cell-identities routers",
+        site.router
+    ));
+    wait_for("the router has started", || std::net::TcpStream::connect(&site.router).is_ok());
+    assert_eq!(site.list_rulesets("boss", "blue", None), Err(Code::Unavailable));
+}

@@ -56,18 +56,18 @@ impl Call {
     /// ends the stream with an error.
     pub(super) async fn reachable(&self) -> Result<Reachable, Status> {
         let mut by_cell = self.router.directory.tenants_by_cell().await?;
-        let pings: Vec<_> = self.router.cells.all().into_iter().map(ping).collect();
+        let pings: Vec<_> = self.router.cells.all().into_iter().map(|cell| self.ping(cell)).collect();
         let cells: Vec<_> = join_all(pings).await.into_iter().flatten().collect();
         let mut tenants: Vec<_> = cells.iter().filter_map(|cell| by_cell.remove(&cell.name)).flatten().collect();
         tenants.sort();
         Ok(Reachable { cells, tenants, missing: by_cell.into_keys().collect() })
     }
-}
 
-async fn ping(cell: Arc<Cell>) -> Result<Arc<Cell>, Error> {
-    let request = encode(&v1::StatusRequest { brief: true, tenant: String::new() });
-    cell.unary("/dragnet.v1.Cluster/Status", None, request, PING_TIMEOUT).await?;
-    Ok(cell)
+    async fn ping(&self, cell: Arc<Cell>) -> Result<Arc<Cell>, Error> {
+        let request = encode(&v1::StatusRequest { brief: true, tenant: String::new() });
+        cell.unary("/dragnet.v1.Cluster/Status", Some(&self.forwarded), request, PING_TIMEOUT).await?;
+        Ok(cell)
+    }
 }
 
 pub(super) fn all_missing() -> Status {

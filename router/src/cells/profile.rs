@@ -1,0 +1,36 @@
+//! The settings that a cell's leader last reported.
+
+use admission::Caller;
+
+#[derive(Clone, Debug)]
+pub(super) struct Profile {
+    /// A cluster that has not joined a site would accept the calls of any tenant.
+    pub(super) has_joined: bool,
+    /// The authentication mode, as in a status response.
+    pub(super) access: String,
+}
+
+impl Profile {
+    /// Returns whether the cell accepts the way in which the caller has authenticated.
+    pub(super) fn accepts(&self, caller: &Caller) -> bool {
+        caller.identity().is_some()
+            || match self.access.as_str() {
+                "open" | "both" => true,
+                "accounts" => matches!(caller, Caller::LocalUser(_)),
+                _ => false,
+            }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn caller_without_a_certificate_needs_a_cell_that_allows_it() {
+        let modes = ["open", "both", "accounts", "strict"];
+        let accepted = |caller| modes.map(|mode| Profile { has_joined: true, access: mode.into() }.accepts(&caller));
+        assert_eq!(accepted(Caller::Anonymous), [true, true, false, false]);
+        assert_eq!(accepted(Caller::LocalUser("ada".into())), [true, true, true, false]);
+    }
+}

@@ -441,8 +441,11 @@ pub(crate) async fn status_of(address: &str) -> Option<v1::StatusResponse> {
 
 async fn status_with_dialer(dialer: &Dialer, address: &str) -> Option<v1::StatusResponse> {
     let mut client = ClusterClient::new(dialer.channel(address).unwrap());
-    let response =
-        tokio::time::timeout(Duration::from_secs(2), client.status(v1::StatusRequest { brief: false })).await;
+    let response = tokio::time::timeout(
+        Duration::from_secs(2),
+        client.status(v1::StatusRequest { brief: false, tenant: String::new() }),
+    )
+    .await;
     Some(response.ok()?.ok()?.into_inner())
 }
 

@@ -52,6 +52,7 @@ else
 	@"$(BIN)/bench" kv
 	@"$(BIN)/bench" scheduler
 	@"$(BIN)/bench" sweep
+	@"$(BIN)/bench" cells
 	@"$(BIN)/bench" operator
 endif
 

@@ -17,6 +17,8 @@ use crate::context::TestContext;
 /// Commands that need no cluster, with all their subcommands.
 const LOCAL: &[&str] =
     &["completions", "dataset", "identity", "lint", "man", "rules check", "rules examples", "up", "yara", "yarac"];
+/// Commands that need a router, which the operator does not deploy.
+const OF_SITES: &[&str] = &["tenant list", "tenant move", "tenant pin", "tenant unpin"];
 
 pub(super) struct User<'s> {
     ctx: &'s TestContext<'s>,
@@ -106,7 +108,7 @@ impl<'s> User<'s> {
                 missing.push(name.clone());
             }
             let below = names.into_iter().map(|word| format!("{name} {word}").trim_start().to_owned());
-            pending.extend(below.filter(|name| !LOCAL.contains(&name.as_str())));
+            pending.extend(below.filter(|name| !LOCAL.contains(&name.as_str()) && !OF_SITES.contains(&name.as_str())));
         }
         Ok(missing)
     }

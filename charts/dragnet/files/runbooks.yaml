@@ -440,7 +440,7 @@ DragnetStateInconsistent: |
   kubectl -n {{ $labels.namespace }} exec {{ $labels.pod }} -- /dragnet cluster check --member 127.0.0.1:7601
   kubectl -n {{ $labels.namespace }} exec {{ $labels.pod }} -- /dragnet status
 
-  The member also logged the first one, as "the state differs from the reference model".
+  A new snapshot can hide a difference, so also search the member's log for "the state differs from the reference model".
 
   What to do
 

@@ -60,14 +60,15 @@ impl Source {
     ///
     /// Fails with [`Error::Url`], [`Error::Missing`], [`Error::NotADirectory`] or [`Error::Open`].
     pub fn open(url: &str) -> Result<Self, Error> {
-        Self::open_within(url, None)
+        Self::open_within(url, &[])
     }
 
-    /// Like [`Self::open`], but does not follow symbolic links out of the directory at the URL `approved`.
+    /// Like [`Self::open`], but does not follow symbolic links out of any directory whose URL is in `approved`.
     ///
     /// The check is repeated for every listing and every [`Opener`]. It fails with [`Error::NotApproved`].
-    pub fn open_within(url: &str, approved: Option<&str>) -> Result<Self, Error> {
-        let (path, approved) = (Self::parse(url)?, approved.map(Self::parse).transpose()?);
+    pub fn open_within(url: &str, approved: &[String]) -> Result<Self, Error> {
+        let (path, approved) =
+            (Self::parse(url)?, approved.iter().map(|url| Self::parse(url)).collect::<Result<_, _>>()?);
         Ok(Self { kind: Kind::Local(local::LocalDir::open(path, approved)?) })
     }
 

@@ -74,10 +74,11 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         Some(Clearance::Curated) | None => None,
     };
     // Workers trust symbolic links in this location itself. A tenant's own curators choose its approved locations, so
-    // only the allowed prefix separates tenants.
-    let confinement = state.allowed_prefix_of(id).or(approved_url);
+    // only the allowed prefix separates tenants. It comes first, because older workers enforce only one boundary.
+    let mut boundaries = state.allowed_prefix_of(id).into_iter().chain(approved_url).map(str::to_owned);
     Some(v1::CorpusRef {
-        approved_url: confinement.unwrap_or_default().to_owned(),
+        approved_url: boundaries.next().unwrap_or_default(),
+        second_approved_url: boundaries.next().unwrap_or_default(),
         id: id.0,
         key: Some((&corpus.key).into()),
         url: corpus.spec.url.clone(),

@@ -70,8 +70,8 @@ impl Runner {
             Err(error) => return Err(self.handle_missing_manifest(job, &error).await),
         };
         let (url, buckets) = (job.corpus.url.clone(), Arc::clone(&self.buckets));
-        let approved = job.corpus.approved_url.clone();
-        match spawn_blocking(move || buckets.open(&url, approved.as_deref())).await {
+        let approved = job.corpus.approved_urls.clone();
+        match spawn_blocking(move || buckets.open(&url, &approved)).await {
             Ok(Ok(source)) => match unmounted::check_root(&job.corpus.mounts, &source).await {
                 Ok(()) => Ok((manifest, source)),
                 Err(error) => Err(transient_failure(job, "failed to open the corpus", &error)),

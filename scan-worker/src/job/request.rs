@@ -26,8 +26,8 @@ pub struct Corpus {
     pub id: types::CorpusId,
     pub key: CorpusKey,
     pub url: String,
-    /// The approved location that an analyst's corpus is confined to.
-    pub approved_url: Option<String>,
+    /// The locations that the corpus is confined to: its allowed prefix, and the approval of an analyst's corpus.
+    pub approved_urls: Vec<String>,
     pub max_file_bytes: u64,
     /// `None` if archives are not opened.
     pub archives: Option<ArchiveLimits>,
@@ -81,10 +81,21 @@ impl ScanJob {
 
 impl Corpus {
     pub fn from_wire(corpus: v1::CorpusRef) -> Result<Self, ConvertError> {
-        let v1::CorpusRef { id, key, url, max_file_bytes, datasets, include, exclude, mounts, approved_url, archives } =
-            corpus;
+        let v1::CorpusRef {
+            id,
+            key,
+            url,
+            max_file_bytes,
+            datasets,
+            include,
+            exclude,
+            mounts,
+            approved_url,
+            second_approved_url,
+            archives,
+        } = corpus;
         let archives = archives.map(TryInto::try_into).transpose()?;
-        let approved_url = Some(approved_url).filter(|url| !url.is_empty());
+        let approved_urls = [approved_url, second_approved_url].into_iter().filter(|url| !url.is_empty()).collect();
         let key = key.ok_or_else(ConvertError::missing("corpus.key"))?.try_into()?;
         let datasets = protocol::names("corpus.datasets", datasets)?;
         let patterns = GlobFilter::new(&include, &exclude);
@@ -93,7 +104,7 @@ impl Corpus {
             id: types::CorpusId(id),
             key,
             url,
-            approved_url,
+            approved_urls,
             max_file_bytes,
             archives,
             datasets,

@@ -61,7 +61,7 @@ impl Lister {
             let mut rebuilder = Rebuilder::new(index.lost.values().copied());
             let (mut diff, mut rebuilt) = (index.files.diff(), 0);
             let mut listing =
-                buckets.open(&corpus.url, corpus.approved_url.as_deref())?.exclude(excluded_dirs, store.url()).list();
+                buckets.open(&corpus.url, &corpus.approved_urls)?.exclude(excluded_dirs, store.url()).list();
             while let Some(entry) = listing.next() {
                 if stop.is_cancelled() {
                     return Err(Error::Dropped);

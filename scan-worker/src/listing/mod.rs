@@ -190,12 +190,12 @@ impl Lister {
         let scope = Scope { patterns: corpus.patterns.clone(), mounts, confirm_only };
         let owned_index = std::mem::take(index);
         let (buckets, storage) = (Arc::clone(&self.buckets), self.store.url().to_owned());
-        let approved = corpus.approved_url.clone();
+        let approved = corpus.approved_urls.clone();
         let stop = cancel.child_token();
         // Stop the walk on every exit path.
         let _stop = stop.clone().drop_guard();
         let walk = tokio::task::spawn_blocking(move || {
-            let origin = buckets.open(&url, approved.as_deref()).map(|origin| origin.exclude(excluded_dirs, &storage));
+            let origin = buckets.open(&url, &approved).map(|origin| origin.exclude(excluded_dirs, &storage));
             walk::walk(origin, scope, owned_index, &segments, &stop)
         });
         let mut summary = Summary::default();

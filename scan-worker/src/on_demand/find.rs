@@ -70,9 +70,8 @@ async fn find_exactly(
 ) -> Result<Option<OnDemandFile>, String> {
     for corpus in corpora {
         let (url, buckets) = (corpus.url.clone(), Arc::clone(&runner.buckets));
-        let approved = corpus.approved_url.clone();
-        let opened =
-            spawn_blocking(move || buckets.open(&url, approved.as_deref())).await.map_err(|error| chain(&error))?;
+        let approved = corpus.approved_urls.clone();
+        let opened = spawn_blocking(move || buckets.open(&url, &approved)).await.map_err(|error| chain(&error))?;
         let Ok(source) = opened else { continue }; // not accessible from this worker
         let search_key = match query {
             FileQuery::Sha256(sha256) => SearchKey::Sha256(*sha256),

@@ -73,9 +73,9 @@ impl Buckets {
 
     /// Opens an origin. Blocks, and must be called within a Tokio runtime.
     ///
-    /// A directory must resolve to a path within the `approved` location. A bucket is not checked here: it has no
+    /// A directory must resolve to a path within each `approved` location. A bucket is not checked here: it has no
     /// symlinks, so the leader's check of its URL is sufficient.
-    pub fn open(&self, url: &str, approved: Option<&str>) -> Result<Origin, Error> {
+    pub fn open(&self, url: &str, approved: &[String]) -> Result<Origin, Error> {
         if !Bucket::is_url(url) {
             return if self.buckets_only {
                 Err(Error::BucketsOnly)
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn directory_urls_are_never_treated_as_buckets() {
         for url in ["file:///x", "FILE:///x", " file:///x", "fi\tle:///x", "file:/x", "/x"] {
-            assert!(matches!(Buckets::new(true).open(url, None), Err(Error::BucketsOnly)), "{url:?}");
+            assert!(matches!(Buckets::new(true).open(url, &[]), Err(Error::BucketsOnly)), "{url:?}");
         }
     }
 }

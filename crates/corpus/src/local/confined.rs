@@ -13,10 +13,23 @@ use rustix::{
 
 use super::beneath;
 
+/// Opens `path` if it lies within `first` and within each of `others`. Fails with `EXDEV` otherwise.
+pub(super) fn open_within_all(first: &Path, others: &[PathBuf], path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
+    let identity = |dir: &OwnedFd| rustix::fs::fstat(dir).map(|stat| (stat.st_dev, stat.st_ino));
+    let opened = open(first, path, flags)?;
+    for other in others {
+        // The directories differ if a link was swapped between the two calls.
+        if identity(&open(other, path, flags)?)? != identity(&opened)? {
+            return Err(Errno::XDEV);
+        }
+    }
+    Ok(opened)
+}
+
 /// Opens `path` if it resolves to `approved` or to something below it. Fails with `EXDEV` otherwise.
 ///
 /// Symbolic links in `approved` itself are trusted. The error for a link does not reveal whether its target exists.
-pub(super) fn open(approved: &Path, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
+fn open(approved: &Path, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
     let root = rustix::fs::open(approved, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?;
     let open_below = |base: &Path, path: &Path| {
         // Collecting the components drops repeated and trailing slashes.

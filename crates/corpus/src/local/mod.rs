@@ -28,14 +28,14 @@ use crate::{Error, FileEntry, OpenError};
 #[derive(Clone, Debug)]
 pub(crate) struct LocalDir {
     path: PathBuf,
-    /// The directory that `path` must not lead out of.
-    approved: Option<PathBuf>,
+    /// The directories that `path` must not lead out of.
+    approved: Vec<PathBuf>,
     /// Directories that listings skip.
     pub(crate) exclude_dirs: Vec<PathBuf>,
 }
 
 impl LocalDir {
-    pub(crate) fn open(path: PathBuf, approved: Option<PathBuf>) -> Result<Self, Error> {
+    pub(crate) fn open(path: PathBuf, approved: Vec<PathBuf>) -> Result<Self, Error> {
         let dir = Self { path, approved, exclude_dirs: Vec::new() };
         dir.open_root()?;
         Ok(dir)
@@ -68,12 +68,12 @@ impl LocalDir {
     fn open_root(&self) -> Result<OwnedFd, Error> {
         let path = || self.path.clone();
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let opened = match &self.approved {
-            Some(approved) => confined::open(approved, &self.path, flags),
-            None => open(&self.path, flags, Mode::empty()),
+        let opened = match self.approved.as_slice() {
+            [first, others @ ..] => confined::open_within_all(first, others, &self.path, flags),
+            [] => open(&self.path, flags, Mode::empty()),
         };
         opened.map_err(|error| match error {
-            Errno::XDEV if self.approved.is_some() => Error::NotApproved { path: path() },
+            Errno::XDEV if !self.approved.is_empty() => Error::NotApproved { path: path() },
             Errno::NOENT => Error::Missing { path: path() },
             Errno::NOTDIR => Error::NotADirectory { path: path() },
             error => Error::Open { path: path(), source: error.into() },

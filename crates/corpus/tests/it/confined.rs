@@ -17,7 +17,7 @@ fn fixture() -> TempDir {
 
 fn open(dir: &Path, corpus: &str, approved: &str) -> Result<Source, Error> {
     let url = |path| format!("file://{}/{path}", dir.display());
-    Source::open_within(&url(corpus), Some(&url(approved)))
+    Source::open_within(&url(corpus), &[url(approved)])
 }
 
 fn keys(source: &Source) -> Vec<String> {
@@ -39,6 +39,18 @@ fn rejects_links_that_leave_the_approved_directory() {
         assert!(is_malformed || matches!(error, Error::NotApproved { .. }), "{corpus}: {error}");
     }
     assert!(matches!(open(dir, "approved/missing", "approved"), Err(Error::Missing { .. })));
+}
+
+#[test]
+fn corpus_stays_within_every_boundary() {
+    let dir = fixture();
+    symlink("../outside", dir.path().join("approved/link")).unwrap();
+    let url = |path| format!("file://{}{path}", dir.path().display());
+    for boundaries in [[url(""), url("/approved")], [url("/approved"), url("")]] {
+        let linked = Source::open_within(&url("/approved/link"), &boundaries);
+        assert!(matches!(linked, Err(Error::NotApproved { .. })), "{boundaries:?}");
+        assert_eq!(keys(&Source::open_within(&url("/approved/team"), &boundaries).unwrap()), ["mine/file"]);
+    }
 }
 
 #[test]

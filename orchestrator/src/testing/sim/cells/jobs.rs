@@ -2,16 +2,13 @@
 
 use std::{
     collections::BTreeMap,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
 use protocol::v1::{self, grant::Job, ruleset_result::Verdict, worker_message::Message};
 use store::keys;
-use types::{CorpusId, CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal};
+use types::{CorpusId, CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal, Tenant};
 
 use super::objects::Objects;
 use crate::testing::sim::{
@@ -23,6 +20,7 @@ use crate::testing::sim::{
 /// Listings stop finding files at this size, so that hunts catch up.
 const MAX_SEGMENTS: usize = 6;
 const FILES_PER_SEGMENT: u32 = 3;
+const SLOW_SCAN: Duration = Duration::from_secs(20);
 
 pub(super) struct Jobs {
     cell: usize,
@@ -30,20 +28,20 @@ pub(super) struct Jobs {
     objects: Arc<Mutex<Objects>>,
     /// The keys that each running job writes when it completes, even if its lease has ended by then.
     outputs: Mutex<BTreeMap<LeaseId, Vec<String>>>,
-    /// If true, new jobs outlast a drain.
-    pub(super) are_slow: AtomicBool,
+    slow_tenant: Mutex<Option<Tenant>>,
 }
 
 impl Workload for Jobs {
     fn start(&self, job: Job, context: &mut JobContext<'_>) -> (Duration, Vec<Message>) {
-        let mut output = Vec::new();
+        let (mut output, is_slowed) = (Vec::new(), self.is_slowed(&job));
         let messages = match job {
             Job::Scan(job) => self.scan(job, context, &mut output),
             Job::List(job) => self.list(&job, context, &mut output),
         };
         lock(&self.outputs).insert(context.lease, output);
-        let is_slow = self.are_slow.load(Ordering::Relaxed) || context.rng.one_in(30);
-        (if is_slow { context.rng.millis(4_000, 8_000) } else { context.rng.millis(5, 600) }, messages)
+        let rng = &mut context.rng;
+        let duration = if rng.one_in(30) { rng.millis(4_000, 8_000) } else { rng.millis(5, 600) };
+        (if is_slowed { SLOW_SCAN } else { duration }, messages)
     }
 
     fn finish(&self, lease: LeaseId) {
@@ -54,7 +52,18 @@ impl Workload for Jobs {
 
 impl Jobs {
     pub(super) fn new(cell: usize, cluster: Arc<Cluster>, objects: Arc<Mutex<Objects>>) -> Self {
-        Self { cell, cluster, objects, outputs: Mutex::default(), are_slow: AtomicBool::new(false) }
+        Self { cell, cluster, objects, outputs: Mutex::default(), slow_tenant: Mutex::default() }
+    }
+
+    /// Makes a tenant's new scans outlast a drain.
+    pub(super) fn slow_down(&self, tenant: Option<Tenant>) {
+        *lock(&self.slow_tenant) = tenant;
+    }
+
+    fn is_slowed(&self, job: &Job) -> bool {
+        let Job::Scan(scan) = job else { return false };
+        let corpus = CorpusKey::try_from(scan.corpus.clone().unwrap().key.unwrap()).unwrap();
+        *lock(&self.slow_tenant) == Some(corpus.tenant)
     }
 
     fn list(&self, job: &v1::ListJob, context: &mut JobContext<'_>, output: &mut Vec<String>) -> Vec<Message> {

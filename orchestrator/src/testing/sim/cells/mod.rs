@@ -36,8 +36,8 @@ use world::World;
 
 /// Default number of seeds per test run. Together they set every trap at least once.
 const SEEDS: u64 = 20;
-/// Maximum number of further seeds, which run until every expected event has occurred.
-const MAX_EXTRA_SEEDS: u64 = 60;
+/// Maximum number of further seeds, which set every trap 10 more times.
+const MAX_EXTRA_SEEDS: u64 = 130;
 
 /// Runs one simulation and returns a hash of its trace.
 fn simulate(seed: u64) -> u64 {
@@ -58,13 +58,18 @@ fn faults_never_lose_or_duplicate_a_moving_tenant() {
     }
     tally::reset();
     for_each_seed(seeds.clone(), simulate);
-    let traps: Vec<_> = Trap::all().iter().map(Trap::to_string).collect();
+    // A move can end before it reaches its trap, so run further seeds that can supply what is missing.
+    let is_useful = |seed: &u64| !missing_events(&Trap::for_seed(*seed)).is_empty();
+    for_each_seed((seeds.end..seeds.end + MAX_EXTRA_SEEDS).filter(is_useful), simulate);
+    assert_eq!(missing_events(&Trap::all()), [""; 0], "some events never occurred");
+}
+
+/// Returns those of the traps and of the expected events that have not occurred.
+fn missing_events(traps: &[Trap]) -> Vec<String> {
+    let traps: Vec<_> = traps.iter().map(Trap::to_string).collect();
     let mut expected = [history::EVENTS, router::EVENTS, cell::EVENTS].concat();
     expected.extend(traps.iter().map(String::as_str));
-    // A move can end before it reaches its trap.
-    let extra_seeds = (seeds.end..seeds.end + MAX_EXTRA_SEEDS).take_while(|_| !tally::missing(&expected).is_empty());
-    for_each_seed(extra_seeds, simulate);
-    assert_eq!(tally::missing(&expected), [""; 0], "some events never occurred");
+    tally::missing(&expected).into_iter().map(str::to_owned).collect()
 }
 
 #[test]

@@ -8,6 +8,8 @@ use tokio::sync::oneshot;
 
 use crate::testing::sim::lock;
 
+const TRAPS_PER_SEED: usize = 4;
+
 /// A controller's call that advances a move.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Call {
@@ -34,6 +36,13 @@ pub(super) struct Trap {
 }
 
 impl Trap {
+    /// Returns the traps of a seed's moves. Consecutive seeds take turns through all traps.
+    pub(super) fn for_seed(seed: u64) -> Vec<Self> {
+        let all = Self::all();
+        let first = usize::try_from(seed % all.len() as u64).unwrap() * TRAPS_PER_SEED;
+        all.into_iter().cycle().skip(first).take(TRAPS_PER_SEED).collect()
+    }
+
     /// Returns every fault at every call.
     pub(super) fn all() -> Vec<Self> {
         use {Fault::*, MoveStep::*};

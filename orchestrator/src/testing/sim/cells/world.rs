@@ -54,7 +54,6 @@ tenants:
   red: {allowed_prefixes: ['file:///red']}
   blue: {allowed_prefixes: ['file:///blue']}
 ";
-const MOVES_PER_SEED: usize = 4;
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// Time to wait for a move's next event while faults are injected.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(20);
@@ -103,10 +102,7 @@ impl World {
         self.start(&mut rng).await;
         Runtime::sleep(rng.millis(2_000, 5_000)).await;
         spawn_for(RANDOM_FAULTS, Arc::clone(&self).inject_random_faults(rng.fork()));
-        // Consecutive seeds take turns through all traps.
-        let traps = Trap::all();
-        let first = usize::try_from(self.seed % traps.len() as u64).unwrap() * MOVES_PER_SEED;
-        for trap in traps.into_iter().cycle().skip(first).take(MOVES_PER_SEED) {
+        for trap in Trap::for_seed(self.seed) {
             self.move_tenant(trap, &mut rng).await;
         }
         abort_tasks(RANDOM_FAULTS);
@@ -179,7 +175,8 @@ impl World {
         let source = self.cells.iter().position(|cell| placement.cell_of(&tenant) == Some(&cell.name)).unwrap();
         Runtime::sleep(rng.millis(0, 2_000)).await;
         if trap.call == Call::Advance(MoveStep::Revoke) {
-            self.jobs[source].are_slow.store(true, Ordering::Relaxed);
+            self.jobs[source].slow_down(Some(tenant.clone()));
+            Runtime::sleep(Duration::from_secs(1)).await; // most earlier jobs end
             let is_scanning = |_: &Placement| self.cells[source].cluster.with_state(|state| state.jobs_of(&tenant) > 0);
             self.wait_for(MOVE_TIMEOUT, is_scanning).await;
         }
@@ -201,7 +198,7 @@ impl World {
                 tally::count(&trap.to_string());
             }
         }
-        self.jobs[source].are_slow.store(false, Ordering::Relaxed);
+        self.jobs[source].slow_down(None);
     }
 
     /// Waits for a placement that satisfies `condition`, and checks the cells' objects meanwhile.

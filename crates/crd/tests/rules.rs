@@ -300,6 +300,19 @@ fn numbers_out_of_range_are_rejected() {
 }
 
 #[test]
+fn invalid_settings_of_scheduled_builds_are_rejected() {
+    let source = json!({ "storage": { "url": "s3://bucket/in" }, "key": "k", "partitioned": true });
+    let dataset = json!({ "versions": { "url": "s3://bucket/d" }, "source": source });
+    let first_wins = json!({ "source": merged(&source, &json!({ "onDuplicate": "first" })) });
+    assert_rejects::<BatchDataset>(&dataset, &first_wins, "onDuplicate must be error");
+    for schedule in ["daily", "* * * *", "@every 1 day"] {
+        let change = json!({ "build": { "schedule": schedule } });
+        assert_rejects::<BatchDataset>(&dataset, &change, "build.schedule must be a cron expression");
+    }
+    assert_rejects::<BatchDataset>(&dataset, &json!({ "maxAge": "9s" }), "maxAge must be at least 10s");
+}
+
+#[test]
 fn immutable_fields_cannot_change() {
     let dataset = json!({ "versions": { "url": "s3://bucket/d" }, "shards": 2 });
     assert_rejects_change::<BatchDataset>(
@@ -387,6 +400,7 @@ fn all_cases() -> Vec<Case> {
     invalid_scan_worker_is_rejected();
     invalid_datasets_corpora_and_rulesets_are_rejected();
     numbers_out_of_range_are_rejected();
+    invalid_settings_of_scheduled_builds_are_rejected();
     immutable_fields_cannot_change();
     only_the_current_orchestrator_can_be_referenced_later();
     shared_fields_are_validated_in_every_kind();

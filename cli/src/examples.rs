@@ -102,8 +102,8 @@ mod tests {
 
     use super::*;
 
-    /// The directory of Kubernetes manifests, which is not embedded.
-    const NOT_EMBEDDED: &str = "quickstart";
+    /// The directories of Kubernetes manifests and of the Spark module, which are not embedded.
+    const NOT_EMBEDDED: [&str; 2] = ["quickstart", "spark"];
 
     fn list(root: &Path, dir: &Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {
         for entry in fs::read_dir(dir).unwrap() {
@@ -121,7 +121,7 @@ mod tests {
         let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples");
         let mut on_disk = BTreeMap::new();
         list(&root, &root, &mut on_disk);
-        on_disk.retain(|path, _| !path.starts_with(NOT_EMBEDDED));
+        on_disk.retain(|path, _| !NOT_EMBEDDED.iter().any(|dir| path.starts_with(dir)));
         let dir = tempfile::tempdir().unwrap();
         write_all(dir.path()).unwrap();
         let mut written = BTreeMap::new();

@@ -159,7 +159,8 @@ mod tests {
         for (current, candidate, expected) in [
             ("old:1", "a=redis://new:1", "--current: expected redis://"),
             ("redis://:secret@old:1", "a=redis://new:1", "--current"),
-            ("redis://old:1", "redis://:secret@new:1", "--candidate: expected NAME="),
+            ("redis://old:1", "redis://:secret@new:1", "--candidate"),
+            ("redis://old:1", "redis://new:1", "--candidate: expected NAME="),
             ("redis://old:1?cluster=true", "a=redis://new:1", "--current: the current server cannot be a cluster"),
             ("redis://localhost:6380", "a=redis://new:1", "--current is the proxy's own address"),
             ("redis://old:1", "a=redis://127.0.0.1:6380", "--candidate is the proxy's own address"),

@@ -301,7 +301,8 @@ fn numbers_out_of_range_are_rejected() {
 
 #[test]
 fn invalid_settings_of_scheduled_builds_are_rejected() {
-    let source = json!({ "storage": { "url": "s3://bucket/in" }, "key": "k", "partitioned": true });
+    let source =
+        json!({ "storage": { "url": "s3://bucket/in" }, "format": "parquet", "key": "k", "partitioned": true });
     let dataset = json!({ "versions": { "url": "s3://bucket/d" }, "source": source });
     let first_wins = json!({ "source": merged(&source, &json!({ "onDuplicate": "first" })) });
     assert_rejects::<BatchDataset>(&dataset, &first_wins, "onDuplicate must be error");

@@ -47,7 +47,7 @@ impl Throttle {
 }
 
 impl Bucket {
-    /// Credits the time that has passed, and returns the time until nothing is owed.
+    /// Accounts for the elapsed time, and returns how long to wait to stay within the rate limit.
     fn refill(&mut self, passed: Duration, per_second: u64) -> Duration {
         let rate = i128::from(per_second);
         if rate == 0 {

@@ -21,7 +21,7 @@ impl SliceCheck {
 
     /// Returns whether a check can follow `command`. Otherwise a new check must start after it.
     ///
-    /// An activation adds all segments of a tenant at once, so the state must be divided anew.
+    /// An activation adds all segments of a tenant at once, so the slices must be recomputed.
     pub fn can_follow(command: &Command) -> bool {
         !matches!(command, Command::Cell(CellCommand::Advance { step: MoveStep::Activate { .. }, .. }))
     }

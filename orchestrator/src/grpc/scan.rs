@@ -12,7 +12,7 @@ use protocol::{
 use scheduling::{Command, Event, Priority, RescanScope, RulesetState, location};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
-use types::{CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, Timestamp};
+use types::{CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, Timestamp};
 
 use super::{archive_setting, findings, gate, ruleset, segments, views};
 use crate::{audit, auth::admit, maintenance::rescan, node::Node, storage::artifacts};
@@ -88,18 +88,16 @@ impl scan_server::Scan for Service {
         let is_raised = before.as_ref().is_some_and(|before| before.max_file_bytes < spec.max_file_bytes);
         let has_other_limits = is_raised || before.is_some_and(|before| before.archives != archives);
         let command = self.0.approvals.put_corpus_command(&caller, &action, key, spec).await?;
-        let events = self.0.proposer.propose(command, Some(action)).await?;
+        let events = if has_other_limits {
+            self.0.rescans.change_limits(command, action, is_raised).await?
+        } else {
+            self.0.proposer.propose(command, Some(action)).await?
+        };
         let put = events.iter().find_map(|event| match event {
             Event::CorpusPut { corpus, created } => Some((corpus.0, *created)),
             _ => None,
         });
         let (id, created) = put.ok_or_else(|| Status::internal("the command did not create or update the corpus"))?;
-        if has_other_limits {
-            self.0.rescans.rescan_archives(CorpusId(id)).await;
-        }
-        if is_raised {
-            self.0.rescans.rescan_too_large(CorpusId(id)).await;
-        }
         Ok(Response::new(v1::PutCorpusResponse { id, created, dataset_notes, archives: Some(archives.into()) }))
     }
 

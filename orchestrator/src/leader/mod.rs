@@ -100,8 +100,11 @@ pub(crate) struct Registration {
     pub(crate) tenant: Option<Tenant>,
 }
 
+/// Returns the events of a command to the caller that proposed it.
+type Reply = oneshot::Sender<Result<Vec<Event>, Error>>;
+
 pub(crate) enum Input {
-    Propose { command: Command, deed: Option<Box<AuditAction>>, reply: oneshot::Sender<Result<Vec<Event>, Error>> },
+    Propose { command: Command, deed: Option<Box<AuditAction>>, follow_ups: Vec<Command>, reply: Reply },
     Attach { worker: Registration, to_worker: ToWorker, reply: oneshot::Sender<Result<Attached, Error>> },
     Worker { from: Attached, message: v1::worker_message::Message },
 }
@@ -115,8 +118,18 @@ pub struct Handle {
 impl Handle {
     /// Proposes a command, waits until it is applied, and returns its events. `action` is its audit record.
     pub async fn propose(&self, command: Command, action: Option<AuditAction>) -> Result<Vec<Event>, Error> {
+        self.propose_followed_by(command, action, Vec::new()).await
+    }
+
+    /// Like [`Handle::propose`], and queues `follow_ups` so that no other caller's command comes between them.
+    pub(crate) async fn propose_followed_by(
+        &self,
+        command: Command,
+        action: Option<AuditAction>,
+        follow_ups: Vec<Command>,
+    ) -> Result<Vec<Event>, Error> {
         let (reply, result) = oneshot::channel();
-        self.send(Input::Propose { command, deed: action.map(Box::new), reply }).await?;
+        self.send(Input::Propose { command, deed: action.map(Box::new), follow_ups, reply }).await?;
         result.await.map_err(|_| Error::Stopping)?
     }
 
@@ -266,7 +279,9 @@ impl Driver {
             return reject(input);
         };
         match input {
-            Input::Propose { command, deed: action, reply } => leader_state.enqueue_caller(command, action, reply),
+            Input::Propose { command, deed: action, follow_ups, reply } => {
+                leader_state.enqueue_caller(command, action, follow_ups, reply);
+            }
             Input::Attach { worker, to_worker, reply } => {
                 self.next_stream += 1;
                 leader_state.attach(&self.view, &self.config, self.next_stream, worker, to_worker, reply);

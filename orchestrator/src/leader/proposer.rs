@@ -33,12 +33,25 @@ impl Proposer {
     /// Proposes a command and returns its events, or a status if it is rejected. `action` is the audit record, or
     /// `None` for internal commands.
     pub(crate) async fn propose(&self, command: Command, action: Option<AuditAction>) -> Result<Vec<Event>, Status> {
-        self.log_versions.require_format(command.format()).await?;
+        self.propose_followed_by(command, action, Vec::new()).await
+    }
+
+    /// Like [`Proposer::propose`], and proposes `follow_ups` directly after the command, even if it is rejected. They
+    /// share its log entry unless that is full. Their results are not reported.
+    pub(crate) async fn propose_followed_by(
+        &self,
+        command: Command,
+        action: Option<AuditAction>,
+        follow_ups: Vec<Command>,
+    ) -> Result<Vec<Event>, Status> {
+        let format = follow_ups.iter().map(Command::format).fold(command.format(), u32::max);
+        self.log_versions.require_format(format).await?;
         let action = match action {
             Some(action) => self.actions.prepare(action, &command).await?,
             None => None,
         };
-        let events = self.driver.propose(command, action).await.map_err(|error| self.driver_status(&error))?;
+        let events = self.driver.propose_followed_by(command, action, follow_ups).await;
+        let events = events.map_err(|error| self.driver_status(&error))?;
         for event in &events {
             if let Event::Rejected { rejection } = event {
                 return Err(rejection_status(rejection));

@@ -59,6 +59,7 @@ impl LeaderState {
         &mut self,
         command: Command,
         action: Option<Box<AuditAction>>,
+        follow_ups: Vec<Command>,
         reply: oneshot::Sender<Result<Vec<Event>, Error>>,
     ) {
         if self.queue.len() >= MAX_QUEUE {
@@ -70,6 +71,10 @@ impl LeaderState {
             return;
         }
         self.queue.push_back((command, Origin::Caller { action, reply }));
+        for command in follow_ups {
+            let (reply, _) = oneshot::channel();
+            self.queue.push_back((command, Origin::Caller { action: None, reply }));
+        }
     }
 
     pub(crate) fn attach(

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use scheduling::{ArchiveRescans, AuditAction, Command, Event, RescanScope, RulesetState, State};
+use scheduling::{ArchiveRescans, AuditAction, Command, Event, RescanScope, RulesetState, Stamp, State};
 use tokio::time::{MissedTickBehavior, interval};
 use tonic::Status;
 use types::{CorpusId, CorpusKey, Exception, RulesetId, RulesetKey};
@@ -56,18 +56,44 @@ impl Rescans {
         }
     }
 
+    /// Commits a command that changes a corpus's limits, and the rescans that the new limits call for. Returns the
+    /// command's events.
+    pub(crate) async fn change_limits(
+        &self,
+        put: Command,
+        action: AuditAction,
+        is_size_raised: bool,
+    ) -> Result<Vec<Event>, Status> {
+        if let Some(rescans) = self.plan_in_cell(&put, is_size_raised) {
+            return self.proposer.propose_followed_by(put, Some(action), rescans).await;
+        }
+        let events = self.proposer.propose(put, Some(action)).await?;
+        if let Some(corpus) = changed_corpus(&events) {
+            self.rescan_archives(corpus).await;
+            if is_size_raised {
+                self.rescan_too_large(corpus).await;
+            }
+        }
+        Ok(events)
+    }
+
+    /// Returns the rescans that will be due after `put`. A cell needs them in advance, because a move could freeze the
+    /// tenant between two proposals. Returns `None` outside a site, or if `put` would be rejected.
+    fn plan_in_cell(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
+        let (index, mut state) = self.replica.view.freeze();
+        state.site()?;
+        let corpus = changed_corpus(&state.apply(Stamp { index, at: state.now(), first_slot: 0 }, put.clone()))?;
+        let mut rescans = ArchiveRescans::due_by_limits(&state, corpus);
+        if is_size_raised {
+            rescans.extend(too_large_rescan(&state, corpus));
+        }
+        Some(rescans)
+    }
+
     /// Rescans the `too_large` files of a corpus after its size limit was raised.
-    pub(crate) async fn rescan_too_large(&self, corpus: CorpusId) {
-        let hunts = self.replica.view.read(|state| {
-            let too_large = |(ruleset, coverage): (RulesetId, &scheduling::Coverage)| {
-                let mut files = coverage.excepted().flat_map(|(_, files)| files.values());
-                let is_active = !state.has_ended((corpus, ruleset));
-                (is_active && files.any(|exception| *exception == Exception::TooLarge)).then_some((corpus, ruleset))
-            };
-            state.coverage_of(corpus).filter_map(too_large).collect::<Vec<_>>()
-        });
-        let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
-        if let Err(status) = self.request(hunts, scope, None).await {
+    async fn rescan_too_large(&self, corpus: CorpusId) {
+        let Some(rescan) = self.replica.view.read(|state| too_large_rescan(state, corpus)) else { return };
+        if let Err(status) = self.proposer.propose(rescan, None).await {
             let error = status.message();
             tracing::warn!(%corpus, error, "failed to rescan too_large files; run `dragnet hunt rescan --exceptions`");
         }
@@ -75,7 +101,7 @@ impl Rescans {
 
     /// Rescans the archives that reached a limit which was just raised. The driver would do so within a tick, but the
     /// caller must not see the hunts as caught up until then.
-    pub(crate) async fn rescan_archives(&self, corpus: CorpusId) {
+    async fn rescan_archives(&self, corpus: CorpusId) {
         let (_, state) = self.replica.view.freeze();
         for command in ArchiveRescans::due_by_limits(&state, corpus) {
             if let Err(status) = self.proposer.propose(command, None).await {
@@ -105,6 +131,25 @@ impl Rescans {
             }
         }
     }
+}
+
+fn changed_corpus(events: &[Event]) -> Option<CorpusId> {
+    events.iter().find_map(|event| match event {
+        Event::CorpusPut { corpus, .. } => Some(*corpus),
+        _ => None,
+    })
+}
+
+/// Returns the command that rescans the `too_large` files of a corpus, if its active hunts have any.
+fn too_large_rescan(state: &State, corpus: CorpusId) -> Option<Command> {
+    let too_large = |(ruleset, coverage): (RulesetId, &scheduling::Coverage)| {
+        let mut files = coverage.excepted().flat_map(|(_, files)| files.values());
+        let is_active = !state.has_ended((corpus, ruleset));
+        (is_active && files.any(|exception| *exception == Exception::TooLarge)).then_some((corpus, ruleset))
+    };
+    let hunts: Vec<_> = state.coverage_of(corpus).filter_map(too_large).collect();
+    let scope = RescanScope::Exceptions { kinds: vec![Exception::TooLarge], automatic: false };
+    (!hunts.is_empty()).then_some(Command::Rescan { hunts, scope })
 }
 
 /// Returns the hunts of a ruleset in one corpus or in all corpora. Skips ended hunts, whose results would never be

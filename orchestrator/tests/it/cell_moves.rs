@@ -61,6 +61,35 @@ async fn tenant_moves_there_and_back_with_its_receipts_and_increasing_leases() {
 }
 
 #[tokio::test]
+async fn freeze_cannot_separate_a_raised_size_limit_from_its_rescan() {
+    let (a, b) = Cell::start_pair().await;
+    a.cluster.put_corpus("files").await;
+    a.cluster.put_ruleset("rules", "rule one {condition: true}").await;
+    let ledger: Arc<Mutex<Ledger>> = Arc::default();
+    let exception = v1::FileException::TooLarge;
+    let _worker = FakeWorker::start(Script { segments: 3, exception, ..script(&a.cluster, "w", &ledger) });
+    eventually("3 results are accepted", async || (ledger.lock().unwrap().accepted.len() == 3).then_some(())).await;
+    let mut moving = Move::begin(&a, &b, 2).await;
+    moving.step(&a, MoveStep::Drain).await;
+    let log_index = async || moving.export(Vec::new()).await.unwrap().manifest.unwrap().source_index;
+    let raise_limit = async |url: &str| {
+        let (key, url) = (Some(crate::cluster::key("files")), url.to_owned());
+        let request = v1::PutCorpusRequest { key, url, max_file_bytes: 1 << 30, ..Default::default() };
+        v1::scan_client::ScanClient::new(a.channel()).put_corpus(request).await
+    };
+    assert_eq!(raise_limit("file:///other").await.unwrap_err().code(), Code::AlreadyExists);
+    assert_eq!(a.cluster.hunts().await[0].pending_files, 0, "a rejected change causes no rescan");
+
+    let before = log_index().await;
+    raise_limit("file:///corpora/files").await.unwrap();
+    assert_eq!(log_index().await, before + 1, "the change and the rescan are one log entry");
+
+    moving.cut_over().await;
+    let hunt = b.cluster.hunts().await.pop().unwrap();
+    assert!(hunt.pending_files > 0, "{hunt:?}");
+}
+
+#[tokio::test]
 async fn export_omits_known_chunks_and_import_reports_missing_ones() {
     let (a, b) = Cell::start_pair().await;
     a.cluster.put_corpus("files").await;

@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::Co
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
-use crate::{OrchestratorRef, Span, schemas};
+use crate::{OrchestratorRef, SiteRef, Span, schemas};
 
 /// A named, growing set of files in object storage.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -23,14 +23,19 @@ use crate::{OrchestratorRef, Span, schemas};
     cel,
     validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name must have at most 63 characters"),
     validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this corpus: create another Corpus \
-         for another Orchestrator")
+         for another Orchestrator"),
+    validation = Rule::new("!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))").message("siteRef cannot change once a Site or an Orchestrator manages this corpus: create another Corpus")
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]
 pub struct CorpusSpec {
     /// Orchestrator that manages this corpus. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another Corpus for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
+    /// Site that manages this corpus, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site_ref: Option<SiteRef>,
     /// Location of the files: `s3://bucket/prefix`, `gs://bucket/prefix` or
     /// `az://container@account.blob.core.windows.net/prefix`.
     #[schemars(length(max = 1024))]
@@ -59,8 +64,8 @@ pub struct CorpusSpec {
     #[serde(default = "default_listing_interval")]
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('720h')", "listingInterval must be between 1s and 720h"))]
     pub listing_interval: Span,
-    /// BatchDatasets in this namespace in which files are looked up. If several datasets contain a file, rules see the
-    /// values from the dataset that is listed first.
+    /// BatchDatasets in which files are looked up, from this namespace or, with `siteRef`, the Site's. If several
+    /// datasets contain a file, rules see the values from the dataset that is listed first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,
@@ -101,6 +106,9 @@ pub struct CorpusStatus {
     /// Orchestrator that manages this corpus.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub orchestrator: Option<String>,
+    /// Site that manages this corpus, as `NAMESPACE/NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
     /// Number of files in the corpus.
     #[serde(default)]
     pub files: i64,

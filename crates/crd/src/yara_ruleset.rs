@@ -7,7 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Engine, OrchestratorRef, schemas};
+use crate::{Engine, OrchestratorRef, SiteRef, schemas};
 
 /// A named set of YARA rules. Changing the rules creates a new version, for which only new and changed rules run.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -26,14 +26,19 @@ use crate::{Engine, OrchestratorRef, schemas};
     cel,
     validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name must have at most 63 characters"),
     validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this ruleset: create another \
-         YaraRuleset for another Orchestrator")
+         YaraRuleset for another Orchestrator"),
+    validation = Rule::new("!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))").message("siteRef cannot change once a Site or an Orchestrator manages this ruleset: create another YaraRuleset")
 )]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]
 pub struct YaraRulesetSpec {
     /// Orchestrator that manages this ruleset. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another YaraRuleset for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
+    /// Site that manages this ruleset, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site_ref: Option<SiteRef>,
     /// Rule files.
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     #[x_kube(validation = ("self.size() >= 1", "sources must have at least one entry: a ruleset without rules finds nothing"))]
@@ -155,6 +160,9 @@ pub struct YaraRulesetStatus {
     /// Orchestrator that manages this ruleset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub orchestrator: Option<String>,
+    /// Site that manages this ruleset, as `NAMESPACE/NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
     /// Active version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<i64>,

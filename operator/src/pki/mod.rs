@@ -10,6 +10,7 @@
 
 mod ca;
 pub(crate) mod metrics_tls;
+pub(crate) mod site;
 pub(crate) mod user_certs;
 mod workload_certs;
 
@@ -48,8 +49,8 @@ pub struct Pki {
     /// Location of the CA.
     location: CaLocation,
     authority: tokio::sync::Mutex<Option<ca::CachedCa>>,
-    /// The operator's certificates, by trust domain.
-    own: Mutex<BTreeMap<Name, OwnCredentials>>,
+    /// The operator's certificates, by identity.
+    own: Mutex<BTreeMap<String, OwnCredentials>>,
     verified: workload_certs::VerifiedEntries,
 }
 
@@ -72,16 +73,27 @@ impl Pki {
             return Ok(Dialer::default());
         }
         let authority = self.authority().await?;
-        let credentials = self.own_credentials(&authority, trust_domain(namespace, orchestrator), Timestamp::now())?;
+        let domain = trust_domain(namespace, orchestrator);
+        let credentials = self.own_credentials(&authority, domain, None, Timestamp::now())?;
         let dialer = Dialer::mtls(credentials);
         // During a mode change, some members may have no certificate.
         Ok(if access == Access::Both { dialer.with_plaintext_fallback() } else { dialer })
     }
 
-    /// Returns the operator's credentials for a cluster. A renewal also updates credentials that were returned earlier.
-    fn own_credentials(&self, authority: &Authority, domain: Name, now: Timestamp) -> Result<Credentials, Error> {
+    /// Returns the operator's credentials for a cluster or site. A renewal also updates credentials that were returned
+    /// earlier.
+    fn own_credentials(
+        &self,
+        authority: &Authority,
+        domain: Name,
+        tenant: Option<Tenant>,
+        now: Timestamp,
+    ) -> Result<Credentials, Error> {
+        let name = Name::new("operator").expect("the constant is a valid name");
+        let identity = Identity { domain, tenant, role: Role::Admin, name };
+        let key = identity.to_string();
         let mut all = self.own.lock().unwrap_or_else(PoisonError::into_inner);
-        let existing = all.get_mut(&domain);
+        let existing = all.get_mut(&key);
         if let Some(own) = &existing
             && now < own.renew_at
             && own.ca_bundle == authority.certificates()
@@ -89,8 +101,6 @@ impl Pki {
             return Ok(own.credentials.clone());
         }
         let failed = |error: &dyn std::error::Error| Error::Other(format!("failed to issue a certificate: {error}"));
-        let name = Name::new("operator").expect("the constant is a valid name");
-        let identity = Identity { domain: domain.clone(), tenant: None, role: Role::Admin, name };
         let issued = authority.issue(&identity, now, LIFETIME).map_err(|error| failed(&error))?;
         let credentials = match existing {
             Some(own) => {
@@ -103,7 +113,7 @@ impl Pki {
         all.retain(|_, own| now < own.renew_at + LIFETIME);
         let renew_at = now + RENEW_AFTER;
         let own = OwnCredentials { credentials: credentials.clone(), ca_bundle: issued.ca_bundle, renew_at };
-        all.insert(domain, own);
+        all.insert(key, own);
         Ok(credentials)
     }
 
@@ -128,9 +138,12 @@ pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
 /// A worker's identity is not limited to a tenant. The namespace is one tenant, but the cluster's administrators may
 /// add others, such as `default`.
 pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
-    let named = |name: &str| Name::new(name).map_err(|error| Error::Other(error.to_string()));
-    let tenant = Some(Tenant(named(namespace)?)).filter(|_| role != Role::Worker);
-    Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: named(name)? })
+    let tenant = Some(Tenant(parse_name(namespace)?)).filter(|_| role != Role::Worker);
+    Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: parse_name(name)? })
+}
+
+fn parse_name(name: &str) -> Result<Name, Error> {
+    Name::new(name).map_err(|error| Error::Other(error.to_string()))
 }
 
 #[cfg(test)]

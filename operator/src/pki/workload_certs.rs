@@ -188,10 +188,23 @@ impl Pki {
         owner: &K,
         entries: &[SecretEntry],
     ) -> Result<(), Error> {
-        let namespace = owner.namespace().unwrap_or_default();
+        self.ensure_in_namespace(&owner.namespace().unwrap_or_default(), secret, group, owner, entries).await
+    }
+
+    /// Like [`Self::ensure_in`], for a Secret in any namespace. Owner references cannot cross namespaces, so entries
+    /// outside the owner's namespace outlive their owner.
+    pub(super) async fn ensure_in_namespace<K: Resource<DynamicType = ()>>(
+        &self,
+        namespace: &str,
+        secret: &str,
+        group: EntryGroup,
+        owner: &K,
+        entries: &[SecretEntry],
+    ) -> Result<(), Error> {
         // Include the UID, because the Secret may have been deleted along with an earlier resource of the same name.
         let owner_id = owner.meta().uid.as_deref().unwrap_or_default();
-        let cache_key = (format!("{namespace}/{secret}"), format!("{owner_id} {}", field_manager(owner, group)));
+        let cache_key =
+            (format!("{namespace}/{secret}"), format!("{owner_id} {}", field_manager(namespace, owner, group)));
         let authority = self.authority().await?;
         {
             let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
@@ -199,12 +212,12 @@ impl Pki {
                 return Ok(());
             }
         }
-        let (found, is_owned) = self.read(secret, owner).await?;
+        let (found, is_owned) = self.read(namespace, secret, owner).await?;
         // Rewrite entries that lost their owner reference, as after a restore. They would otherwise never be garbage
         // collected.
-        let found = if is_owned { found } else { BTreeMap::new() };
+        let found = if is_owned || !is_in(namespace, owner) { found } else { BTreeMap::new() };
         if let Some(data) = renew(&authority, entries, &found, Timestamp::now())? {
-            self.write(secret, group, owner, data).await?;
+            self.write(namespace, secret, group, owner, data).await?;
             info!(namespace, owner = owner.name_any(), "issued certificates");
         }
         let mut verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
@@ -244,7 +257,8 @@ impl Pki {
         key: &str,
         make: impl FnOnce() -> Result<String, Error>,
     ) -> Result<String, Error> {
-        let (mut found, is_owned) = self.read(SECRET, owner).await?;
+        let namespace = owner.namespace().unwrap_or_default();
+        let (mut found, is_owned) = self.read(&namespace, SECRET, owner).await?;
         let existing = found.remove(key).and_then(|token| String::from_utf8(token.0).ok());
         let existing = existing.filter(|token| token.len() >= MIN_TOKEN_LEN);
         if let Some(token) = existing.as_ref().filter(|_| is_owned) {
@@ -252,17 +266,18 @@ impl Pki {
         }
         let token = existing.map_or_else(make, Ok)?;
         let data = BTreeMap::from([(key.to_owned(), ByteString(token.clone().into_bytes()))]);
-        self.write(SECRET, group, owner, data).await?;
+        self.write(&namespace, SECRET, group, owner, data).await?;
         Ok(token)
     }
 
-    /// Returns the data of a Secret in the owner's namespace, and whether it has an owner reference to `owner`.
+    /// Returns the data of a Secret, and whether it has an owner reference to `owner`.
     async fn read<K: Resource<DynamicType = ()>>(
         &self,
+        namespace: &str,
         name: &str,
         owner: &K,
     ) -> Result<(BTreeMap<String, ByteString>, bool), Error> {
-        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &owner.namespace().unwrap_or_default());
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
         self.metrics.request("get");
         let found = secrets.get_opt(name).await.map_err(Error::api(format!("read Secret {name}")))?;
         let Some(secret) = found else { return Ok(Default::default()) };
@@ -274,6 +289,7 @@ impl Pki {
     /// Writes the entries of `owner` and leaves the others unchanged.
     async fn write<K: Resource<DynamicType = ()>>(
         &self,
+        namespace: &str,
         name: &str,
         group: EntryGroup,
         owner: &K,
@@ -283,24 +299,34 @@ impl Pki {
             metadata: ObjectMeta {
                 name: Some(name.to_owned()),
                 labels: Some(labels()),
-                owner_references: owner.owner_ref(&()).map(|reference| vec![reference]),
+                owner_references: owner
+                    .owner_ref(&())
+                    .filter(|_| is_in(namespace, owner))
+                    .map(|reference| vec![reference]),
                 ..ObjectMeta::default()
             },
             data: Some(data),
             ..Secret::default()
         };
-        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), &owner.namespace().unwrap_or_default());
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
         self.metrics.request("apply");
         let written = secrets
-            .patch(name, &PatchParams::apply(&field_manager(owner, group)).force(), &Patch::Apply(&secret))
+            .patch(name, &PatchParams::apply(&field_manager(namespace, owner, group)).force(), &Patch::Apply(&secret))
             .await;
         written.map(drop).map_err(Error::api(format!("write Secret {name}")))
     }
 }
 
-/// Returns the field manager of an owner's entries.
-fn field_manager<K: Resource<DynamicType = ()>>(owner: &K, group: EntryGroup) -> String {
-    let own = format!("{FIELD_MANAGER}-{}-{}", K::kind(&()).to_lowercase(), owner.name_any());
+fn is_in<K: Resource>(namespace: &str, owner: &K) -> bool {
+    owner.meta().namespace.as_deref() == Some(namespace)
+}
+
+/// Returns the field manager of an owner's entries in a Secret in `namespace`.
+fn field_manager<K: Resource<DynamicType = ()>>(namespace: &str, owner: &K, group: EntryGroup) -> String {
+    let mut own = format!("{FIELD_MANAGER}-{}-{}", K::kind(&()).to_lowercase(), owner.name_any());
+    if !is_in(namespace, owner) {
+        own = format!("{own}.{}", pods::digest_of(&owner.namespace().unwrap_or_default()));
+    }
     match group {
         EntryGroup::Own => own,
         EntryGroup::Host => own + "-host",

@@ -1,4 +1,4 @@
-//! A client for one tenant of one Orchestrator, with a cache of the last status it reported.
+//! A client for one tenant of one Orchestrator or Site, with a cache of the last status it reported.
 
 use std::{
     collections::BTreeMap,
@@ -18,6 +18,7 @@ use protocol::{
 use tokio::{sync::watch, time::Instant};
 use tonic::{Code, Response, Status, metadata::AsciiMetadataValue, transport::Channel};
 
+use super::Target;
 use crate::runtime::{
     orchestrators::{member_address, member_domain},
     pods::KEY_REFRESH_HINT,
@@ -34,16 +35,19 @@ const RULESET_CACHE_TTL: Duration = Duration::from_secs(1);
 /// Maximum number of members in a cluster.
 const MAX_MEMBERS: i32 = 5;
 
-/// Identifies an Orchestrator by name and namespace. The namespace is also the tenant.
+/// Identifies a tenant, which is a namespace, in an Orchestrator or a Site.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TenantKey {
     pub(crate) namespace: String,
-    pub(crate) orchestrator: String,
+    pub(crate) target: Target,
 }
 
 impl fmt::Display for TenantKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.namespace, self.orchestrator)
+        match &self.target {
+            Target::Orchestrator(name) => write!(f, "{}/{name}", self.namespace),
+            site @ Target::Site(_) => write!(f, "{} in {site}", self.namespace),
+        }
     }
 }
 
@@ -86,33 +90,44 @@ impl Error {
     }
 
     /// Returns the condition reason and message for a transient error, or `None` if the request is invalid.
-    pub(crate) fn transient_reason(&self, orchestrator: &str) -> Option<(&'static str, String)> {
+    pub(crate) fn transient_reason(&self, target: &Target) -> Option<(&'static str, String)> {
         match self {
             _ if self.is_invalid_request() => None,
+            Self::Unreachable(_) if target.site().is_some() => {
+                let message = format!(
+                    "the router of {target} or this tenant's cell does not respond, or the tenant is changing cells; \
+                     see the Site's status"
+                );
+                Some((reason::ORCHESTRATOR_UNREACHABLE, message))
+            }
             Self::Unreachable(_) => {
-                let message = format!("Orchestrator {orchestrator} does not respond; see its conditions");
+                let message = format!("{target} does not respond; see its conditions");
                 Some((reason::ORCHESTRATOR_UNREACHABLE, message))
             }
             Self::Busy(_) => {
-                let message = format!("Orchestrator {orchestrator} is overloaded; retrying");
+                let message = format!("{target} is overloaded; retrying");
                 Some((reason::ORCHESTRATOR_BUSY, message))
+            }
+            // The cell has not received a change of the Site's allowed prefixes yet.
+            Self::Rejected { code: Code::PermissionDenied, message } if message.contains("allowed prefixes") => {
+                Some((reason::UNKNOWN, format!("{target} rejects the location; retrying: {message}")))
             }
             Self::Rejected { code: Code::PermissionDenied, message } if message.contains("RequestTimeTooSkewed") => {
                 let message = format!(
-                    "the clocks of Orchestrator {orchestrator} and its object storage differ too much; check the \
+                    "the clocks of {target} and its object storage differ too much; check the \
                      clocks of the nodes: {message}"
                 );
                 Some((reason::STORAGE_REFUSED, message))
             }
-            Self::Rejected { code: Code::PermissionDenied, message } => {
+            Self::Rejected { code: Code::PermissionDenied, message } if target.site().is_none() => {
                 let message = format!(
-                    "Orchestrator {orchestrator} may not write to its object storage; check its spec.storage and the \
+                    "{target} may not write to its object storage; check its spec.storage and the \
                      Secret in spec.storage.credentialsSecret; {KEY_REFRESH_HINT}: {message}"
                 );
                 Some((reason::STORAGE_REFUSED, message))
             }
             Self::Rejected { message, .. } => {
-                let message = format!("Orchestrator {orchestrator} returned an error; retrying: {message}");
+                let message = format!("{target} returned an error; retrying: {message}");
                 Some((reason::UNKNOWN, message))
             }
         }
@@ -140,8 +155,8 @@ pub(crate) struct HuntStatus {
 pub(crate) struct TenantClient {
     key: TenantKey,
     /// Identity of the intended cluster, sent with each call. A tenant controls the DNS names that the operator dials,
-    /// and could point them at another tenant's Orchestrator.
-    addressee: AsciiMetadataValue,
+    /// and could point them at another tenant's Orchestrator. A router always uses mTLS, which identifies it.
+    addressee: Option<AsciiMetadataValue>,
     leader: LeaderClient,
     access: Access,
     has_certificate: bool,
@@ -158,9 +173,14 @@ impl TenantClient {
         let has_certificate = dialer.has_credentials();
         let (status, closed) = (watch::Sender::new(None), watch::Sender::new(false));
         // The server may run a tenant's own image, so it must not redirect the operator to arbitrary addresses.
-        let members = (0..MAX_MEMBERS).map(|ordinal| member_address(&key.namespace, &key.orchestrator, ordinal));
-        let leader = LeaderClient::new(addresses).with_dialer(dialer).restrict_redirects(members.collect());
-        let addressee = member_domain(&key.namespace, &key.orchestrator).parse().expect("resource names are ASCII");
+        let (members, addressee) = match &key.target {
+            Target::Orchestrator(name) => (
+                (0..MAX_MEMBERS).map(|ordinal| member_address(&key.namespace, name, ordinal)).collect(),
+                Some(member_domain(&key.namespace, name).parse().expect("resource names are ASCII")),
+            ),
+            Target::Site(_) => (addresses.clone(), None),
+        };
+        let leader = LeaderClient::new(addresses).with_dialer(dialer).restrict_redirects(members);
         let (rulesets, unreachable_at) = Default::default();
         Self { key, addressee, leader, access, has_certificate, status, rulesets, unreachable_at, closed }
     }
@@ -311,7 +331,9 @@ impl TenantClient {
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_MESSAGE_BYTES);
             let mut request = tonic::Request::new(request.clone());
-            request.metadata_mut().insert(ADDRESSEE_METADATA, self.addressee.clone());
+            if let Some(addressee) = &self.addressee {
+                request.metadata_mut().insert(ADDRESSEE_METADATA, addressee.clone());
+            }
             let response = call(client, request);
             async move { response.await.map(Response::into_inner) }
         });

@@ -1,4 +1,4 @@
-//! Finalizers, which delay the deletion of a resource until it has been removed from the Orchestrator.
+//! Finalizers, which delay the deletion of a resource until it has been removed from the Orchestrator or Site.
 
 use std::{fmt::Debug, time::Duration};
 
@@ -14,7 +14,7 @@ use tonic::Code;
 
 use crate::{
     runtime::{Context, Error},
-    tenant_watch,
+    tenant_watch::{self, Resolved, Target},
 };
 
 /// Retry delay after a failed cleanup.
@@ -36,7 +36,7 @@ pub(crate) struct DeletionBlocked {
 pub(crate) struct Cleanup<'a> {
     /// Description of the failure, such as `the ruleset cannot be retired`.
     pub(crate) failure: &'a str,
-    pub(crate) orchestrator: &'a str,
+    pub(crate) target: &'a Target,
     pub(crate) finalizer: &'a str,
     /// Whether the cluster is known to have had the object.
     pub(crate) was_registered: bool,
@@ -47,29 +47,38 @@ pub(crate) struct Cleanup<'a> {
 /// The cluster must confirm the cleanup or report that the object does not exist. Otherwise the cluster could keep
 /// scanning, and no Kubernetes resource would show that scan.
 pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &Cleanup<'_>) -> Option<DeletionBlocked> {
-    let Cleanup { failure, orchestrator, finalizer, was_registered } = *cleanup;
+    let Cleanup { failure, target, finalizer, was_registered } = *cleanup;
     let error = result.err()?;
     let (reason, cause, retry_after) = match &error {
         tenant_watch::Error::Unreachable(_) if !was_registered => return None,
         // An invalid name cannot exist in the cluster.
         tenant_watch::Error::Rejected { code: Code::InvalidArgument, .. } if !was_registered => return None,
-        tenant_watch::Error::Unreachable(_) => (
-            reason::ORCHESTRATOR_UNREACHABLE,
-            format!("while Orchestrator {orchestrator} does not respond"),
-            RETRY_DELAY,
-        ),
-        tenant_watch::Error::Busy(_) => {
-            (reason::ORCHESTRATOR_BUSY, format!("while Orchestrator {orchestrator} is overloaded"), BUSY_RETRY_DELAY)
+        tenant_watch::Error::Unreachable(_) => {
+            (reason::ORCHESTRATOR_UNREACHABLE, format!("while {target} does not respond"), RETRY_DELAY)
         }
-        tenant_watch::Error::Rejected { message, .. } => (
-            "TakeBackRefused",
-            format!("because Orchestrator {orchestrator} rejects the request ({message})"),
-            RETRY_DELAY,
-        ),
+        tenant_watch::Error::Busy(_) => {
+            (reason::ORCHESTRATOR_BUSY, format!("while {target} is overloaded"), BUSY_RETRY_DELAY)
+        }
+        tenant_watch::Error::Rejected { message, .. } => {
+            ("TakeBackRefused", format!("because {target} rejects the request ({message})"), RETRY_DELAY)
+        }
     };
     let message =
         format!("{failure} {cause}; retrying. To delete the resource anyway, remove its finalizer {finalizer}");
     Some(DeletionBlocked { reason, message, retry_after })
+}
+
+/// Warns about a resource that is deleted without cleanup because its Site is gone. Unlike an Orchestrator, a Site
+/// leaves its tenants' data behind.
+pub(crate) async fn warn_if_orphaned<K>(ctx: &Context, object: &K, site: Option<&str>, resolved: Option<&Resolved>)
+where
+    K: Resource<DynamicType = ()>,
+{
+    if let Some(site) = site.filter(|_| resolved.is_none_or(|resolved| resolved.is_terminating)) {
+        let note =
+            format!("Site {site} was deleted, so this resource stays active in its cell until you remove it there");
+        ctx.warning(object, reason::REFERENCE_NOT_FOUND, note).await;
+    }
 }
 
 /// Adds the finalizer if it is missing. Fails on a concurrent write; see [`Error::is_conflict`].
@@ -124,7 +133,7 @@ mod tests {
     fn blocked_by(error: tenant_watch::Error, was_registered: bool) -> Option<DeletionBlocked> {
         let cleanup = Cleanup {
             failure: "the ruleset cannot be retired",
-            orchestrator: "main",
+            target: &Target::Orchestrator("main".to_owned()),
             finalizer: "dragnet.dev/retire",
             was_registered,
         };
@@ -168,7 +177,8 @@ mod tests {
 
     #[test]
     fn unregistered_resource_is_deleted_without_cleanup() {
-        let cleanup = Cleanup { failure: "", orchestrator: "main", finalizer: "", was_registered: true };
+        let target = &Target::Orchestrator("main".to_owned());
+        let cleanup = Cleanup { failure: "", target, finalizer: "", was_registered: true };
         assert_eq!(check_cleanup(Ok(()), &cleanup), None);
         assert_eq!(blocked_by(unreachable(), false), None, "the object was never registered");
         assert_eq!(

@@ -5,13 +5,15 @@
 //!                                            └────────► rate-limited reconcile triggers
 //! ```
 //!
-//! Each tenant (namespace) of an Orchestrator has one connection and one watch, however many rulesets it has. This
-//! module makes no decisions about resources.
+//! Each tenant (namespace) of an Orchestrator or Site has one connection and one watch, however many rulesets it has.
+//! This module makes no decisions about resources.
 
 mod client;
 mod eta;
 pub(crate) mod finalizer;
 mod resolve;
+mod site_users;
+mod target;
 mod watcher;
 
 use std::{
@@ -25,7 +27,9 @@ use tokio::sync::mpsc;
 
 pub(crate) use client::{Endpoints, Error, HuntStatus, TenantClient, TenantKey};
 pub(crate) use eta::format_eta;
-pub(crate) use resolve::{Resolved, resolve};
+pub(crate) use resolve::{Reference, Resolved, resolve};
+pub(crate) use site_users::SiteUsers;
+pub(crate) use target::{SiteKey, Target};
 
 /// Resources to reconcile because their status in the cluster changed.
 pub(crate) struct ReconcileTriggers {
@@ -84,7 +88,7 @@ impl TenantClients {
         client
     }
 
-    /// Records that a corpus belongs to this Orchestrator and to no other in the namespace.
+    /// Records that a corpus belongs to this Orchestrator or Site and to no other in the namespace.
     pub(crate) fn declare_corpus(&self, client: &TenantKey, name: &str) {
         self.withdraw_corpus(&client.namespace, name);
         let mut declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);
@@ -105,7 +109,7 @@ impl TenantClients {
         declared.get(client).cloned().unwrap_or_default()
     }
 
-    /// Stops watching an Orchestrator that was deleted.
+    /// Stops watching an Orchestrator or Site that was deleted, or no longer serves the tenant.
     pub(crate) fn remove(&self, key: &TenantKey) {
         if let Some(client) = self.clients.lock().unwrap_or_else(PoisonError::into_inner).remove(key) {
             client.close();

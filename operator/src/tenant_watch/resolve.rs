@@ -1,47 +1,75 @@
-//! Finds the Orchestrator that a resource refers to, and its client.
+//! Finds the Orchestrator or Site that a resource refers to, and its client.
 
 use std::sync::Arc;
 
-use crd::OrchestratorRef;
+use crd::{Access, OrchestratorRef, Site, SiteRef, reason};
 use kube::{Resource as _, ResourceExt as _};
 use protocol::dialer::Dialer;
 use tracing::warn;
 
-use super::{Endpoints, TenantClient, TenantClients, TenantKey};
+use super::{Endpoints, SiteKey, Target, TenantClient, TenantClients, TenantKey};
 use crate::{
     controllers::orchestrator::access,
+    pki::site::router_address,
     runtime::{
-        Context,
+        Context, Error, Watched,
         orchestrators::{Unresolved, stable_addresses},
     },
 };
 
-/// The Orchestrator that a resource refers to.
+/// The parts of a resource that select its Orchestrator or Site.
+pub(crate) struct Reference<'a> {
+    pub(crate) namespace: &'a str,
+    pub(crate) orchestrator: Option<&'a OrchestratorRef>,
+    pub(crate) site: Option<&'a SiteRef>,
+    /// The Orchestrator in the status, which is used if the spec has no reference.
+    pub(crate) previous: Option<&'a str>,
+    /// Whether the resource is being deleted from a Site that has it. That works even if the Site no longer lists the
+    /// namespace.
+    pub(crate) is_leaving_site: bool,
+}
+
+/// The Orchestrator or Site that a resource refers to.
 pub(crate) struct Resolved {
-    pub(crate) name: String,
-    /// Whether the Orchestrator is being deleted, along with its state.
+    pub(crate) target: Target,
+    /// Whether the target is being deleted.
     pub(crate) is_terminating: bool,
     /// Whether the Orchestrator was restored from a backup, and so may hold another cluster's state.
     pub(crate) is_restored: bool,
+    /// URLs below which the tenant's corpora must be, in a Site.
+    pub(crate) allowed_prefixes: Option<Vec<String>>,
     pub(crate) client: Arc<TenantClient>,
 }
 
-/// Finds the Orchestrator that the spec names in `reference`. If there is no reference, uses the Orchestrator recorded
-/// in the status, whose name is passed as `before`.
+impl Resolved {
+    /// Returns whether the target can hold a resource whose `status.orchestrator` is `registered_with`.
+    pub(crate) fn may_hold(&self, registered_with: Option<&str>) -> bool {
+        self.is_restored || registered_with.is_none_or(|name| self.target.orchestrator().as_deref() == Some(name))
+    }
+}
+
+/// Resolves a reference. The outer error is transient, and the inner one belongs in the resource's conditions.
 pub(crate) async fn resolve(
     ctx: &Context,
     clients: &TenantClients,
-    namespace: &str,
-    reference: Option<&OrchestratorRef>,
-    before: Option<&str>,
+    reference: &Reference<'_>,
+) -> Result<Result<Resolved, Unresolved>, Error> {
+    match reference.site {
+        Some(site) => resolve_site(ctx, clients, reference, SiteKey::new(site, reference.namespace)).await,
+        None => Ok(resolve_orchestrator(ctx, clients, reference).await),
+    }
+}
+
+async fn resolve_orchestrator(
+    ctx: &Context,
+    clients: &TenantClients,
+    reference: &Reference<'_>,
 ) -> Result<Resolved, Unresolved> {
-    let previous = before.map(|name| OrchestratorRef { name: name.to_owned() });
-    let entry = ctx.orchestrators.resolve_or_previous(namespace, reference, before);
-    let named = reference.or(previous.as_ref());
-    let key = |name: &str| TenantKey { namespace: namespace.to_owned(), orchestrator: name.to_owned() };
-    let entry = entry.inspect_err(|_| {
-        if let Some(deleted) = named {
-            clients.remove(&key(&deleted.name));
+    let Reference { namespace, orchestrator, previous, .. } = *reference;
+    let key = |name: &str| TenantKey { namespace: namespace.to_owned(), target: Target::Orchestrator(name.to_owned()) };
+    let entry = ctx.orchestrators.resolve_or_previous(namespace, orchestrator, previous).inspect_err(|_| {
+        if let Some(deleted) = orchestrator.map(|named| named.name.as_str()).or(previous) {
+            clients.remove(&key(deleted));
         }
     })?;
     let name = entry.name_any();
@@ -56,5 +84,72 @@ pub(crate) async fn resolve(
         clients.get_or_create(&key(&name), Endpoints { addresses: stable_addresses(namespace, &name), access, dialer });
     let is_terminating = entry.meta().deletion_timestamp.is_some();
     let is_restored = entry.0.as_ref().is_ok_and(|orchestrator| orchestrator.spec.bootstrap.is_some());
-    Ok(Resolved { name, is_terminating, is_restored, client })
+    Ok(Resolved { target: Target::Orchestrator(name), is_terminating, is_restored, allowed_prefixes: None, client })
+}
+
+async fn resolve_site(
+    ctx: &Context,
+    clients: &TenantClients,
+    reference: &Reference<'_>,
+    site: SiteKey,
+) -> Result<Result<Resolved, Unresolved>, Error> {
+    let entry = ctx.sites.get(&site.namespace, &site.name);
+    let key = TenantKey { namespace: reference.namespace.to_owned(), target: Target::Site(site.clone()) };
+    let allowed_prefixes = match admit(reference, &site, entry.as_deref()) {
+        Ok(prefixes) => Some(prefixes),
+        Err(unresolved) => {
+            clients.remove(&key);
+            return Ok(Err(unresolved));
+        }
+    };
+    // The certificate is limited to the tenant, so no resource can affect another tenant.
+    let dialer = ctx.pki.site_dialer(&site.namespace, &site.name, Some(reference.namespace)).await?;
+    let addresses = vec![router_address(&site.namespace, &site.name)];
+    let client = clients.get_or_create(&key, Endpoints { addresses, access: Access::Strict, dialer });
+    let is_terminating = entry.is_some_and(|entry| entry.meta().deletion_timestamp.is_some());
+    Ok(Ok(Resolved { target: key.target, is_terminating, is_restored: false, allowed_prefixes, client }))
+}
+
+/// Checks that the Site serves the resource's namespace, and returns the tenant's allowed prefixes.
+///
+/// A missing Site and an unlisted namespace give the same message, which reveals nothing about other namespaces.
+fn admit(reference: &Reference<'_>, key: &SiteKey, site: Option<&Watched<Site>>) -> Result<Vec<String>, Unresolved> {
+    let namespace = reference.namespace;
+    match site.and_then(|site| site.0.as_ref().ok()?.spec.tenant(namespace)) {
+        Some(tenant) => Ok(tenant.allowed_prefixes.clone()),
+        None if site.is_some() && reference.is_leaving_site => Ok(Vec::new()),
+        None => Err(Unresolved {
+            reason: reason::REFERENCE_NOT_FOUND,
+            message: format!(
+                "spec.siteRef: there is no Site {key} that lists namespace {namespace}; correct the reference, or ask \
+                 the Site's administrators to add the namespace to its spec.tenants"
+            ),
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::site::with_tenant_red;
+
+    fn admitted(namespace: &str, site: Option<Site>, is_leaving_site: bool) -> Result<Vec<String>, Unresolved> {
+        let reference = Reference { namespace, orchestrator: None, site: None, previous: None, is_leaving_site };
+        let key = SiteKey { namespace: "shared".to_owned(), name: "main".to_owned() };
+        admit(&reference, &key, site.map(|site| Watched(Ok(site))).as_ref())
+    }
+
+    #[test]
+    fn site_serves_only_the_namespaces_that_it_lists() {
+        assert_eq!(admitted("red", Some(with_tenant_red()), false).unwrap(), ["s3://samples/red/"]);
+        let unlisted = admitted("blue", Some(with_tenant_red()), false).unwrap_err();
+        assert!(unlisted.message.contains("add the namespace to its spec.tenants"), "{unlisted:?}");
+        assert_eq!(admitted("blue", None, false), Err(unlisted));
+    }
+
+    #[test]
+    fn former_tenant_can_clean_up_while_the_site_exists() {
+        assert_eq!(admitted("blue", Some(with_tenant_red()), true), Ok(Vec::new()));
+        assert!(admitted("blue", None, true).is_err());
+    }
 }

@@ -2,3 +2,4 @@
 
 pub(crate) mod argo;
 pub(crate) mod golden;
+pub(crate) mod site;

@@ -10,7 +10,7 @@ mod volume;
 pub use pods::{PodOverrides, Resources};
 pub use quantity::bytes_of;
 pub(crate) use quantity::millicores_of;
-pub use reference::{LocalRef, OrchestratorRef};
+pub use reference::{LocalRef, OrchestratorRef, SiteRef};
 pub use span::{Span, SpanError};
 pub use storage::{ObjectCredentials, StorageLocation};
 pub use volume::{RetainPolicy, Volume, VolumePolicy};

@@ -1,4 +1,4 @@
-//! Reconciles Corpus resources with the Orchestrator, and writes their status.
+//! Reconciles Corpus resources with their Orchestrator or Site, and writes their status.
 
 use std::{
     collections::BTreeMap,
@@ -7,21 +7,21 @@ use std::{
 };
 
 use crd::{Corpus, Kind, reason};
-use futures::{Stream, StreamExt as _};
+use futures::{Stream, StreamExt as _, stream};
 use jiff::Timestamp;
 use kube::{ResourceExt as _, runtime::reflector::ObjectRef};
 use protocol::v1;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use super::plan::{State, StatusInputs, is_same, needs_update, request, status};
+use super::plan::{State, StatusInputs, check_location, is_same, needs_update, request, status};
 use crate::{
     runtime::{
         self, Context, Error, Outcome,
         conditions::{self, ConditionUpdate},
     },
     tenant_watch::{
-        self, Resolved, TenantClient, TenantClients,
+        self, Reference, Resolved, SiteKey, SiteUsers, TenantClient, TenantClients,
         finalizer::{self, Cleanup},
     },
 };
@@ -45,14 +45,19 @@ pub(crate) async fn run(
     stop: CancellationToken,
 ) {
     let sent = SentRequests::default();
+    let site_users = Arc::new(SiteUsers::default());
+    let triggers = stream::select(triggers, Arc::clone(&site_users).triggers(Arc::clone(&ctx)));
     let on_delete = {
-        let (clients, sent) = (Arc::clone(&clients), Arc::clone(&sent));
+        let (clients, sent, site_users) = (Arc::clone(&clients), Arc::clone(&sent), Arc::clone(&site_users));
         Arc::new(move |deleted: &runtime::Key| {
             clients.withdraw_corpus(&deleted.0, &deleted.1);
+            site_users.remove(deleted);
             sent.lock().unwrap_or_else(PoisonError::into_inner).remove(deleted);
         })
     };
     let reconcile = move |corpus: Arc<Corpus>, ctx: Arc<Context>| {
+        let key = (corpus.namespace().unwrap_or_default(), corpus.name_any());
+        site_users.record(&ctx, &key, corpus.spec.site_ref.as_ref());
         let (clients, sent) = (Arc::clone(&clients), Arc::clone(&sent));
         async move { reconcile(&corpus, &ctx, &clients, &sent).await }
     };
@@ -67,11 +72,17 @@ async fn reconcile(
 ) -> Result<Outcome, Error> {
     let key = (corpus.namespace().unwrap_or_default(), corpus.name_any());
     let before = corpus.status.clone().unwrap_or_default();
-    let reference = corpus.spec.orchestrator_ref.as_ref();
-    let resolved = tenant_watch::resolve(ctx, clients, &key.0, reference, before.orchestrator.as_deref()).await;
+    let reference = Reference {
+        namespace: &key.0,
+        orchestrator: corpus.spec.orchestrator_ref.as_ref(),
+        site: corpus.spec.site_ref.as_ref(),
+        previous: before.orchestrator.as_deref(),
+        is_leaving_site: corpus.metadata.deletion_timestamp.is_some() && before.site.is_some(),
+    };
+    let resolved = tenant_watch::resolve(ctx, clients, &reference).await?;
     if corpus.metadata.deletion_timestamp.is_some() {
         clients.withdraw_corpus(&key.0, &key.1);
-        return finalize(corpus, before.orchestrator.is_some(), resolved.ok(), ctx).await;
+        return finalize(corpus, &before, resolved.ok(), ctx).await;
     }
     finalizer::add(ctx, corpus, FINALIZER).await?;
     match &resolved {
@@ -80,10 +91,10 @@ async fn reconcile(
         Ok(_) | Err(_) => clients.withdraw_corpus(&key.0, &key.1),
     }
     let missing = missing_datasets(corpus, &key.0, ctx);
-    let inputs = |orchestrator, state| StatusInputs {
+    let inputs = |target, state| StatusInputs {
         spec: &corpus.spec,
         generation: corpus.metadata.generation,
-        orchestrator,
+        target,
         state,
         missing_datasets: &missing,
     };
@@ -91,12 +102,15 @@ async fn reconcile(
     let (mut status, updates) = match &resolved {
         Err(unresolved) => {
             is_waiting = true;
-            let (status, mut updates) = status(&inputs("", State::Unreachable));
+            let (status, mut updates) = status(&inputs(None, State::Unreachable));
             refine_reason(&mut updates, unresolved.reason, &unresolved.message);
             (status, updates)
         }
-        Ok(Resolved { name, client, .. }) => {
-            let synced = sync(corpus, &key, client, ctx, sent).await;
+        Ok(Resolved { target, client, allowed_prefixes, .. }) => {
+            let synced = match check_location(&corpus.spec.url, allowed_prefixes.as_deref()) {
+                Ok(()) => sync(corpus, &key, client, ctx, sent).await,
+                Err(message) => Err(Failure::Rejected(message)),
+            };
             let state = match &synced {
                 Ok(Some(corpus)) => State::Present(corpus),
                 Ok(None) if corpus.spec.paused => State::NeverSent,
@@ -108,7 +122,7 @@ async fn reconcile(
                 }
             };
             is_waiting |= matches!(state, State::Unreachable | State::Rejected(_));
-            let (status, mut updates) = status(&inputs(name, state));
+            let (status, mut updates) = status(&inputs(Some(target), state));
             if let Err(Failure::Transient { reason, message }) = &synced {
                 refine_reason(&mut updates, reason, message);
             }
@@ -118,16 +132,17 @@ async fn reconcile(
     // The Orchestrator that accepted the corpus keeps it, even if the spec now names another. If that Orchestrator is
     // gone, only one that was restored from its backup can have the corpus.
     let previous = before.orchestrator.clone().filter(|previous| match &resolved {
-        Ok(now) => now.is_restored || now.name == *previous,
+        Ok(now) => now.may_hold(Some(previous)),
         Err(unresolved) => unresolved.reason != reason::ORCHESTRATOR_AMBIGUOUS,
     });
-    let current_name = |previous| resolved.as_ref().map_or(previous, |now| now.name.clone());
+    let current_name = |previous| resolved.as_ref().ok().and_then(|now| now.target.orchestrator()).unwrap_or(previous);
     status.orchestrator = status.orchestrator.or_else(|| previous.map(current_name));
+    status.site = status.site.or_else(|| before.site.clone());
     let is_unreachable = updates.iter().any(|it| it.condition == crd::ConditionType::Listed && it.status.is_none());
     if is_unreachable && before.observed_generation.is_some() {
         // Keep the last counts while the Orchestrator is unreachable.
-        let crd::CorpusStatus { observed_generation, orchestrator, .. } = status;
-        status = crd::CorpusStatus { observed_generation, orchestrator, ..before.clone() };
+        let crd::CorpusStatus { observed_generation, orchestrator, site, .. } = status;
+        status = crd::CorpusStatus { observed_generation, orchestrator, site, ..before.clone() };
     }
     status.conditions =
         conditions::merge(Kind::Corpus, &before.conditions, &updates, corpus.metadata.generation, Timestamp::now());
@@ -157,7 +172,7 @@ enum Failure {
 
 impl Failure {
     fn new(client: &TenantClient, error: &tenant_watch::Error) -> Self {
-        match error.transient_reason(&client.key().orchestrator) {
+        match error.transient_reason(&client.key().target) {
             Some((reason, message)) => Self::Transient { reason, message },
             None => Self::Rejected(error.to_string()),
         }
@@ -201,8 +216,10 @@ async fn sync(
     Ok(client.corpora().await.map_err(failed)?.remove(&key.1))
 }
 
-/// Returns the datasets in the spec that do not exist.
+/// Returns the datasets in the spec that do not exist. A site's workers use the datasets of the Site's namespace.
 fn missing_datasets(corpus: &Corpus, namespace: &str, ctx: &Context) -> Vec<String> {
+    let site = corpus.spec.site_ref.as_ref().map(|site| SiteKey::new(site, namespace));
+    let namespace = site.as_ref().map_or(namespace, |site| &site.namespace);
     let is_missing = |name: &&String| ctx.datasets.get(namespace, name).is_none();
     corpus.spec.datasets.iter().filter(is_missing).cloned().collect()
 }
@@ -210,17 +227,17 @@ fn missing_datasets(corpus: &Corpus, namespace: &str, ctx: &Context) -> Vec<Stri
 /// Removes a deleted corpus from the Orchestrator, which ends its listings and hunts, and then removes the finalizer.
 async fn finalize(
     corpus: &Corpus,
-    was_registered: bool,
+    before: &crd::CorpusStatus,
     resolved: Option<Resolved>,
     ctx: &Context,
 ) -> Result<Outcome, Error> {
     // No cleanup is needed if the Orchestrator is gone or being deleted, or is not the one that had the corpus.
-    let registered_with = corpus.status.as_ref().and_then(|status| status.orchestrator.as_deref());
-    let resolved =
-        resolved.filter(|resolved| resolved.is_restored || registered_with.is_none_or(|name| name == resolved.name));
-    if let Some(Resolved { name, is_terminating: false, is_restored: _, client }) = resolved {
+    let resolved = resolved.filter(|resolved| resolved.may_hold(before.orchestrator.as_deref()));
+    finalizer::warn_if_orphaned(ctx, corpus, before.site.as_deref(), resolved.as_ref()).await;
+    if let Some(Resolved { target, is_terminating: false, client, .. }) = resolved {
+        let was_registered = before.orchestrator.is_some() || before.site.is_some();
         let failure = "the corpus cannot be removed";
-        let cleanup = Cleanup { failure, orchestrator: &name, finalizer: FINALIZER, was_registered };
+        let cleanup = Cleanup { failure, target: &target, finalizer: FINALIZER, was_registered };
         if let Some(blocked) = finalizer::check_cleanup(client.delete_corpus(&corpus.name_any()).await, &cleanup) {
             ctx.warning(corpus, blocked.reason, blocked.message).await;
             return Ok(Outcome::After(blocked.retry_after));

@@ -6,10 +6,12 @@ use crd::{
     CorpusSpec, CorpusStatus, bytes_of, reason,
 };
 use protocol::v1;
+use scheduling::location;
 
 use crate::{
     controllers::ruleset::status::{saturating_i64, truncate},
     runtime::conditions::ConditionUpdate,
+    tenant_watch::Target,
 };
 
 /// Builds the request that applies the spec. The caller fills in the tenant.
@@ -48,6 +50,23 @@ fn archive_setting(archives: &Archives) -> Result<v1::ArchiveSetting, String> {
     Ok(v1::ArchiveSetting { enabled: *enabled, limits: enabled.then_some(limits) })
 }
 
+/// Checks that a corpus is below one of its tenant's allowed prefixes, if it has any.
+///
+/// The cell checks this too, but receives a change of the Site later than the operator.
+pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> Result<(), String> {
+    let Some(prefixes) = allowed_prefixes else { return Ok(()) };
+    let normalized = location::normalize(url);
+    let enclosing = location::enclosing(&normalized);
+    if prefixes.iter().any(|prefix| enclosing.contains(&location::normalize(prefix).as_str())) {
+        return Ok(());
+    }
+    Err(truncate(&format!(
+        "spec.url is outside this tenant's allowed prefixes; ask the Site's administrators to add it to \
+         allowedPrefixes, or use a URL below {}",
+        prefixes.join(" or ")
+    )))
+}
+
 /// Returns whether the cluster's copy matches the request in all fields that the cluster reports.
 pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
     let v1::PutCorpusRequest { key: _, url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives } =
@@ -75,7 +94,8 @@ pub(crate) fn needs_update(wanted: &v1::PutCorpusRequest, existing: Option<&v1::
 pub(crate) struct StatusInputs<'a> {
     pub(crate) spec: &'a CorpusSpec,
     pub(crate) generation: Option<i64>,
-    pub(crate) orchestrator: &'a str,
+    /// The Orchestrator or Site, or `None` if the reference cannot be resolved.
+    pub(crate) target: Option<&'a Target>,
     pub(crate) state: State<'a>,
     /// Names of the BatchDatasets that the spec refers to but that do not exist in the namespace.
     pub(crate) missing_datasets: &'a [String],
@@ -98,9 +118,11 @@ pub(crate) enum State<'a> {
 pub(crate) fn status(inputs: &StatusInputs<'_>) -> (CorpusStatus, Vec<ConditionUpdate>) {
     // A corpus that no cluster accepted needs no cleanup, so it can be deleted while the Orchestrator is down.
     let is_registered = matches!(inputs.state, State::Present(_) | State::Pending);
+    let holder = inputs.target.filter(|_| is_registered);
     let mut status = CorpusStatus {
         observed_generation: inputs.generation,
-        orchestrator: is_registered.then(|| inputs.orchestrator.to_owned()),
+        orchestrator: holder.and_then(Target::orchestrator),
+        site: holder.and_then(Target::site),
         ..CorpusStatus::default()
     };
     if let State::Present(corpus) = inputs.state {
@@ -117,7 +139,8 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (CorpusStatus, Vec<ConditionU
 
 fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
     let listed = listed_condition(inputs);
-    let unreachable = || format!("Orchestrator {} does not respond; see its conditions", inputs.orchestrator);
+    let target = inputs.target.map_or_else(|| "the Orchestrator".to_owned(), Target::to_string);
+    let unreachable = || format!("{target} does not respond; see its conditions");
     let ready = match inputs.state {
         State::Present(_) if listed.reason == reason::LISTING_FAILED => {
             ConditionUpdate::no(Ready, reason::LISTING_FAILED, listed.message.clone())
@@ -162,9 +185,9 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
             ConditionUpdate::yes(Degraded, reason::LISTING_FAILED, listed.message.clone())
         }
         _ if !inputs.missing_datasets.is_empty() => {
+            let namespace = if inputs.spec.site_ref.is_some() { "the Site's namespace" } else { "this namespace" };
             let message = format!(
-                "spec.datasets: there is no BatchDataset {} in this namespace; findings lack its data until it is \
-                 created",
+                "spec.datasets: there is no BatchDataset {} in {namespace}; findings lack its data until it is created",
                 inputs.missing_datasets.join(", ")
             );
             ConditionUpdate::yes(Degraded, reason::REFERENCE_NOT_FOUND, message)
@@ -233,7 +256,12 @@ mod tests {
     use serde_json::json;
     use types::ArchiveLimits;
 
+    use std::sync::LazyLock;
+
     use super::*;
+    use crate::tenant_watch::SiteKey;
+
+    static MAIN: LazyLock<Target> = LazyLock::new(|| Target::Orchestrator("main".to_owned()));
 
     fn spec() -> CorpusSpec {
         let spec =
@@ -260,7 +288,7 @@ mod tests {
     fn conditions(state: State<'_>, missing: &[String]) -> String {
         let spec = spec();
         let inputs =
-            StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: missing };
+            StatusInputs { spec: &spec, generation: Some(1), target: Some(&MAIN), state, missing_datasets: missing };
         let formatted = |it: ConditionUpdate| {
             let is_true = it.status.map_or("?", |is_true| if is_true { "+" } else { "-" });
             format!("{}{is_true}{}", it.condition, it.reason)
@@ -319,11 +347,32 @@ mod tests {
     }
 
     #[test]
+    fn corpus_of_a_site_must_be_below_an_allowed_prefix() {
+        let prefixes = ["s3://samples/red/".to_owned()];
+        for url in ["s3://samples/red", "s3://samples/red/mail/"] {
+            assert_eq!(check_location(url, Some(&prefixes)), Ok(()), "{url}");
+        }
+        for url in ["s3://samples", "s3://samples/redder", "s3://samples/red/../blue", "gs://samples/red"] {
+            assert!(check_location(url, Some(&prefixes)).unwrap_err().contains("below s3://samples/red/"), "{url}");
+            assert_eq!(check_location(url, None), Ok(()), "{url}");
+        }
+    }
+
+    #[test]
+    fn status_names_the_site_instead_of_an_orchestrator() {
+        let (spec, state) = (spec(), State::Pending);
+        let site = Target::Site(SiteKey { namespace: "shared".to_owned(), name: "main".to_owned() });
+        let inputs = StatusInputs { spec: &spec, generation: None, target: Some(&site), state, missing_datasets: &[] };
+        let (status, _) = status(&inputs);
+        assert_eq!((status.site.as_deref(), status.orchestrator), (Some("shared/main"), None));
+    }
+
+    #[test]
     fn status_names_the_orchestrator_once_it_has_the_corpus() {
         let named = |state: State<'_>| {
             let spec = spec();
             let inputs =
-                StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+                StatusInputs { spec: &spec, generation: Some(1), target: Some(&MAIN), state, missing_datasets: &[] };
             status(&inputs).0.orchestrator.is_some()
         };
         assert!(named(State::Present(&listed_corpus())) && named(State::Pending));
@@ -344,7 +393,7 @@ mod tests {
     fn ready(corpus: &v1::Corpus) -> String {
         let (spec, state) = (spec(), State::Present(corpus));
         let inputs =
-            StatusInputs { spec: &spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+            StatusInputs { spec: &spec, generation: Some(1), target: Some(&MAIN), state, missing_datasets: &[] };
         status(&inputs).1.into_iter().find(|it| it.condition == Ready).unwrap().message
     }
 
@@ -371,7 +420,7 @@ mod tests {
     #[ignore = "needs glua; run by `make e2e`"]
     fn argo_cd_reports_corpus_health() {
         let assert_health = |spec: &CorpusSpec, state: State<'_>, health| {
-            let inputs = StatusInputs { spec, generation: Some(1), orchestrator: "main", state, missing_datasets: &[] };
+            let inputs = StatusInputs { spec, generation: Some(1), target: Some(&MAIN), state, missing_datasets: &[] };
             crate::testing::argo::assert_health(crd::Kind::Corpus, &status(&inputs).1, health);
         };
         assert_health(&spec(), State::Present(&listed_corpus()), "Healthy");

@@ -1,4 +1,4 @@
-//! Reconciles YaraRuleset resources with the Orchestrator, and writes their status.
+//! Reconciles YaraRuleset resources with their Orchestrator or Site, and writes their status.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -33,7 +33,7 @@ use super::{
 use crate::{
     runtime::{self, Context, Error, Outcome, conditions},
     tenant_watch::{
-        self, HuntStatus, Resolved, TenantClient, TenantClients,
+        self, HuntStatus, Reference, Resolved, SiteUsers, TenantClient, TenantClients,
         finalizer::{self, Cleanup},
     },
 };
@@ -61,12 +61,19 @@ pub(crate) async fn run(
     triggers: impl Stream<Item = ObjectRef<YaraRuleset>> + Send + 'static,
     stop: CancellationToken,
 ) {
-    let triggers = stream::select(triggers.boxed(), changed_maps(&ctx, Arc::clone(&shared)).boxed()).boxed();
+    let triggers = stream::select(triggers.boxed(), changed_maps(&ctx, Arc::clone(&shared)).boxed());
+    let site_users = Arc::new(SiteUsers::default());
+    let triggers = stream::select(triggers, Arc::clone(&site_users).triggers(Arc::clone(&ctx))).boxed();
     let on_delete = {
-        let shared = Arc::clone(&shared);
-        Arc::new(move |deleted: &runtime::Key| shared.cache.remove(deleted))
+        let (shared, site_users) = (Arc::clone(&shared), Arc::clone(&site_users));
+        Arc::new(move |deleted: &runtime::Key| {
+            shared.cache.remove(deleted);
+            site_users.remove(deleted);
+        })
     };
     let reconcile = move |ruleset: Arc<YaraRuleset>, ctx: Arc<Context>| {
+        let key = (ruleset.namespace().unwrap_or_default(), ruleset.name_any());
+        site_users.record(&ctx, &key, ruleset.spec.site_ref.as_ref());
         let shared = Arc::clone(&shared);
         async move { reconcile(&ruleset, &ctx, &shared).await }
     };
@@ -106,8 +113,14 @@ fn changed_maps(ctx: &Context, shared: Arc<Shared>) -> impl Stream<Item = Object
 async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Result<Outcome, Error> {
     let key = (ruleset.namespace().unwrap_or_default(), ruleset.name_any());
     let before = ruleset.status.clone().unwrap_or_default();
-    let reference = ruleset.spec.orchestrator_ref.as_ref();
-    let resolved = tenant_watch::resolve(ctx, &shared.clients, &key.0, reference, before.orchestrator.as_deref()).await;
+    let reference = Reference {
+        namespace: &key.0,
+        orchestrator: ruleset.spec.orchestrator_ref.as_ref(),
+        site: ruleset.spec.site_ref.as_ref(),
+        previous: before.orchestrator.as_deref(),
+        is_leaving_site: ruleset.metadata.deletion_timestamp.is_some() && before.site.is_some(),
+    };
+    let resolved = tenant_watch::resolve(ctx, &shared.clients, &reference).await?;
     if ruleset.metadata.deletion_timestamp.is_some() {
         return retire(ruleset, &before, resolved.ok(), ctx).await;
     }
@@ -124,25 +137,27 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
         Err(unresolved) => {
             unreachable = Some(Unreachable { reason: unresolved.reason, message: unresolved.message.clone() })
         }
-        Ok(Resolved { name, client, .. }) => match sync(ruleset, &key, &desired, &report, client, ctx, shared).await {
-            Ok(synced) => {
-                requeue_after = synced.requeue_after;
-                existing = synced.existing;
+        Ok(Resolved { target, client, .. }) => {
+            match sync(ruleset, &key, &desired, &report, client, ctx, shared).await {
+                Ok(synced) => {
+                    requeue_after = synced.requeue_after;
+                    existing = synced.existing;
+                }
+                Err(Failure::Cluster(error)) => match error.transient_reason(target) {
+                    Some((reason, message)) => {
+                        info!(ruleset = key.1, %error, "ruleset is waiting for its orchestrator");
+                        unreachable = Some(Unreachable { reason, message });
+                    }
+                    None => {
+                        let message = format!("{target} rejected the ruleset: {error}");
+                        checked.rules = Err(Rejection { reason: reason::INVALID_SPEC, message });
+                    }
+                },
+                Err(Failure::Rejected(rejection)) => checked.rules = Err(rejection),
+                Err(Failure::SlotBusy) => return Ok(Outcome::After(SLOT_BUSY_REQUEUE_DELAY)),
+                Err(Failure::Runtime(error)) => return Err(error),
             }
-            Err(Failure::Cluster(error)) => match error.transient_reason(name) {
-                Some((reason, message)) => {
-                    info!(ruleset = key.1, %error, "ruleset is waiting for its orchestrator");
-                    unreachable = Some(Unreachable { reason, message });
-                }
-                None => {
-                    let message = format!("Orchestrator {name} rejected the ruleset: {error}");
-                    checked.rules = Err(Rejection { reason: reason::INVALID_SPEC, message });
-                }
-            },
-            Err(Failure::Rejected(rejection)) => checked.rules = Err(rejection),
-            Err(Failure::SlotBusy) => return Ok(Outcome::After(SLOT_BUSY_REQUEUE_DELAY)),
-            Err(Failure::Runtime(error)) => return Err(error),
-        },
+        }
     }
     let cached = resolved.as_ref().ok().and_then(|resolved| resolved.client.cached_status());
     let hunts: Option<Vec<HuntStatus>> =
@@ -158,7 +173,7 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
     let inputs = StatusInputs {
         spec: &ruleset.spec,
         generation: ruleset.metadata.generation,
-        orchestrator: resolved.as_ref().map_or("", |resolved| &resolved.name),
+        target: resolved.as_ref().ok().map(|resolved| &resolved.target),
         rules: match &checked.rules {
             Ok(entry) => Rules::Checked { report: &entry.report, locations: &entry.locations },
             Err(rejection) => Rules::Rejected(rejection),
@@ -368,12 +383,11 @@ async fn retire(
     ctx: &Context,
 ) -> Result<Outcome, Error> {
     // No cleanup is needed if the Orchestrator is gone or being deleted, or is not the one that had the ruleset.
-    let registered_with = before.orchestrator.as_deref();
-    let resolved =
-        resolved.filter(|resolved| resolved.is_restored || registered_with.is_none_or(|name| name == resolved.name));
-    if let Some(Resolved { name, is_terminating: false, is_restored: _, client }) = resolved {
+    let resolved = resolved.filter(|resolved| resolved.may_hold(before.orchestrator.as_deref()));
+    finalizer::warn_if_orphaned(ctx, ruleset, before.site.as_deref(), resolved.as_ref()).await;
+    if let Some(Resolved { target, is_terminating: false, client, .. }) = resolved {
         let (failure, was_registered) = ("the ruleset cannot be retired", before.version.is_some());
-        let cleanup = Cleanup { failure, orchestrator: &name, finalizer: FINALIZER, was_registered };
+        let cleanup = Cleanup { failure, target: &target, finalizer: FINALIZER, was_registered };
         let retired = client.set_ruleset_state(&ruleset.name_any(), v1::RulesetState::Retired).await;
         if let Some(blocked) = finalizer::check_cleanup(retired, &cleanup) {
             ctx.warning(ruleset, blocked.reason, blocked.message).await;

@@ -9,12 +9,17 @@
 //! certificate per role in a Secret, and permission to read that Secret grants the role.
 
 mod requests;
+mod review;
 mod roles;
 
 pub(crate) use requests::run;
-pub(crate) use roles::secrets;
+pub(crate) use roles::{secrets, site_secrets};
 
 /// Signer name of the requests that this operator handles.
 pub(crate) const SIGNER: &str = "dragnet.dev/people";
 /// Annotation on a request that names its Orchestrator as NAMESPACE/NAME.
 const ORCHESTRATOR: &str = "dragnet.dev/orchestrator";
+/// Annotation on a request that names a Site as NAMESPACE/NAME, instead of an Orchestrator.
+const SITE: &str = "dragnet.dev/site";
+/// Annotation on a request for a Site that names the user's namespace. Default: the Site's namespace.
+const TENANT: &str = "dragnet.dev/tenant";

@@ -7,29 +7,23 @@ use futures::StreamExt as _;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::{
     ByteString,
-    api::{
-        authorization::v1::{ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec},
-        certificates::v1::{CertificateSigningRequest, CertificateSigningRequestSpec},
-    },
+    api::certificates::v1::{CertificateSigningRequest, CertificateSigningRequestSpec},
 };
 use kube::{
     Api, ResourceExt as _,
-    api::{Patch, PatchParams, PostParams},
+    api::{Patch, PatchParams},
     runtime::{WatchStreamExt as _, watcher},
 };
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use super::{
-    ORCHESTRATOR, SIGNER,
-    roles::{self, PERMISSIONS},
-};
+use super::{SIGNER, review};
 use crate::runtime::{Context, Error, apply::FIELD_MANAGER};
 
 /// Lifetime of a user certificate. A user whose RBAC permissions are revoked keeps access for up to this long.
 const LIFETIME: SignedDuration = SignedDuration::from_hours(8);
-/// Maximum number of requests handled concurrently. Each needs up to 7 API calls.
+/// Maximum number of requests handled concurrently. Each needs up to 8 API calls.
 const MAX_CONCURRENT_REQUESTS: usize = 8;
 /// Timeout for handling one request. The waiting client then retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
@@ -67,7 +61,7 @@ fn is_pending(request: &CertificateSigningRequest) -> bool {
 }
 
 async fn handle(ctx: &Context, request: &CertificateSigningRequest) -> Result<(), Error> {
-    let decision = match identity(ctx, request).await? {
+    let decision = match review::identity(ctx, request).await? {
         Ok(identity) => {
             let authority = ctx.pki.authority().await?;
             issue(&authority, &request.spec, &identity).map(|certificates| (identity, certificates))
@@ -111,62 +105,4 @@ fn issue(authority: &Authority, spec: &CertificateSigningRequestSpec, identity: 
     let request = String::from_utf8_lossy(&spec.request.0);
     let issued = authority.sign_csr(&request, identity, Timestamp::now(), requested.min(LIFETIME));
     issued.map(|certificate| format!("{certificate}{}", authority.certificates())).map_err(|error| error.to_string())
-}
-
-/// Returns the user's identity in the requested cluster, or the reason for a denial.
-async fn identity(ctx: &Context, request: &CertificateSigningRequest) -> Result<Result<Identity, String>, Error> {
-    let target = request.annotations().get(ORCHESTRATOR).and_then(|target| target.split_once('/'));
-    let Some((namespace, name)) = target else {
-        return Ok(Err(format!("the annotation {ORCHESTRATOR} must name the Orchestrator as NAMESPACE/NAME")));
-    };
-    // Check permissions first, so that an unauthorized user cannot learn whether the Orchestrator exists.
-    for (role, verb, resource) in PERMISSIONS {
-        let object = (resource == "orchestrators").then_some(name);
-        if is_allowed(ctx, &request.spec, (verb, resource), namespace, object).await? {
-            if !ctx.orchestrators.exists(namespace, name) {
-                return Ok(Err(format!("there is no Orchestrator {name} in namespace {namespace}")));
-            }
-            let username = request.spec.username.as_deref().unwrap_or_default();
-            return roles::identity(namespace, name, role, roles::name(username)).map(Ok);
-        }
-    }
-    let (_, verb, resource) = PERMISSIONS[PERMISSIONS.len() - 1];
-    Ok(Err(format!(
-        "you may not {verb} {resource}.dragnet.dev in namespace {namespace}; ask its administrators for access"
-    )))
-}
-
-/// Returns whether RBAC allows the requesting user to perform the given action.
-async fn is_allowed(
-    ctx: &Context,
-    spec: &CertificateSigningRequestSpec,
-    (verb, resource): (&str, &str),
-    namespace: &str,
-    name: Option<&str>,
-) -> Result<bool, Error> {
-    let attributes = ResourceAttributes {
-        group: Some(crd::GROUP.to_owned()),
-        resource: Some(resource.to_owned()),
-        verb: Some(verb.to_owned()),
-        namespace: Some(namespace.to_owned()),
-        name: name.map(str::to_owned),
-        ..ResourceAttributes::default()
-    };
-    let review = SubjectAccessReview {
-        spec: SubjectAccessReviewSpec {
-            user: spec.username.clone(),
-            groups: spec.groups.clone(),
-            uid: spec.uid.clone(),
-            extra: spec.extra.clone(),
-            resource_attributes: Some(attributes),
-            ..SubjectAccessReviewSpec::default()
-        },
-        ..SubjectAccessReview::default()
-    };
-    let reviews: Api<SubjectAccessReview> = Api::all(ctx.client.clone());
-    ctx.metrics.request("create");
-    let response = reviews.create(&PostParams::default(), &review).await;
-    let response = response
-        .map_err(Error::api(format!("check the permissions of {}", spec.username.as_deref().unwrap_or_default())))?;
-    Ok(response.status.is_some_and(|status| status.allowed))
 }

@@ -25,7 +25,7 @@ use tokio::{
 };
 use tonic::{Code, Request, Response, Status, transport::server::TcpIncoming};
 
-use super::{Endpoints, ReconcileTriggers, TenantClient, TenantKey, tenant_clients, watcher};
+use super::{Endpoints, ReconcileTriggers, SiteKey, Target, TenantClient, TenantKey, tenant_clients, watcher};
 
 mod real;
 
@@ -206,7 +206,7 @@ async fn leader(tasks: &mut JoinSet<()>) -> (Leader, String) {
 }
 
 fn tenant_key() -> TenantKey {
-    TenantKey { namespace: "team".to_owned(), orchestrator: "main".to_owned() }
+    TenantKey { namespace: "team".to_owned(), target: Target::Orchestrator("main".to_owned()) }
 }
 
 async fn with_timeout<T>(description: &str, future: impl Future<Output = T>) -> T {
@@ -322,7 +322,7 @@ async fn busy_leader_is_retried() {
     leader.busy.store(usize::MAX, Ordering::SeqCst);
     let error = client.set_ruleset_state("web", v1::RulesetState::Retired).await.unwrap_err();
     assert!(matches!(error, super::Error::Busy(_)), "expected a busy error: {error:?}");
-    let (reason, message) = error.transient_reason("main").unwrap();
+    let (reason, message) = error.transient_reason(&tenant_key().target).unwrap();
     assert_eq!(reason, "OrchestratorBusy");
     assert!(message.contains("overloaded"), "{message}");
 }
@@ -371,7 +371,8 @@ async fn client_is_replaced_once_a_certificate_is_available() {
 #[tokio::test]
 async fn declared_corpora_are_per_orchestrator() {
     let (clients, _watchers, ReconcileTriggers { .. }) = tenant_clients();
-    let key_for = |orchestrator: &str| TenantKey { orchestrator: orchestrator.to_owned(), ..tenant_key() };
+    let key_for =
+        |orchestrator: &str| TenantKey { target: Target::Orchestrator(orchestrator.to_owned()), ..tenant_key() };
     let declared =
         |orchestrator: &str| clients.declared_corpora(&key_for(orchestrator)).into_iter().collect::<Vec<_>>();
     clients.declare_corpus(&key_for("a"), "incoming");
@@ -387,13 +388,26 @@ async fn declared_corpora_are_per_orchestrator() {
 fn only_invalid_requests_are_permanent_errors() {
     let rejected = |code| super::Error::Rejected { code, message: "not so".to_owned() };
     for code in [Code::InvalidArgument, Code::AlreadyExists, Code::OutOfRange] {
-        assert_eq!(rejected(code).transient_reason("main"), None, "{code:?}");
+        assert_eq!(rejected(code).transient_reason(&tenant_key().target), None, "{code:?}");
     }
     for (code, reason) in [(Code::PermissionDenied, "StorageRefused"), (Code::Internal, "Unknown")] {
-        assert_eq!(rejected(code).transient_reason("main").unwrap().0, reason, "{code:?}");
+        assert_eq!(rejected(code).transient_reason(&tenant_key().target).unwrap().0, reason, "{code:?}");
     }
     let message = "403 Forbidden (RequestTimeTooSkewed)".to_owned();
-    let (_, updates) =
-        super::Error::Rejected { code: Code::PermissionDenied, message }.transient_reason("main").unwrap();
+    let (_, updates) = super::Error::Rejected { code: Code::PermissionDenied, message }
+        .transient_reason(&tenant_key().target)
+        .unwrap();
     assert!(updates.contains("check the clocks of the nodes"), "{updates}");
+}
+
+#[test]
+fn denial_by_a_site_is_not_blamed_on_storage() {
+    let site = Target::Site(SiteKey { namespace: "shared".to_owned(), name: "main".to_owned() });
+    let outside = scheduling::Rejection::OutsideAllowedPrefixes { url: "s3://samples/blue".to_owned() };
+    for (message, words) in [(outside.to_string(), "rejects the location"), ("no".to_owned(), "returned an error")] {
+        let denied = super::Error::Rejected { code: Code::PermissionDenied, message };
+        let (reason, message) = denied.transient_reason(&site).unwrap();
+        assert_eq!(reason, "Unknown");
+        assert!(message.starts_with(&format!("Site shared/main {words}")), "{message}");
+    }
 }

@@ -13,7 +13,7 @@ use super::{endpoints_at, tenant_key, with_timeout};
 use crate::{
     runtime::orchestrators::member_address,
     tenant_watch::{
-        TenantClient, TenantKey,
+        Target, TenantClient, TenantKey,
         finalizer::{Cleanup, check_cleanup},
         tenant_clients,
     },
@@ -70,8 +70,12 @@ impl Drop for Orchestrator {
 
 /// Returns whether the controller would remove the finalizer after this result.
 fn may_remove_finalizer(result: Result<(), crate::tenant_watch::Error>) -> bool {
-    let cleanup =
-        Cleanup { failure: "it cannot", orchestrator: "main", finalizer: "dragnet.dev/x", was_registered: true };
+    let cleanup = Cleanup {
+        failure: "it cannot",
+        target: &tenant_key().target,
+        finalizer: "dragnet.dev/x",
+        was_registered: true,
+    };
     check_cleanup(result, &cleanup).is_none()
 }
 
@@ -126,7 +130,7 @@ async fn orchestrator_rejects_calls_addressed_to_another() {
     let (clients, _watchers, _triggers) = tenant_clients();
     let ours = clients.get_or_create(&tenant_key(), endpoints_at(orchestrator.address.clone()));
     put_corpus(&ours, &orchestrator).await;
-    let theirs = TenantKey { namespace: "red".to_owned(), orchestrator: "main".to_owned() };
+    let theirs = TenantKey { namespace: "red".to_owned(), target: Target::Orchestrator("main".to_owned()) };
     let theirs = clients.get_or_create(&theirs, endpoints_at(orchestrator.address.clone()));
     let error = theirs.put_corpus(orchestrator.corpus()).await.unwrap_err();
     assert!(matches!(error, crate::tenant_watch::Error::Unreachable(_)), "{error}");

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     runtime::conditions::ConditionUpdate,
-    tenant_watch::{HuntStatus, format_eta},
+    tenant_watch::{HuntStatus, Target, format_eta},
 };
 
 /// Maximum number of listed problems, to keep the status readable and small.
@@ -31,7 +31,8 @@ const MAX_CORPORA: usize = 256;
 pub(crate) struct StatusInputs<'a> {
     pub(crate) spec: &'a YaraRulesetSpec,
     pub(crate) generation: Option<i64>,
-    pub(crate) orchestrator: &'a str,
+    /// The Orchestrator or Site, or `None` if the reference cannot be resolved.
+    pub(crate) target: Option<&'a Target>,
     /// The rules in the spec, or the reason why they cannot be used.
     pub(crate) rules: Rules<'a>,
     pub(crate) intent: Intent,
@@ -112,7 +113,9 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (YaraRulesetStatus, Vec<Condi
     let numbers = if inputs.unreachable.is_some() || is_unreported { inputs.before.clone() } else { reported };
     let status = YaraRulesetStatus {
         observed_generation: inputs.generation,
-        orchestrator: Some(inputs.orchestrator.to_owned()).filter(|name| !name.is_empty()),
+        orchestrator: inputs.target.and_then(Target::orchestrator),
+        // The cells keep the ruleset even if their Site is deleted.
+        site: inputs.target.and_then(Target::site).or_else(|| inputs.before.site.clone()),
         state: Some(state),
         warnings,
         problems,
@@ -437,7 +440,10 @@ fn missing_message(missing: &[&str]) -> String {
 fn waiting(inputs: &StatusInputs<'_>) -> (&'static str, String) {
     match inputs.unreachable {
         Some(Unreachable { reason, message }) => (*reason, message.clone()),
-        None => (reason::UNKNOWN, format!("waiting for Orchestrator {}", inputs.orchestrator)),
+        None => {
+            let target = inputs.target.map_or_else(|| "the Orchestrator".to_owned(), Target::to_string);
+            (reason::UNKNOWN, format!("waiting for {target}"))
+        }
     }
 }
 

@@ -67,7 +67,7 @@ impl Scenario {
         status(&StatusInputs {
             spec: &self.spec,
             generation: Some(4),
-            orchestrator: "main",
+            target: Some(&Target::Orchestrator("main".to_owned())),
             rules,
             intent: self.intent,
             ruleset: self.ruleset.as_ref(),

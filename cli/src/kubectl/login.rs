@@ -1,5 +1,5 @@
-//! Obtains a client certificate for a cluster on Kubernetes. The API server authenticates the user, and the operator
-//! assigns the role.
+//! Obtains a client certificate for a cluster or site on Kubernetes. The API server authenticates the user, and the
+//! operator assigns the role.
 //!
 //! ```text
 //! local private key ──► CertificateSigningRequest ──kubectl──► operator signs ──► cache directory (valid for hours)
@@ -30,7 +30,10 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use types::Digest;
 
-use super::Kubectl;
+use super::{
+    Kubectl,
+    target::{Site, Target},
+};
 use crate::dirs;
 
 /// Minimum remaining validity of a cached certificate. A certificate that expires sooner is renewed.
@@ -41,6 +44,8 @@ const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A short kubectl timeout, because the cluster may not be on Kubernetes at all.
 const KUBECTL_TIMEOUT_ARG: &str = "--request-timeout=5s";
+/// The operator's signer name. An Orchestrator reports it in its status, but a user may be unable to read a Site.
+const SIGNER: &str = "dragnet.dev/people";
 /// The Secrets that hold role certificates, most privileged first.
 const SECRETS: [&str; 4] = ["dragnet-admin", "dragnet-curator", "dragnet-analyst", "dragnet-viewer"];
 
@@ -51,34 +56,35 @@ pub struct ClientCertificate {
     pub info: CertificateInfo,
 }
 
-/// Returns a certificate for the cluster of `orchestrator`, using the cached certificate unless that expires soon.
-/// Returns `None` if the cluster does not authenticate clients.
-///
-/// `orchestrator` is the resource as returned by the API server.
-pub fn certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Option<ClientCertificate>> {
-    if is_open(orchestrator) {
+/// Returns a certificate for `target`, using the cached certificate unless that expires soon. Returns `None` if the
+/// target does not authenticate clients.
+pub fn certificate(kubectl: &Kubectl, target: &Target) -> Result<Option<ClientCertificate>> {
+    if is_open(target) {
         return Ok(None);
     }
-    let dir = cache_dir(kubectl, orchestrator)?;
+    let dir = cache_dir(kubectl, target)?;
     if let Ok(info) = read(&dir)
-        && info.expires_at > Timestamp::now() + MIN_VALIDITY
+        && is_fresh(&info)
     {
         return Ok(Some(ClientCertificate { dir, info }));
     }
-    renew_certificate(kubectl, orchestrator)
+    renew_certificate(kubectl, target)
 }
 
 /// Like `certificate`, but always gets a new certificate, because permissions or the CA may have changed.
-pub fn renew_certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Option<ClientCertificate>> {
-    if is_open(orchestrator) {
+pub fn renew_certificate(kubectl: &Kubectl, target: &Target) -> Result<Option<ClientCertificate>> {
+    if is_open(target) {
         return Ok(None);
     }
-    let (access, dir) = (&orchestrator["status"]["access"], cache_dir(kubectl, orchestrator)?);
-    let issued = match access["signer"].as_str() {
-        Some(signer) => request_certificate(kubectl, signer, orchestrator),
-        None => from_secret(kubectl, orchestrator),
+    let dir = cache_dir(kubectl, target)?;
+    let issued = match target {
+        Target::Orchestrator(orchestrator) => {
+            for_orchestrator(kubectl, orchestrator).context("failed to get a certificate for this cluster")?
+        }
+        Target::Site(site) => {
+            for_site(kubectl, site).with_context(|| format!("failed to get a certificate for Site {site}"))?
+        }
     };
-    let issued = issued.context("failed to get a certificate for this cluster")?;
     issued.write(&dir)?;
     fs::set_permissions(&dir, fs::Permissions::from_mode(0o700))?;
     let info = read(&dir)?;
@@ -87,22 +93,37 @@ pub fn renew_certificate(kubectl: &Kubectl, orchestrator: &Value) -> Result<Opti
 
 /// Gets a certificate for a user who gave an address but no identity, as with `kubectl port-forward`.
 ///
-/// The cluster's trust domain identifies its Orchestrator. Returns `None` if the cluster requires no certificate or if
-/// kubectl cannot find the Orchestrator.
+/// The cluster's trust domain identifies its Orchestrator or Site. Returns `None` if the cluster requires no
+/// certificate or if kubectl cannot find that resource.
 pub async fn credentials_if_required(addresses: &[String]) -> Result<Option<Credentials>> {
     let Some(domain) = client::required_trust_domain(addresses).await else { return Ok(None) };
-    let Some((name, namespace)) = domain.split_once('.') else { return Ok(None) };
+    let Some((kubectl, target)) = target_of(&domain) else { return Ok(None) };
+    let client_certificate = certificate(&kubectl, &target)?;
+    Ok(client_certificate.map(|client_certificate| Credentials::read(&client_certificate.dir)).transpose()?)
+}
+
+/// Finds the resource of a trust domain, which is `NAME.NAMESPACE`, followed by `.site` for a Site.
+fn target_of(domain: &str) -> Option<(Kubectl, Target)> {
+    let (name, namespace) = domain.split_once('.')?;
     let mut options = vec![OsString::from(KUBECTL_TIMEOUT_ARG)];
+    if namespace.strip_suffix(".site").is_some() {
+        // The user's tenant is kubectl's current namespace, not the Site's.
+        let kubectl = Kubectl { options };
+        return Site::known_as(&kubectl, name).map(|site| (kubectl, Target::Site(site)));
+    }
     // A dot means that the namespace was too long for the domain. Rely on kubectl's current namespace then.
     options.extend((!namespace.contains('.')).then(|| format!("--namespace={namespace}").into()));
     let kubectl = Kubectl { options };
     let found = kubectl.run_json_with_input(&["get", "orchestrators.dragnet.dev", name, "--output=json"], "");
-    let Ok(orchestrator) = found else { return Ok(None) };
-    let client_certificate = certificate(&kubectl, &orchestrator)?;
-    Ok(client_certificate.map(|client_certificate| Credentials::read(&client_certificate.dir)).transpose()?)
+    Some((kubectl, Target::Orchestrator(found.ok()?)))
 }
 
-fn is_open(orchestrator: &Value) -> bool {
+fn is_fresh(info: &CertificateInfo) -> bool {
+    info.expires_at > Timestamp::now() + MIN_VALIDITY
+}
+
+fn is_open(target: &Target) -> bool {
+    let Target::Orchestrator(orchestrator) = target else { return false };
     !matches!(orchestrator["status"]["access"]["members"].as_str(), Some("both" | "strict"))
 }
 
@@ -110,22 +131,47 @@ fn read(dir: &Path) -> Result<CertificateInfo> {
     Ok(Credentials::read(dir)?.certificate())
 }
 
-/// Returns the certificate cache directory for this Orchestrator and kubectl context.
-fn cache_dir(kubectl: &Kubectl, orchestrator: &Value) -> Result<PathBuf> {
+/// Returns the certificate cache directory for this target and kubectl context.
+fn cache_dir(kubectl: &Kubectl, target: &Target) -> Result<PathBuf> {
     // In a pod, kubectl has no configuration and this command fails.
     let user = kubectl.run_json_with_input(&["config", "view", "--minify", "--output=json"], "").unwrap_or_default();
-    let cache_key = format!("{} {}", orchestrator["metadata"]["uid"], user["contexts"]);
+    let cache_key = match target {
+        Target::Orchestrator(orchestrator) => format!("{} {}", orchestrator["metadata"]["uid"], user["contexts"]),
+        Target::Site(site) => {
+            format!("{site} {} {} {} {}", site.tenant, site.origin, user["clusters"], user["contexts"])
+        }
+    };
     Ok(dirs::cache_dir()?.join("identities").join(&Digest::of(cache_key.as_bytes()).to_string()[..20]))
 }
 
-fn request_certificate(kubectl: &Kubectl, signer: &str, orchestrator: &Value) -> Result<IssuedCertificate> {
+fn for_orchestrator(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCertificate> {
+    let metadata = |field: &str| orchestrator["metadata"][field].as_str().unwrap_or_default();
+    let target = format!("{}/{}", metadata("namespace"), metadata("name"));
+    match orchestrator["status"]["access"]["signer"].as_str() {
+        Some(signer) => request_certificate(kubectl, signer, &json!({ "dragnet.dev/orchestrator": target })),
+        None => from_secret(kubectl, metadata("name")),
+    }
+}
+
+/// Uses a stored certificate if there is one, since the operator stores them only if it cannot sign requests.
+fn for_site(kubectl: &Kubectl, site: &Site) -> Result<IssuedCertificate> {
+    if let Ok(stored) = from_secret(kubectl, &format!("{}.{}.site", site.name, site.namespace))
+        && CertificateInfo::from_pem(stored.certificate.as_bytes()).is_ok_and(|info| is_fresh(&info))
+    {
+        return Ok(stored);
+    }
+    request_certificate(
+        kubectl,
+        SIGNER,
+        &json!({ "dragnet.dev/site": site.to_string(), "dragnet.dev/tenant": site.tenant }),
+    )
+}
+
+fn request_certificate(kubectl: &Kubectl, signer: &str, annotations: &Value) -> Result<IssuedCertificate> {
     let (key, request) = authority::generate_csr()?;
-    let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-    let metadata = &orchestrator["metadata"];
-    let target = format!("{}/{}", text(&metadata["namespace"]), text(&metadata["name"]));
     let csr = json!({
         "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest",
-        "metadata": { "generateName": "dragnet-", "annotations": { "dragnet.dev/orchestrator": target } },
+        "metadata": { "generateName": "dragnet-", "annotations": annotations },
         "spec": {
             "request": ByteString(request.into_bytes()),
             "signerName": signer,
@@ -139,10 +185,10 @@ fn request_certificate(kubectl: &Kubectl, signer: &str, orchestrator: &Value) ->
         ),
         false => error,
     })?;
-    let name = text(&created["metadata"]["name"]);
+    let name = created["metadata"]["name"].as_str().unwrap_or_default();
     let requested_at = Instant::now();
     while requested_at.elapsed() < SIGNING_TIMEOUT {
-        let response = kubectl.run_json(&["get", "certificatesigningrequests", &name, "--output=json"])?;
+        let response = kubectl.run_json(&["get", "certificatesigningrequests", name, "--output=json"])?;
         if let Some(response) = parse_csr_status(&response)? {
             let (certificate, ca_bundle) = response;
             return Ok(IssuedCertificate { ca_bundle, certificate, key });
@@ -178,8 +224,8 @@ fn decode(encoded: &Value) -> Result<String> {
     Ok(String::from_utf8(bytes)?)
 }
 
-fn from_secret(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCertificate> {
-    let name = orchestrator["metadata"]["name"].as_str().unwrap_or_default();
+/// Reads the certificate that is stored under `name` in the most privileged Secret.
+fn from_secret(kubectl: &Kubectl, name: &str) -> Result<IssuedCertificate> {
     let mut failure = anyhow!("no Secret holds a certificate");
     for secret in SECRETS {
         let found = match kubectl.run_json_with_input(&["get", "secret", secret, "--output=json"], "") {
@@ -189,6 +235,10 @@ fn from_secret(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCertific
                 continue;
             }
         };
+        if found["data"][format!("{name}.crt")].is_null() {
+            failure = anyhow!("Secret {secret} has no certificate for {name}");
+            continue;
+        }
         let part = |key: &str| decode(&found["data"][key]).with_context(|| format!("{key} of Secret {secret}"));
         return Ok(IssuedCertificate {
             ca_bundle: part("ca.crt")?,
@@ -196,7 +246,7 @@ fn from_secret(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCertific
             key: part(&format!("{name}.key"))?,
         });
     }
-    Err(failure.context(format!("kubectl cannot read any of the Secrets {}", SECRETS.join(", "))))
+    Err(failure.context(format!("kubectl cannot read a certificate from any of the Secrets {}", SECRETS.join(", "))))
 }
 
 #[cfg(test)]
@@ -217,9 +267,9 @@ mod tests {
     #[test]
     fn open_cluster_needs_no_certificate() {
         let orchestrator = json!({ "status": { "access": { "wanted": "open", "members": "open" } } });
-        assert!(certificate(&Kubectl::default(), &orchestrator).unwrap().is_none());
+        assert!(certificate(&Kubectl::default(), &Target::Orchestrator(orchestrator)).unwrap().is_none());
         assert!(
-            certificate(&Kubectl::default(), &json!({})).unwrap().is_none(),
+            certificate(&Kubectl::default(), &Target::Orchestrator(json!({}))).unwrap().is_none(),
             "older operators report no access mode"
         );
     }

@@ -1,6 +1,6 @@
 //! `kubectl dragnet`: the kubectl plugin mode, used when this program is named `kubectl-dragnet`.
 //!
-//! The plugin gets the Orchestrator from kubectl and reaches its members through port forwards. It therefore needs no
+//! The plugin gets the Orchestrator or Site from kubectl and reaches it through port forwards. It therefore needs no
 //! address, and the user's own permissions are enough. It gets a client certificate if the cluster requires one. The
 //! namespace is the tenant. Commands that need no cluster run as usual.
 
@@ -15,6 +15,7 @@ use super::{
     Kubectl,
     login::{self, ClientCertificate},
     port_forward::PortForwards,
+    target::{Site, Target},
 };
 use crate::args::Args;
 
@@ -33,18 +34,19 @@ pub struct Invocation {
 
 /// Prepares a plugin invocation. Returns `None` if the program was not started as `kubectl-dragnet`.
 ///
-/// Fails if kubectl is missing or fails, or if the Orchestrator is ambiguous.
+/// Fails if kubectl is missing or fails, or if the Orchestrator or Site is ambiguous.
 pub fn detect() -> Option<Result<Invocation>> {
     let mut args = std::env::args_os();
     let program = PathBuf::from(args.next()?);
     (program.file_stem()? == NAME).then(|| prepare(&args.collect::<Vec<_>>()))
 }
 
-/// The command line, split into kubectl's options, the Orchestrator's name and the arguments for `dragnet`.
+/// The command line, split into kubectl's options, the Orchestrator's or Site's name and the arguments for `dragnet`.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct SplitArgs {
     kubectl: Vec<OsString>,
     orchestrator: Option<String>,
+    site: Option<String>,
     rest: Vec<OsString>,
 }
 
@@ -64,8 +66,7 @@ fn split(args: &[OsString], anywhere: bool) -> Result<SplitArgs> {
     while let Some(argument) = args.next() {
         let text = argument.to_str().unwrap_or_default();
         let name = text.split('=').next().unwrap_or_default();
-        let is_orchestrator = name == "--orchestrator";
-        if !is_orchestrator && !KUBECTL_OPTIONS.contains(&name) {
+        if !matches!(name, "--orchestrator" | "--site") && !KUBECTL_OPTIONS.contains(&name) {
             let is_last = !anywhere || text == "--";
             parsed.rest.push(argument);
             if is_last {
@@ -77,9 +78,10 @@ fn split(args: &[OsString], anywhere: bool) -> Result<SplitArgs> {
             Some((_, value)) => OsString::from(value),
             None => args.next().with_context(|| format!("{name} needs a value"))?,
         };
-        match is_orchestrator {
-            true => parsed.orchestrator = Some(value.to_string_lossy().into_owned()),
-            false => parsed.kubectl.extend([name.into(), value]),
+        match name {
+            "--orchestrator" => parsed.orchestrator = Some(value.to_string_lossy().into_owned()),
+            "--site" => parsed.site = Some(value.to_string_lossy().into_owned()),
+            _ => parsed.kubectl.extend([name.into(), value]),
         }
     }
     parsed.rest.extend(args);
@@ -93,13 +95,14 @@ fn needs_cluster(rest: &[OsString]) -> bool {
 }
 
 fn prepare(args: &[OsString]) -> Result<Invocation> {
-    let SplitArgs { kubectl, orchestrator, rest } = parse_args(args)?;
+    let SplitArgs { kubectl, orchestrator, site, rest } = parse_args(args)?;
     let mut args = vec![OsString::from(NAME)];
     if rest.first().is_some_and(|command| command == "login") {
         // `login` runs kubectl itself and accepts the same options.
         args.extend(rest);
         args.extend(kubectl);
         args.extend(orchestrator.map(|name| format!("--orchestrator={name}").into()));
+        args.extend(site.map(|name| format!("--site={name}").into()));
         return Ok(Invocation { args, tunnel: None });
     }
     if !needs_cluster(&rest) {
@@ -107,30 +110,59 @@ fn prepare(args: &[OsString]) -> Result<Invocation> {
         return Ok(Invocation { args, tunnel: None });
     }
     let kubectl = Kubectl { options: kubectl };
-    let resource = kubectl.orchestrator(orchestrator.as_deref())?;
+    let target = Target::find(&kubectl, orchestrator.as_deref(), site.as_deref())?;
     let has_flag = |name: &str| rest.iter().any(|argument| argument.to_string_lossy().split('=').next() == Some(name));
-    let metadata = |field: &str| resource["metadata"][field].as_str().unwrap_or_default();
-    let forwards = PortForwards::new(kubectl.clone(), metadata("namespace"), metadata("name"));
-    let mut pods = pods(&resource);
-    let reached = forward_first_reachable(&forwards, &pods)?;
-    pods.rotate_left(reached);
+    let route = match &target {
+        Target::Orchestrator(resource) => route_to_members(&kubectl, resource)?,
+        Target::Site(site) => route_to_routers(&kubectl, site)?,
+    };
     if !has_flag("--identity")
         && std::env::var_os("DRAGNET_IDENTITY").is_none()
-        && let Some(certificate) = certificate_for_pod(&kubectl, &resource, &pods[0])?
+        && let Some(certificate) = certificate(&kubectl, &target, route.transitional_pod.as_deref())?
     {
         let mut identity = OsString::from("--identity=");
         identity.push(certificate.dir);
         args.push(identity);
     }
     if !has_flag("--tenant") {
-        args.push(format!("--tenant={}", metadata("namespace")).into());
+        args.push(format!("--tenant={}", route.tenant).into());
     }
     if !has_flag("--cluster") {
-        let addresses: Vec<_> = pods.iter().map(|pod| forwards.address_of(pod)).collect();
-        args.push(format!("--cluster={}", addresses.join(",")).into());
+        args.push(format!("--cluster={}", route.addresses.join(",")).into());
     }
     args.extend(rest);
-    Ok(Invocation { args, tunnel: Some(Arc::new(forwards)) })
+    Ok(Invocation { args, tunnel: Some(Arc::new(route.forwards)) })
+}
+
+/// The way to a target, with its first port forward started.
+struct Route {
+    forwards: PortForwards,
+    addresses: Vec<String>,
+    tenant: String,
+    /// The pod at the first address, if its Orchestrator is in the mode `both`.
+    transitional_pod: Option<String>,
+}
+
+fn route_to_members(kubectl: &Kubectl, orchestrator: &Value) -> Result<Route> {
+    let metadata = |field: &str| orchestrator["metadata"][field].as_str().unwrap_or_default();
+    let forwards = PortForwards::new(kubectl.clone(), metadata("namespace"), metadata("name"));
+    let mut pods = pods(orchestrator);
+    let reached = forward_first_reachable(&forwards, &pods)?;
+    pods.rotate_left(reached);
+    let addresses = pods.iter().map(|pod| forwards.address_of(pod)).collect();
+    let transitional_pod = pods.into_iter().next().filter(|_| orchestrator["status"]["access"]["members"] == "both");
+    Ok(Route { forwards, addresses, tenant: metadata("namespace").to_owned(), transitional_pod })
+}
+
+fn route_to_routers(kubectl: &Kubectl, site: &Site) -> Result<Route> {
+    let (forwards, address) = PortForwards::to_routers(kubectl.clone(), site).map_err(|error| {
+        let remedy = match error.to_string().to_lowercase().contains("forbidden") {
+            true => "ask its administrators to bind you to the chart's site-connect role in its namespace",
+            false => "check its name and its conditions",
+        };
+        anyhow!(error).context(format!("failed to reach Site {site}; {remedy}"))
+    })?;
+    Ok(Route { forwards, addresses: vec![address], tenant: site.tenant.clone(), transitional_pod: None })
 }
 
 /// Starts a port forward to the first reachable pod, and returns that pod's index in `pods`.
@@ -146,18 +178,20 @@ fn forward_first_reachable(forwards: &PortForwards, pods: &[String]) -> Result<u
     Err(first_error.map_or_else(no_members, Into::into))
 }
 
-/// Returns the certificate to present to the pod whose name is in `leader`, if that pod accepts certificates.
-fn certificate_for_pod(kubectl: &Kubectl, orchestrator: &Value, leader: &str) -> Result<Option<ClientCertificate>> {
-    if orchestrator["status"]["access"]["members"] != "both" {
-        return login::certificate(kubectl, orchestrator);
-    }
+/// Returns the certificate to present to the first server, if that server accepts certificates.
+fn certificate(
+    kubectl: &Kubectl,
+    target: &Target,
+    transitional_pod: Option<&str>,
+) -> Result<Option<ClientCertificate>> {
+    let Some(pod) = transitional_pod else { return login::certificate(kubectl, target) };
     // During a rolling update this pod may still have its previous mode. It requires a certificate only if that is
     // strict.
-    let pod = kubectl.run_json(&["get", "pod", leader, "--output=json"])?;
+    let pod = kubectl.run_json(&["get", "pod", pod, "--output=json"])?;
     match pod["metadata"]["annotations"]["dragnet.dev/access"].as_str() {
         None | Some("open") => Ok(None),
-        Some("strict") => login::certificate(kubectl, orchestrator),
-        Some(_both) => Ok(login::certificate(kubectl, orchestrator).unwrap_or_default()),
+        Some("strict") => login::certificate(kubectl, target),
+        Some(_both) => Ok(login::certificate(kubectl, target).unwrap_or_default()),
     }
 }
 
@@ -186,6 +220,7 @@ mod tests {
         let expected = SplitArgs {
             kubectl: ["-n", "team", "--context", "far"].map(OsString::from).to_vec(),
             orchestrator: Some("main".to_owned()),
+            site: None,
             rest: ["findings", "--limit", "5"].map(OsString::from).to_vec(),
         };
         let argv = ["-n", "team", "--context=far", "--orchestrator", "main", "findings", "--limit", "5"];
@@ -201,6 +236,14 @@ mod tests {
         for argv in [&["yara", "-n", "rules.yar", "file"][..], &["scan", "--on-cluster", "--", "-n", "file"]] {
             assert_eq!(parse(argv).rest, argv);
         }
+    }
+
+    #[test]
+    fn site_option_is_left_to_commands_that_need_no_cluster() {
+        let parsed = parse(&["tenant", "list", "--site", "shared/main"]);
+        assert_eq!((parsed.site.as_deref(), parsed.rest.len()), (Some("shared/main"), 2));
+        let router = ["router", "--site", "site.yaml"];
+        assert_eq!(parse(&router).rest, router);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Reaches the members of an Orchestrator from outside Kubernetes, with one `kubectl port-forward` per pod.
+//! Reaches the members of an Orchestrator, or a Site's router, from outside Kubernetes with `kubectl port-forward`.
 //!
 //! A forward starts when a member is first dialled and starts again if kubectl has exited. Commands can therefore
 //! follow a new leader, or ask a follower, by the in-cluster addresses that members advertise.
@@ -22,9 +22,9 @@ use rustix::{
 };
 use tokio::time::Instant;
 
-use crate::kubectl::Kubectl;
+use crate::kubectl::{Kubectl, target::Site};
 
-/// The gRPC port of every member.
+/// The gRPC port of every member and router.
 const PORT: u16 = 7601;
 /// Timeout for starting a forward. Allows for a kubectl credential plugin and a slow API server.
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -32,55 +32,89 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Maximum kubectl output to read. The port or the startup error is in the first lines.
 const MAX_OUTPUT_BYTES: usize = 16 << 10;
 
-/// The port forwards to the pods of one Orchestrator. The forwards end when this value is dropped or the process dies.
+/// The port forwards to one Orchestrator or Site. The forwards end when this value is dropped or the process dies.
 #[derive(Debug)]
 pub(super) struct PortForwards {
     kubectl: Kubectl,
     namespace: String,
-    orchestrator: String,
-    by_pod: Mutex<BTreeMap<String, Forward>>,
+    servers: Servers,
+    by_name: Mutex<BTreeMap<String, Forward>>,
+}
+
+#[derive(Debug)]
+enum Servers {
+    /// The pods of an Orchestrator, with one forward each.
+    Members { orchestrator: String },
+    /// The Service of a Site's routers. kubectl chooses a pod each time it starts.
+    Routers { service: String },
 }
 
 impl PortForwards {
     pub(super) fn new(kubectl: Kubectl, namespace: &str, orchestrator: &str) -> Self {
-        let (namespace, orchestrator) = (namespace.to_owned(), orchestrator.to_owned());
-        Self { kubectl, namespace, orchestrator, by_pod: Mutex::default() }
+        let servers = Servers::Members { orchestrator: orchestrator.to_owned() };
+        Self { kubectl, namespace: namespace.to_owned(), servers, by_name: Mutex::default() }
     }
 
-    /// Returns the address that the member in `pod` advertises.
-    pub(super) fn address_of(&self, pod: &str) -> String {
-        format!("{pod}.{}-orchestrator-peers.{}.svc:{PORT}", self.orchestrator, self.namespace)
+    /// Starts the forward to a Site's routers, and returns it with their address.
+    pub(super) fn to_routers(mut kubectl: Kubectl, site: &Site) -> io::Result<(Self, String)> {
+        // The last occurrence of an option overrides the user's namespace.
+        kubectl.options.push(format!("--namespace={}", site.namespace).into());
+        let service = format!("{}-router", site.name);
+        let servers = Servers::Routers { service: service.clone() };
+        let forwards = Self { kubectl, namespace: site.namespace.clone(), servers, by_name: Mutex::default() };
+        forwards.start(&service)?;
+        let address = forwards.address_of(&service);
+        Ok((forwards, address))
     }
 
-    /// Starts the forward to `pod` and blocks until it listens.
-    pub(super) fn start(&self, pod: &str) -> io::Result<()> {
-        while self.poll(pod)?.is_pending() {
+    /// Returns the address that is advertised by `server`, which names a member's pod or the routers' Service.
+    pub(super) fn address_of(&self, server: &str) -> String {
+        match &self.servers {
+            Servers::Members { orchestrator } => {
+                format!("{server}.{orchestrator}-orchestrator-peers.{}.svc:{PORT}", self.namespace)
+            }
+            Servers::Routers { .. } => format!("{server}.{}.svc:{PORT}", self.namespace),
+        }
+    }
+
+    /// Starts the forward to `server` and blocks until it listens.
+    pub(super) fn start(&self, server: &str) -> io::Result<()> {
+        while self.poll(server)?.is_pending() {
             std::thread::sleep(POLL_INTERVAL);
         }
         Ok(())
     }
 
-    /// Returns the name of the pod at `address`, or `None` if that is not a pod of this Orchestrator. The host name may
-    /// be complete, or may omit trailing DNS labels.
-    fn pod_at<'a>(&self, address: &'a str) -> Option<&'a str> {
+    /// Returns the name of the server at `address`, or `None` if that belongs to another Orchestrator or Site. The host
+    /// name may be complete, or may omit trailing DNS labels.
+    fn server_at<'a>(&self, address: &'a str) -> Option<&'a str> {
         let host = address.strip_suffix(&format!(":{PORT}"))?;
-        let pod = host.split('.').next()?;
-        pod.strip_prefix(&format!("{}-orchestrator-", self.orchestrator))?.parse::<u32>().ok()?;
-        let full = self.address_of(pod);
-        let labels = full.split([':', '.']).take(4);
-        host.split('.').zip(labels).all(|(given, expected)| given == expected).then_some(pod)
+        let server = host.split('.').next()?;
+        let is_ours = match &self.servers {
+            Servers::Members { orchestrator } => {
+                server.strip_prefix(&format!("{orchestrator}-orchestrator-"))?.parse::<u32>().is_ok()
+            }
+            Servers::Routers { service } => server == service,
+        };
+        let full = self.address_of(server);
+        let labels = full.split(':').next()?.split('.');
+        (is_ours && host.split('.').zip(labels).all(|(given, expected)| given == expected)).then_some(server)
     }
 
-    /// Returns the local port for `pod`, starting kubectl if it is not running. A failed forward is discarded.
-    fn poll(&self, pod: &str) -> io::Result<Poll<u16>> {
-        let mut by_pod = self.by_pod.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut forward = match by_pod.remove(pod).and_then(Forward::unless_exited) {
-            Some(forward) => forward,
-            None => Forward::spawn(&self.kubectl, pod)?,
+    /// Returns the local port for `server`, starting kubectl if it is not running. A failed forward is discarded.
+    fn poll(&self, server: &str) -> io::Result<Poll<u16>> {
+        let kind = match self.servers {
+            Servers::Members { .. } => "pod",
+            Servers::Routers { .. } => "service",
         };
-        let failed = |error| io::Error::other(format!("kubectl cannot forward a port to pod {pod}: {error}"));
+        let mut by_name = self.by_name.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut forward = match by_name.remove(server).and_then(Forward::unless_exited) {
+            Some(forward) => forward,
+            None => Forward::spawn(&self.kubectl, &format!("{kind}/{server}"))?,
+        };
+        let failed = |error| io::Error::other(format!("kubectl cannot forward a port to {kind} {server}: {error}"));
         let port = forward.poll().map_err(failed)?;
-        by_pod.insert(pod.to_owned(), forward);
+        by_name.insert(server.to_owned(), forward);
         Ok(port)
     }
 }
@@ -88,9 +122,9 @@ impl PortForwards {
 impl Tunnel for PortForwards {
     fn open<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<String>> {
         Box::pin(async move {
-            let Some(pod) = self.pod_at(address) else { return Ok(address.to_owned()) };
+            let Some(server) = self.server_at(address) else { return Ok(address.to_owned()) };
             loop {
-                match self.poll(pod)? {
+                match self.poll(server)? {
                     Poll::Ready(port) => return Ok(format!("127.0.0.1:{port}")),
                     Poll::Pending => tokio::time::sleep(POLL_INTERVAL).await,
                 }
@@ -112,11 +146,11 @@ struct Forward {
 }
 
 impl Forward {
-    fn spawn(kubectl: &Kubectl, pod: &str) -> io::Result<Self> {
+    fn spawn(kubectl: &Kubectl, resource: &str) -> io::Result<Self> {
         let output = File::from(memfd_create("kubectl-output", MemfdFlags::CLOEXEC)?);
         let mut command = service::parent_death::external("kubectl");
         command.args(&kubectl.options);
-        command.args(["port-forward", "--address=127.0.0.1", &format!("pod/{pod}"), &format!(":{PORT}")]);
+        command.args(["port-forward", "--address=127.0.0.1", resource, &format!(":{PORT}")]);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);
         // Use a separate process group, because Ctrl-C signals the whole foreground group and the SQL shell survives
         // it.
@@ -181,11 +215,23 @@ mod tests {
         assert_eq!(advertised, "main-orchestrator-2.main-orchestrator-peers.red.svc:7601");
         let qualified = advertised.replace(".svc", ".svc.cluster.local");
         for address in [&advertised, &qualified, "main-orchestrator-2:7601"] {
-            assert_eq!(forwards.pod_at(address), Some("main-orchestrator-2"), "{address}");
+            assert_eq!(forwards.server_at(address), Some("main-orchestrator-2"), "{address}");
         }
         let other_namespace = advertised.replace(".red.", ".blue.");
         for address in [&other_namespace, "other-orchestrator-2:7601", "main-orchestrator-2:80", "127.0.0.1:7601"] {
-            assert_eq!(forwards.pod_at(address), None, "{address}");
+            assert_eq!(forwards.server_at(address), None, "{address}");
+        }
+    }
+
+    #[test]
+    fn only_the_router_of_a_site_is_forwarded() {
+        let servers = Servers::Routers { service: "main-router".to_owned() };
+        let forwards = PortForwards { servers, ..PortForwards::new(Kubectl::default(), "shared", "") };
+        for address in ["main-router.shared.svc:7601", "main-router.shared.svc.cluster.local:7601"] {
+            assert_eq!(forwards.server_at(address), Some("main-router"), "{address}");
+        }
+        for address in ["main-router.red.svc:7601", "a-orchestrator-0.a-orchestrator-peers.shared.svc:7601"] {
+            assert_eq!(forwards.server_at(address), None, "{address}");
         }
     }
 

@@ -30,7 +30,8 @@ pub trait Cell: Send + Sync {
     fn stat_objects(&self, request: v1::StatObjectsRequest) -> Reply<'_, Vec<v1::ObjectStat>>;
     fn list_unnamed_objects(&self, id: v1::MoveId) -> Reply<'_, Vec<v1::ObjectStat>>;
     fn read_objects(&self, request: v1::ReadObjectsRequest) -> Reply<'_, Vec<v1::ObjectPart>>;
-    fn write_objects(&self, id: v1::MoveId, overwrite: bool, parts: Vec<v1::ObjectPart>) -> Reply<'_, ()>;
+    /// Sends `first` and then the parts. Returns the keys of the objects that were not stored because of a conflict.
+    fn write_objects(&self, first: v1::WriteObjectsRequest, parts: Vec<v1::ObjectPart>) -> Reply<'_, Vec<String>>;
     fn merge_prefilter_misses(&self, misses: v1::PrefilterMisses) -> Reply<'_, v1::PrefilterMisses>;
     fn verify_import(&self, request: v1::VerifyImportRequest) -> Reply<'_, v1::VerifyImportResponse>;
 }

@@ -140,15 +140,13 @@ impl Cell for GrpcCell {
         })
     }
 
-    fn write_objects(&self, id: v1::MoveId, overwrite: bool, parts: Vec<v1::ObjectPart>) -> Reply<'_, ()> {
+    fn write_objects(&self, first: v1::WriteObjectsRequest, parts: Vec<v1::ObjectPart>) -> Reply<'_, Vec<String>> {
         // Each attempt copies one part at a time, so a large object is in memory only once.
-        self.call(TRANSFER_TIMEOUT, (id, Arc::new(parts)), move |mut client, (id, parts)| async move {
-            let messages = (0..parts.len()).map(move |index| v1::WriteObjectsRequest {
-                id: (index == 0).then(|| id.clone()),
-                overwrite,
-                part: Some(parts[index].clone()),
-            });
-            client.write_objects(stream::iter(messages)).await.map(drop)
+        self.call(TRANSFER_TIMEOUT, (first, Arc::new(parts)), |mut client, (first, parts)| async move {
+            let rest = (0..parts.len())
+                .map(move |index| v1::WriteObjectsRequest { part: Some(parts[index].clone()), ..Default::default() });
+            let response = client.write_objects(stream::iter([first].into_iter().chain(rest))).await?;
+            Ok(response.into_inner().conflicts)
         })
     }
 

@@ -150,11 +150,21 @@ impl<'c> Move<'c> {
 
     /// Sends objects to the target, and returns how many were written and kept.
     pub(crate) async fn write(&self, parts: Vec<v1::ObjectPart>, overwrite: bool) -> Result<(u64, u64), Status> {
-        let mut id = self.id();
-        let request = |part| v1::WriteObjectsRequest { id: id.take(), overwrite, part: Some(part) };
-        let requests: Vec<_> = parts.into_iter().map(request).collect();
-        let response = self.target.client().write_objects(stream::iter(requests)).await?.into_inner();
+        let response = self.write_if(parts, overwrite, Vec::new()).await?;
         Ok((response.written, response.kept))
+    }
+
+    /// Sends objects to the target, on the condition that it has the `expected` versions.
+    pub(crate) async fn write_if(
+        &self,
+        parts: Vec<v1::ObjectPart>,
+        overwrite: bool,
+        expected: Vec<v1::ObjectStat>,
+    ) -> Result<v1::WriteObjectsResponse, Status> {
+        let mut first = Some(v1::WriteObjectsRequest { id: self.id(), overwrite, part: None, expected });
+        let request = |part| v1::WriteObjectsRequest { part: Some(part), ..first.take().unwrap_or_default() };
+        let requests: Vec<_> = parts.into_iter().map(request).collect();
+        Ok(self.target.client().write_objects(stream::iter(requests)).await?.into_inner())
     }
 
     pub(crate) async fn read(&self, keys: &[&str]) -> Result<Vec<v1::ObjectPart>, Status> {

@@ -94,6 +94,30 @@ async fn hashes_that_another_tenant_uses_are_completed_but_not_replaced() {
 }
 
 #[tokio::test]
+async fn late_write_does_not_replace_newer_hashes_or_change_times() {
+    let (a, b) = Cell::start_pair().await;
+    let moving = Move::begin(&a, &b, 2).await;
+    let manifest = segment().1.encode().0;
+    for key in [keys::hashes(&manifest), keys::ctimes(&manifest)] {
+        let expect = |sha256| vec![v1::ObjectStat { key: key.clone(), bytes: 0, sha256 }];
+        // Returns whether the write conflicts, and the content afterwards.
+        let write = async |seen: Option<&str>, content: &str| {
+            let sha256 = seen.map(|seen| Digest::of(seen.as_bytes()).as_bytes().to_vec()).unwrap_or_default();
+            let response = moving.write_if(object(&key, content.as_bytes()), true, expect(sha256)).await.unwrap();
+            (response.conflicts == [key.as_str()], b.store().get(&key).await.unwrap())
+        };
+        assert_eq!(write(None, "1").await, (false, "1".into()));
+        assert_eq!(write(None, "2").await, (true, "1".into()), "the caller must learn that its version is missing");
+        assert_eq!(write(Some("1"), "3").await, (false, "3".into()));
+        assert_eq!(write(Some("1"), "3").await, (false, "3".into()), "a retry succeeds");
+        assert_eq!(write(Some("1"), "2").await, (true, "3".into()));
+
+        let refused = moving.write_if(object(&key, b"4"), true, expect(vec![7])).await.unwrap_err();
+        assert_eq!(refused.code(), Code::InvalidArgument);
+    }
+}
+
+#[tokio::test]
 async fn arriving_objects_are_not_collected_until_the_import_is_discarded() {
     let (a, b) = Cell::start_pair().await;
     let collect = async || {

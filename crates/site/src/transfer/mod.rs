@@ -39,7 +39,7 @@ impl Transfer {
     }
 
     /// Runs a round of the dual write, and copies what rounds can miss: unnamed objects, and mutable objects that were
-    /// rewritten without a change of state, or that a slower copy replaced with an older version.
+    /// rewritten without a change of state.
     ///
     /// It checks only what is new since the last call, so a call before draining keeps the one after it short.
     pub(crate) async fn catch_up(&mut self, link: &Link) -> Result<(), Status> {

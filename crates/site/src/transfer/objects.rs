@@ -21,6 +21,8 @@ const KEYS_PER_STAT: usize = 500;
 const BATCH: Amount = Amount { objects: 64, bytes: 4 << 20 };
 /// Batches that are copied at once. They hold at most 16 MiB, plus one larger object.
 const MAX_RUNNING_BATCHES: usize = 4;
+/// Attempts to copy an object that other writers keep changing at the target.
+const MAX_ATTEMPTS: usize = 4;
 /// Maximum time until a changed limit takes effect.
 const TICK: Duration = Duration::from_millis(250);
 
@@ -34,10 +36,10 @@ pub(super) struct Amount {
 /// An object that the target lacks, or has a different version of.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Difference {
-    /// First in the order, because a batch either overwrites or does not.
-    overwrite: bool,
     key: String,
     pub(super) bytes: u64,
+    /// The checksum of the target's version, if it has one.
+    replaces: Option<Vec<u8>>,
 }
 
 pub(super) fn key(object: &TenantObject) -> String {
@@ -62,10 +64,8 @@ pub(super) fn is_mutable(key: &str) -> bool {
 
 /// Copies those of the objects that differ, at full speed.
 pub(super) async fn synchronize(link: &Link, keys: BTreeSet<String>) -> Result<(), Status> {
-    let (_, differences) = compare(link, keys).await?;
-    // The backfill may create an older version in the meantime.
-    let overwriting = differences.into_iter().map(|it| Difference { overwrite: is_mutable(&it.key), ..it });
-    copy(link, &mut overwriting.collect(), || Limits::NONE, |_| {}).await
+    let (_, mut differences) = compare(link, keys).await?;
+    copy(link, &mut differences, || Limits::NONE, |_| {}).await
 }
 
 /// Returns the keys that exist at the source, and the objects among them that must be copied.
@@ -81,14 +81,18 @@ pub(super) async fn compare(
         for v1::ObjectStat { key, bytes, .. } in at_source.into_values() {
             existing.push(key.clone());
             if !at_target.contains_key(&key) {
-                differences.insert(Difference { overwrite: false, key, bytes });
+                differences.insert(Difference { key, bytes, replaces: None });
             } else if is_mutable(&key) {
                 in_doubt.push(key);
             }
         }
         let (at_source, at_target) = stat_both(link, &in_doubt, true).await?;
-        let stale = at_source.into_values().filter(|object| at_target.get(&object.key) != Some(object));
-        differences.extend(stale.map(|object| Difference { overwrite: true, key: object.key, bytes: object.bytes }));
+        for v1::ObjectStat { key, bytes, sha256 } in at_source.into_values() {
+            let replaces = at_target.get(&key).map(|object| object.sha256.clone());
+            if replaces.as_ref() != Some(&sha256) {
+                differences.insert(Difference { key, bytes, replaces });
+            }
+        }
     }
     Ok((existing, differences))
 }
@@ -154,7 +158,7 @@ fn take_batch(waiting: &mut VecDeque<Difference>, max: Amount) -> Vec<Difference
     let mut batch: Vec<Difference> = waiting.pop_front().into_iter().collect();
     while let Some(next) = waiting.front() {
         let size = amount(&batch);
-        if next.overwrite != batch[0].overwrite || size.objects >= max.objects || size.bytes + next.bytes > max.bytes {
+        if size.objects >= max.objects || size.bytes + next.bytes > max.bytes {
             break;
         }
         batch.extend(waiting.pop_front());
@@ -166,16 +170,39 @@ fn amount(batch: &[Difference]) -> Amount {
     Amount { objects: batch.len() as u64, bytes: batch.iter().map(|object| object.bytes).sum() }
 }
 
+/// Copies a batch. Objects that another copy has written in the meantime are compared again, because that copy may
+/// have been of an older version.
 async fn copy_batch(link: &Link, batch: Vec<Difference>) -> Result<Vec<Difference>, Status> {
-    let keys = batch.iter().map(|object| object.key.clone()).collect();
+    let mut left = batch.clone();
+    for _ in 0..MAX_ATTEMPTS {
+        let conflicts = copy_once(link, left).await?;
+        let (_, differences) = compare(link, conflicts.into_iter().collect()).await?;
+        if differences.is_empty() {
+            return Ok(batch);
+        }
+        left = differences.into_iter().collect();
+    }
+    Err(Status::aborted(format!("objects in cell {} keep changing while they are copied", link.to)))
+}
+
+/// Copies objects, and returns the keys of those that changed at the target after they were compared.
+///
+/// The source is read after the comparison, so its version is at least as new as the one that it replaces, however late
+/// the write arrives.
+async fn copy_once(link: &Link, objects: Vec<Difference>) -> Result<Vec<String>, Status> {
+    let keys = objects.iter().map(|object| object.key.clone()).collect();
     let parts = link.source.read_objects(v1::ReadObjectsRequest { id: Some(link.id.clone()), keys }).await;
     let parts = parts.map_err(failed_to(format!("read objects from cell {}", link.from)))?;
     // The source leaves out objects that the tenant no longer needs.
-    if !parts.is_empty() {
-        let written = link.target.write_objects(link.id.clone(), batch[0].overwrite, parts).await;
-        written.map_err(failed_to(format!("write objects to cell {}", link.to)))?;
+    if parts.is_empty() {
+        return Ok(Vec::new());
     }
-    Ok(batch)
+    let overwrite = objects.iter().any(|object| object.replaces.is_some());
+    let mutable = objects.into_iter().filter(|object| is_mutable(&object.key));
+    let expected = mutable.map(|it| v1::ObjectStat { key: it.key, bytes: 0, sha256: it.replaces.unwrap_or_default() });
+    let first =
+        v1::WriteObjectsRequest { id: Some(link.id.clone()), overwrite, part: None, expected: expected.collect() };
+    link.target.write_objects(first, parts).await.map_err(failed_to(format!("write objects to cell {}", link.to)))
 }
 
 #[cfg(test)]
@@ -183,12 +210,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn batches_respect_the_limits_and_never_mix_overwriting_with_creating() {
-        let objects = [(false, 1), (false, 1), (false, 1), (false, 50), (false, 6), (false, 4), (false, 1), (true, 1)];
+    fn batches_respect_the_limits() {
         let mut waiting: VecDeque<_> =
-            objects.map(|(overwrite, bytes)| Difference { overwrite, key: String::new(), bytes }).into();
+            [1, 1, 1, 50, 6, 4, 1].map(|bytes| Difference { key: String::new(), bytes, replaces: None }).into();
         let batches = std::iter::repeat_with(|| take_batch(&mut waiting, Amount { objects: 2, bytes: 10 }));
-        let sizes: Vec<_> = batches.map(|batch| amount(&batch).bytes).take(7).collect();
-        assert_eq!(sizes, [2, 1, 50, 10, 1, 1, 0]);
+        let sizes: Vec<_> = batches.map(|batch| amount(&batch).bytes).take(6).collect();
+        assert_eq!(sizes, [2, 1, 50, 10, 1, 0]);
     }
 }

@@ -1,6 +1,7 @@
 //! Reads and writes the objects of a moving tenant.
 
 mod key;
+mod mutable;
 mod unnamed;
 mod write;
 
@@ -64,7 +65,7 @@ impl Cell {
 /// That is no error, because the tenant may have removed a corpus since the caller's last export.
 fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result<Vec<String>, Status> {
     if keys.len() > MAX_KEYS {
-        return Err(Status::invalid_argument(format!("a request names at most {MAX_KEYS} objects; send it in parts")));
+        return Err(too_many_keys());
     }
     let mut selected = Vec::new();
     for key in keys {
@@ -74,6 +75,10 @@ fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result
         }
     }
     Ok(selected)
+}
+
+fn too_many_keys() -> Status {
+    Status::invalid_argument(format!("a request names at most {MAX_KEYS} objects; send it in parts"))
 }
 
 async fn stat(store: &Store, key: String, with_checksum: bool) -> Result<Option<v1::ObjectStat>, Status> {

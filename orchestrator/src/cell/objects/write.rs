@@ -2,12 +2,12 @@
 //!
 //! Tenants share the objects that are named by a digest, so an import must not be able to damage them. Manifests and
 //! rulesets are checked against their keys and never replaced. Hashes and change times are replaced only if no other
-//! tenant uses them.
+//! tenant uses them, and only if they have not changed since the controller compared them.
 
-use std::pin::pin;
+use std::{collections::BTreeMap, pin::pin};
 
 use bytes::Bytes;
-use corpus::{Hashes, Manifest};
+use corpus::Manifest;
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use protocol::{ConvertError, v1};
 use scheduling::Phase;
@@ -15,7 +15,12 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tonic::Status;
 use types::{Digest, RulesetArtifact};
 
-use super::{MAX_PART_BYTES, key::ObjectKey};
+use super::{
+    MAX_KEYS, MAX_PART_BYTES,
+    key::ObjectKey,
+    mutable::{self, Outcome},
+    too_many_keys,
+};
 use crate::cell::{Cell, MoveId, blocking, parse_digest, storage_failure};
 
 /// Maximum total size of the objects that all calls hold in memory, and therefore of one object.
@@ -41,6 +46,26 @@ struct Received<'b> {
     _memory: SemaphorePermit<'b>,
 }
 
+/// The conditions under which one call stores hashes and change times.
+struct Conditions {
+    overwrite: bool,
+    /// The checksum of each object when the controller looked it up, or `None` if it did not exist.
+    expected: BTreeMap<String, Option<Digest>>,
+}
+
+impl Conditions {
+    fn parse(overwrite: bool, expected: Vec<v1::ObjectStat>) -> Result<Self, Status> {
+        if expected.len() > MAX_KEYS {
+            return Err(too_many_keys());
+        }
+        let parse = |v1::ObjectStat { key, sha256, .. }| {
+            let sha256 = (!sha256.is_empty()).then(|| parse_digest("expected.sha256", &sha256));
+            Ok((key, sha256.transpose()?))
+        };
+        Ok(Self { overwrite, expected: expected.into_iter().map(parse).collect::<Result<_, ConvertError>>()? })
+    }
+}
+
 impl Cell {
     pub(crate) async fn write_objects(
         &self,
@@ -48,8 +73,8 @@ impl Cell {
     ) -> Result<v1::WriteObjectsResponse, Status> {
         self.replica.ensure_leader().await?;
         let mut requests = pin!(requests);
-        let v1::WriteObjectsRequest { id, overwrite, part } = requests.try_next().await?.unwrap_or_default();
-        let id = &MoveId::parse(id)?;
+        let v1::WriteObjectsRequest { id, overwrite, part, expected } = requests.try_next().await?.unwrap_or_default();
+        let (id, conditions) = (&MoveId::parse(id)?, &Conditions::parse(overwrite, expected)?);
         self.check_importing(id)?;
         self.deletions.wait_for_batch().await;
 
@@ -58,11 +83,18 @@ impl Cell {
         let objects = stream::try_unfold(parts, |mut parts| async move {
             Ok::<_, Status>(self.receive(id, &mut parts).await?.map(|object| (object, parts)))
         });
-        let writes = objects.map_ok(|object| self.write(id, object, overwrite));
+        let writes = objects.map_ok(|object| async move {
+            let key = object.key.clone();
+            Ok::<_, Status>((key, self.write(id, object, conditions).await?))
+        });
         let mut writes = writes.try_buffer_unordered(CONCURRENT_WRITES).boxed();
         let mut response = v1::WriteObjectsResponse::default();
-        while let Some(is_written) = writes.try_next().await? {
-            *(if is_written { &mut response.written } else { &mut response.kept }) += 1;
+        while let Some((key, outcome)) = writes.try_next().await? {
+            match outcome {
+                Outcome::Written => response.written += 1,
+                Outcome::Kept => response.kept += 1,
+                Outcome::Conflict => response.conflicts.push(key),
+            }
         }
         Ok(response)
     }
@@ -104,38 +136,30 @@ impl Cell {
         Ok(Some(Received { key, kind, sha256, content: content.into(), _memory: memory }))
     }
 
-    /// Verifies and stores an object. Returns `false` if the existing one was kept.
-    async fn write(&self, id: &MoveId, object: Received<'_>, overwrite: bool) -> Result<bool, Status> {
+    /// Verifies and stores an object.
+    async fn write(&self, id: &MoveId, object: Received<'_>, conditions: &Conditions) -> Result<Outcome, Status> {
         let Received { key, kind, sha256, content, _memory } = object;
         let verified = blocking(move || verify(kind, sha256, &content).map(|()| content)).await?;
         let content = verified.map_err(|problem| Status::data_loss(format!("the object {key} {problem}")))?;
         let is_mutable = matches!(kind, ObjectKey::Hashes(_) | ObjectKey::Ctimes(_));
-        let replaces = overwrite && is_mutable;
+        let expected = conditions.expected.get(&key).copied();
+        let replaces = is_mutable && conditions.overwrite && expected != Some(None);
         if replaces {
             self.replica.ensure_leader().await?; // under another leader, the tenant may be served already
         }
         self.check_importing(id)?;
         let is_shared = is_mutable && self.replica.view.read(|state| kind.is_shared(state, &id.tenant));
-        if replaces && !is_shared {
-            return self.store.put(&key, content).await.map(|()| true).map_err(storage_failure);
-        }
-        let is_new = self.store.put_new(&key, content.clone()).await.map_err(storage_failure)?;
-        if !is_new && is_shared && matches!(kind, ObjectKey::Hashes(_)) {
-            self.complete_hashes(&key, &content).await.map_err(storage_failure)?;
-        }
-        Ok(is_new)
-    }
-
-    /// Adds the hashes of files that only the arriving tenant has read.
-    async fn complete_hashes(&self, key: &str, arriving: &[u8]) -> Result<(), store::Error> {
-        let Some((stored, version)) = self.store.get_versioned(key).await? else { return Ok(()) };
-        let (Ok(stored), Ok(arriving)) = (Hashes::decode(&stored), Hashes::decode(arriving)) else { return Ok(()) };
-        let completed = Hashes(stored.0.iter().zip(&arriving.0).map(|(stored, new)| stored.or(*new)).collect());
-        if arriving.0.len() == stored.0.len() && completed != stored {
-            // After a conflict, the object has the hashes of a newer scan.
-            let _ = self.store.compare_and_swap(key, Some(&version), completed.encode()).await?;
-        }
-        Ok(())
+        let store = &self.store;
+        let outcome = match expected {
+            _ if is_shared && matches!(kind, ObjectKey::Hashes(_)) => mutable::add_hashes(store, &key, content).await,
+            Some(expected) if is_mutable && !is_shared => {
+                mutable::swap(store, &key, expected.filter(|_| replaces), content).await
+            }
+            // Older controllers send no conditions.
+            None if replaces && !is_shared => store.put(&key, content).await.map(|()| Outcome::Written),
+            _ => store.put_new(&key, content).await.map(|is_new| if is_new { Outcome::Written } else { Outcome::Kept }),
+        };
+        outcome.map_err(storage_failure)
     }
 }
 

@@ -40,7 +40,6 @@ struct Object {
     bytes: Bytes,
     written_at: Timestamp,
     etag: String,
-    versions: Vec<Bytes>,
 }
 
 impl Object {
@@ -64,17 +63,14 @@ impl Bucket {
         Store::with_backend(&format!("s3://{name}"), Box::new(self.clone()))
     }
 
-    /// Returns every content that an object has had since it was created, or `None` if it does not exist.
-    pub(super) fn versions(&self, key: &str) -> Option<Vec<Bytes>> {
-        self.object(key).map(|object| object.versions)
+    pub(super) fn read(&self, key: &str) -> Option<Bytes> {
+        self.object(key).map(|object| object.bytes)
     }
 
     pub(super) fn write(&self, key: &str, bytes: Bytes) {
         let mut contents = lock(&self.0);
         contents.writes += 1;
-        let mut versions = contents.objects.remove(key).map(|object| object.versions).unwrap_or_default();
-        versions.push(bytes.clone());
-        let object = Object { bytes, written_at: wall_clock(), etag: contents.writes.to_string(), versions };
+        let object = Object { bytes, written_at: wall_clock(), etag: contents.writes.to_string() };
         contents.objects.insert(key.to_owned(), object);
     }
 

@@ -113,12 +113,11 @@ impl site::Cell for Connection {
         self.read(async |member| member.tenancies.read_objects(request).await?.try_collect().await)
     }
 
-    fn write_objects(&self, id: v1::MoveId, overwrite: bool, parts: Vec<v1::ObjectPart>) -> Reply<'_, ()> {
-        let first = v1::WriteObjectsRequest { id: Some(id), overwrite, part: None };
+    fn write_objects(&self, first: v1::WriteObjectsRequest, parts: Vec<v1::ObjectPart>) -> Reply<'_, Vec<String>> {
         let rest = parts.into_iter().map(|part| v1::WriteObjectsRequest { part: Some(part), ..Default::default() });
         let requests: Vec<_> = [first].into_iter().chain(rest).map(Ok).collect();
         self.step(Call::WriteObjects, async |member| {
-            member.tenancies.write_objects(stream::iter(requests)).await.map(drop)
+            Ok(member.tenancies.write_objects(stream::iter(requests)).await?.conflicts)
         })
     }
 

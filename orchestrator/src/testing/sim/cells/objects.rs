@@ -79,19 +79,16 @@ impl Objects {
 
     /// Checks the objects of every tenant that a cell owns.
     ///
-    /// Hashes and change times are overwritten unconditionally, so a late request of a stalled controller can restore
-    /// an older version just before the cut-over. That is accepted if the current version had arrived before.
-    ///
     /// # Panics
-    /// If an object is missing, or its current version was never copied.
+    /// If an object is missing, or is older than its last committed version.
     pub(super) fn check(&self, cell: usize, state: &State) {
         for tenant in state.tenants().into_iter().filter(|tenant| phase(state, tenant).is_owner()) {
             for key in self.needed(state, tenant) {
-                let versions = self.buckets[cell].versions(&key);
-                let versions = versions.unwrap_or_else(|| panic!("invariant 5: cell {cell} lacks {key} of {tenant}"));
-                let newest = versions.iter().map(|bytes| str::from_utf8(bytes).unwrap().parse::<u64>().unwrap()).max();
-                let is_current = newest >= self.committed.get(&key).copied();
-                assert!(is_current, "invariant 2: cell {cell} never received the current {key} of {tenant}");
+                let content = self.buckets[cell].read(&key);
+                let content = content.unwrap_or_else(|| panic!("invariant 5: cell {cell} lacks {key} of {tenant}"));
+                let generation: u64 = str::from_utf8(&content).unwrap().parse().unwrap();
+                let is_current = Some(generation) >= self.committed.get(&key).copied();
+                assert!(is_current, "invariant 2: cell {cell} has an outdated {key} of {tenant}");
             }
         }
     }

@@ -1,0 +1,54 @@
+//! Stores hashes and change times with conditional writes, because several controllers may copy them at once.
+
+use bytes::Bytes;
+use corpus::Hashes;
+use store::{CasResult, Error, Store};
+use types::Digest;
+
+/// The result of storing an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Outcome {
+    Written,
+    /// The object existed, and needs no further copy.
+    Kept,
+    /// Another writer changed the object, and its content may be older or newer.
+    Conflict,
+}
+
+/// Stores an object if the stored one has the checksum `expected`, or if there is none and `expected` is `None`.
+pub(super) async fn swap(store: &Store, key: &str, expected: Option<Digest>, content: Bytes) -> Result<Outcome, Error> {
+    if expected.is_none() && store.put_new(key, content.clone()).await? {
+        return Ok(Outcome::Written);
+    }
+    let Some((stored, version)) = store.get_versioned(key).await? else { return Ok(Outcome::Conflict) };
+    if stored == content {
+        return Ok(Outcome::Kept);
+    }
+    if expected != Some(Digest::of(&stored)) {
+        return Ok(Outcome::Conflict);
+    }
+    Ok(match store.compare_and_swap(key, Some(&version), content).await? {
+        CasResult::Done => Outcome::Written,
+        CasResult::Conflict => Outcome::Conflict,
+    })
+}
+
+/// Stores hashes that another tenant uses too. Adds those of files that only the arriving tenant has read, and changes
+/// no others.
+pub(super) async fn add_hashes(store: &Store, key: &str, arriving: Bytes) -> Result<Outcome, Error> {
+    if store.put_new(key, arriving.clone()).await? {
+        return Ok(Outcome::Written);
+    }
+    let Some((stored, version)) = store.get_versioned(key).await? else { return Ok(Outcome::Conflict) };
+    let (Ok(stored), Ok(arriving)) = (Hashes::decode(&stored), Hashes::decode(&arriving)) else {
+        return Ok(Outcome::Kept);
+    };
+    let completed = Hashes(stored.0.iter().zip(&arriving.0).map(|(stored, new)| stored.or(*new)).collect());
+    if arriving.0.len() != stored.0.len() || completed == stored {
+        return Ok(Outcome::Kept);
+    }
+    Ok(match store.compare_and_swap(key, Some(&version), completed.encode()).await? {
+        CasResult::Done => Outcome::Kept,
+        CasResult::Conflict => Outcome::Conflict,
+    })
+}

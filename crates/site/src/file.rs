@@ -22,6 +22,8 @@ pub struct SiteFile {
     pub isolate_after: Duration,
     pub cells: BTreeMap<Name, CellConfig>,
     pub tenants: BTreeMap<Tenant, TenantConfig>,
+    /// Whether a new tenant must be in `tenants`, so that it cannot exist before its settings do.
+    pub listed_tenants_only: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -52,6 +54,8 @@ struct Document {
     cells: BTreeMap<Name, CellConfig>,
     #[serde(default, deserialize_with = "unique_keys")]
     tenants: BTreeMap<Name, TenantConfig>,
+    #[serde(default)]
+    listed_tenants_only: bool,
 }
 
 impl SiteFile {
@@ -74,6 +78,7 @@ impl SiteFile {
                 .unwrap_or(DEFAULT_ISOLATE_AFTER),
             cells: document.cells,
             tenants: tenants.collect::<Result<_, String>>()?,
+            listed_tenants_only: document.listed_tenants_only,
         })
     }
 
@@ -168,6 +173,8 @@ mod tests {
         let file = parse(&format!("storage: s3://site\n{CELLS}\ntenants:\n")).unwrap();
         assert_eq!((file.isolate_above_files, file.isolate_after.as_secs()), (100_000_000, 600));
         assert_eq!(file.allowed_prefixes(&Tenant::default()), None);
+        assert!(!file.listed_tenants_only);
+        assert!(parse(&format!("storage: s3://site\n{CELLS}\nlisted_tenants_only: true")).unwrap().listed_tenants_only);
     }
 
     #[test]

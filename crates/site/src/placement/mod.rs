@@ -140,6 +140,7 @@ impl Placement {
         if self.tenants.contains_key(tenant) {
             return Ok(());
         }
+        self.check_listed(file, tenant)?;
         let tenants_on = |cell: &Name| self.tenants.values().filter(|placed| placed.occupies(cell)).count();
         let shared = files
             .iter()
@@ -149,6 +150,16 @@ impl Placement {
         })?;
         self.tenants.insert(tenant.clone(), PlacedTenant::new(cell.clone(), FIRST_EPOCH));
         Ok(())
+    }
+
+    /// Checks that a tenant exists already, or that the site file allows it to be created.
+    fn check_listed(&self, file: &SiteFile, tenant: &Tenant) -> Result<(), Status> {
+        if !file.listed_tenants_only || file.tenants.contains_key(tenant) || self.tenants.contains_key(tenant) {
+            return Ok(());
+        }
+        Err(Status::failed_precondition(format!(
+            "tenant {tenant} is not in the site file; add it under `tenants`, or try again if it was just added"
+        )))
     }
 
     /// Checks that a tenant may be put on a cell.

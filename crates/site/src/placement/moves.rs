@@ -158,6 +158,7 @@ impl Placement {
     /// Pins a tenant to `order.to`, and moves it there if necessary. A new tenant is created on that cell.
     pub(crate) fn pin(&mut self, file: &SiteFile, tenant: &Tenant, order: &MoveOrder) -> Result<(), Status> {
         let to = &order.to;
+        self.check_listed(file, tenant)?;
         self.check_destination(file, tenant, to)?;
         let placed = self.tenants.entry(tenant.clone()).or_insert_with(|| PlacedTenant::new(to.clone(), FIRST_EPOCH));
         placed.pinned_to = Some(to.clone());

@@ -31,6 +31,21 @@ fn new_tenant_goes_to_the_smallest_shared_cell_that_responds() {
 }
 
 #[test]
+fn site_can_refuse_new_tenants_that_its_file_does_not_list() {
+    let file = SiteFile { listed_tenants_only: true, ..file() };
+    let (mut placement, files) = (placement(&[("red", "a", 1)]), BTreeMap::from([(name("a"), 0)]));
+    let before = placement.clone();
+    for result in [placement.place(&file, &tenant("new"), &files), placement.pin(&file, &tenant("new"), &order("a"))] {
+        assert!(result.unwrap_err().message().starts_with("tenant new is not in the site file"));
+    }
+    assert_eq!(placement, before);
+
+    placement.place(&file, &tenant("confined"), &files).unwrap();
+    placement.pin(&file, &tenant("red"), &order("b")).unwrap();
+    assert_eq!(placement.cell_of(&tenant("confined")), Some(&name("a")));
+}
+
+#[test]
 fn each_attempt_has_a_new_epoch_and_only_its_own_outcome_closes_it() {
     let mut placement = placement(&[("red", "a", 1)]);
     let first = open(&mut placement, "red", &order("b")).unwrap().unwrap();

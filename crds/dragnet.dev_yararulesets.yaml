@@ -113,6 +113,24 @@ spec:
                 - background
                 - urgent
                 type: string
+              siteRef:
+                description: Site that manages this ruleset, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the Site.
+                    maxLength: 39
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: 'Namespace of the Site. Default: the namespace of this resource.'
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - name
+                type: object
               skipInvalid:
                 default: false
                 description: Skips rules that do not compile and lists them in the status. By default, one error rejects the whole version.
@@ -203,6 +221,9 @@ spec:
             required:
             - sources
             type: object
+            x-kubernetes-validations:
+            - message: set either orchestratorRef or siteRef, not both
+              rule: '!has(self.orchestratorRef) || !has(self.siteRef)'
           status:
             nullable: true
             properties:
@@ -424,6 +445,10 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              site:
+                description: Site that manages this ruleset, as `NAMESPACE/NAME`.
+                nullable: true
+                type: string
               state:
                 description: Summary state of a ruleset.
                 enum:
@@ -469,6 +494,8 @@ spec:
           rule: self.metadata.name.size() <= 63
         - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this ruleset: create another YaraRuleset for another Orchestrator'
           rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+        - message: 'siteRef cannot change once a Site or an Orchestrator manages this ruleset: create another YaraRuleset'
+          rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
     served: true
     storage: true
     subresources:

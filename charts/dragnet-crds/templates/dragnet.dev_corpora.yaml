@@ -91,8 +91,8 @@ spec:
                 type: object
               datasets:
                 description: |-
-                  BatchDatasets in this namespace in which files are looked up. If several datasets contain a file, rules see the
-                  values from the dataset that is listed first.
+                  BatchDatasets in which files are looked up, from this namespace or, with `siteRef`, the Site's. If several
+                  datasets contain a file, rules see the values from the dataset that is listed first.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -156,6 +156,24 @@ spec:
                 default: false
                 description: Suspends reconciliation. Listings and scans continue.
                 type: boolean
+              siteRef:
+                description: Site that manages this corpus, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the Site.
+                    maxLength: 39
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: 'Namespace of the Site. Default: the namespace of this resource.'
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - name
+                type: object
               url:
                 description: |-
                   Location of the files: `s3://bucket/prefix`, `gs://bucket/prefix` or
@@ -170,6 +188,9 @@ spec:
             required:
             - url
             type: object
+            x-kubernetes-validations:
+            - message: set either orchestratorRef or siteRef, not both
+              rule: '!has(self.orchestratorRef) || !has(self.siteRef)'
           status:
             nullable: true
             properties:
@@ -241,6 +262,10 @@ spec:
                 description: Number of segments.
                 format: int64
                 type: integer
+              site:
+                description: Site that manages this corpus, as `NAMESPACE/NAME`.
+                nullable: true
+                type: string
               skipped:
                 default: 0
                 description: |-
@@ -258,6 +283,8 @@ spec:
           rule: self.metadata.name.size() <= 63
         - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this corpus: create another Corpus for another Orchestrator'
           rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+        - message: 'siteRef cannot change once a Site or an Orchestrator manages this corpus: create another Corpus'
+          rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
     served: true
     storage: true
     subresources:

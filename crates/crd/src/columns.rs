@@ -54,6 +54,17 @@ const BATCH_DATASET: &[Column] = &[
     MESSAGE,
     AGE,
 ];
+const SITE: &[Column] = &[
+    text("CELLS", ".status.readyCells"),
+    number("TENANTS", ".status.placedTenants"),
+    number("MOVES", ".status.openMoves"),
+    READY,
+    REASON,
+    wide("ROUTERS", ".status.readyRouters"),
+    wide("CONTROLLERS", ".status.readyControllers"),
+    MESSAGE,
+    AGE,
+];
 const CORPUS: &[Column] = &[
     text("URL", ".spec.url"),
     number("FILES", ".status.files"),
@@ -87,6 +98,7 @@ pub fn columns(kind: Kind) -> &'static [Column] {
         Kind::Orchestrator => ORCHESTRATOR,
         Kind::ScanWorker => SCAN_WORKER,
         Kind::BatchDataset => BATCH_DATASET,
+        Kind::Site => SITE,
         Kind::Corpus => CORPUS,
         Kind::YaraRuleset => YARA_RULESET,
     }

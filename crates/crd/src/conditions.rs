@@ -8,8 +8,8 @@ use std::fmt;
 pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use ConditionType::{
-    BackupHealthy, Complete, Degraded, Fresh, Listed, Paused, Progressing, QuorumHealthy, Ready, RulesValid,
-    ScalingActive, Secured, SourceBuilt, StorageHealthy,
+    BackupHealthy, CellsHealthy, Complete, Degraded, Fresh, Listed, Paused, Progressing, QuorumHealthy, Ready,
+    RulesValid, ScalingActive, Secured, SourceBuilt, StorageHealthy,
 };
 
 /// A kind of Dragnet custom resource.
@@ -18,13 +18,14 @@ pub enum Kind {
     Orchestrator,
     ScanWorker,
     BatchDataset,
+    Site,
     Corpus,
     YaraRuleset,
 }
 
 /// All kinds, in the order in which a user creates them.
-pub const KINDS: [Kind; 5] =
-    [Kind::Orchestrator, Kind::ScanWorker, Kind::BatchDataset, Kind::Corpus, Kind::YaraRuleset];
+pub const KINDS: [Kind; 6] =
+    [Kind::Orchestrator, Kind::ScanWorker, Kind::BatchDataset, Kind::Site, Kind::Corpus, Kind::YaraRuleset];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConditionType {
@@ -39,6 +40,7 @@ pub enum ConditionType {
     ScalingActive,
     SourceBuilt,
     Fresh,
+    CellsHealthy,
     Listed,
     RulesValid,
     Complete,
@@ -58,6 +60,7 @@ impl ConditionType {
             ScalingActive => "ScalingActive",
             SourceBuilt => "SourceBuilt",
             Fresh => "Fresh",
+            CellsHealthy => "CellsHealthy",
             Listed => "Listed",
             RulesValid => "RulesValid",
             Complete => "Complete",
@@ -81,6 +84,7 @@ impl ConditionType {
             ScalingActive => "the number of pods follows the backlog",
             SourceBuilt => "the newest build of the source succeeded",
             Fresh => "the served version is no older than spec.maxAge or spec.build.schedule allows",
+            CellsHealthy => "every cell has joined the site and responds to the router",
             Listed => "at least one listing of the corpus completed, and the last listing did not fail",
             RulesValid => "all rules compile",
             Complete => "every file of every corpus has a result or a recorded exception for this version",
@@ -103,6 +107,7 @@ impl Kind {
             }
             Self::ScanWorker => &[Ready, Progressing, Degraded, Paused, ScalingActive],
             Self::BatchDataset => &[Ready, Progressing, Degraded, Paused, SourceBuilt, Fresh],
+            Self::Site => &[Ready, Progressing, Degraded, Paused, CellsHealthy],
             Self::Corpus => &[Ready, Progressing, Degraded, Paused, Listed],
             Self::YaraRuleset => &[Ready, Progressing, Degraded, Paused, RulesValid, Complete],
         }
@@ -113,6 +118,7 @@ impl Kind {
             Self::Orchestrator => "Orchestrator",
             Self::ScanWorker => "ScanWorker",
             Self::BatchDataset => "BatchDataset",
+            Self::Site => "Site",
             Self::Corpus => "Corpus",
             Self::YaraRuleset => "YaraRuleset",
         }
@@ -213,6 +219,16 @@ pub mod reason {
     pub const VERSION_NOT_FOUND: &str = "VersionNotFound";
     /// No version exists yet.
     pub const NO_VERSION: &str = "NoVersion";
+    /// An Orchestrator cannot be a cell as it is configured. The message names the field.
+    pub const CELL_UNSUITABLE: &str = "CellUnsuitable";
+    /// A cell has not joined the site yet, or does not respond.
+    pub const CELL_UNREACHABLE: &str = "CellUnreachable";
+    /// The router of a Site does not respond.
+    pub const ROUTER_UNREACHABLE: &str = "RouterUnreachable";
+    /// A tenant is moving to another cell.
+    pub const MOVING: &str = "Moving";
+    /// A move cannot continue, or a pin was rejected.
+    pub const MOVE_BLOCKED: &str = "MoveBlocked";
     /// A listing is in progress.
     pub const LISTING: &str = "Listing";
     /// The last listing failed.

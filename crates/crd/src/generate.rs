@@ -3,7 +3,7 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 
-use crate::{BatchDataset, Corpus, KINDS, Kind, Orchestrator, ScanWorker, YaraRuleset, columns};
+use crate::{BatchDataset, Corpus, KINDS, Kind, Orchestrator, ScanWorker, Site, YaraRuleset, columns};
 
 /// Returns all CRDs, in the order of [`KINDS`].
 pub fn crds() -> Vec<CustomResourceDefinition> {
@@ -23,6 +23,7 @@ fn definition(kind: Kind) -> CustomResourceDefinition {
         Kind::Orchestrator => Orchestrator::crd(),
         Kind::ScanWorker => ScanWorker::crd(),
         Kind::BatchDataset => BatchDataset::crd(),
+        Kind::Site => Site::crd(),
         Kind::Corpus => Corpus::crd(),
         Kind::YaraRuleset => YaraRuleset::crd(),
     };

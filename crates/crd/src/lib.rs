@@ -20,6 +20,7 @@ mod orchestrator;
 mod scan_worker;
 mod schemas;
 mod shared;
+mod site;
 mod yara_ruleset;
 
 pub use batch_dataset::{
@@ -37,8 +38,11 @@ pub use orchestrator::{
 };
 pub use scan_worker::{Autoscaling, DarkRead, Engine, ScanWorker, ScanWorkerSpec, ScanWorkerStatus};
 pub use shared::{
-    LocalRef, ObjectCredentials, OrchestratorRef, PodOverrides, Resources, RetainPolicy, Span, SpanError,
+    LocalRef, ObjectCredentials, OrchestratorRef, PodOverrides, Resources, RetainPolicy, SiteRef, Span, SpanError,
     StorageLocation, Volume, VolumePolicy, bytes_of,
+};
+pub use site::{
+    MoveStatus, Site, SiteCell, SiteCellStatus, SiteComponent, SiteSpec, SiteStatus, SiteTenant, SiteTenantStatus,
 };
 pub use yara_ruleset::{
     ArchiveTotals, ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetState, YaraRuleset, YaraRulesetSpec,

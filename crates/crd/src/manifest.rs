@@ -9,7 +9,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{BatchDataset, Corpus, GROUP, Orchestrator, ScanWorker, VERSION, YaraRuleset};
+use crate::{BatchDataset, Corpus, GROUP, Orchestrator, ScanWorker, Site, VERSION, YaraRuleset};
 
 /// A validation error in a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +46,7 @@ pub fn check(object: &Value) -> Option<Vec<ValidationError>> {
         "Orchestrator" => validate_as::<Orchestrator>(object),
         "ScanWorker" => validate_as::<ScanWorker>(object),
         "BatchDataset" => validate_as::<BatchDataset>(object),
+        "Site" => validate_as::<Site>(object),
         "Corpus" => validate_as::<Corpus>(object),
         "YaraRuleset" => validate_as::<YaraRuleset>(object),
         other => return error("kind", format!("there is no kind {other:?} in {GROUP}")),

@@ -3,7 +3,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet};
 
-use crd::{BatchDataset, Corpus, Orchestrator, ScanWorker, YaraRuleset};
+use crd::{BatchDataset, Corpus, Orchestrator, ScanWorker, Site, YaraRuleset};
 use kube::{CustomResourceExt, core::cel::Validator};
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Kubectl};
@@ -216,6 +216,30 @@ fn invalid_scan_worker_is_rejected() {
 }
 
 #[test]
+fn invalid_site_is_rejected() {
+    let tenant = |namespace: &str, pin: &str| json!({ "tenants": [{ "namespace": namespace, "allowedPrefixes": ["s3://samples/red"], "pin": pin }] });
+    let base =
+        json!({ "storage": { "url": "s3://bucket/x" }, "cells": [{ "name": "a" }, { "name": "b", "spare": true }] });
+    let base = merged(&base, &tenant("red", "b"));
+    let rejects = |change: Value, words: &str| assert_rejects::<Site>(&base, &change, words);
+    rejects(json!({ "cells": [{ "name": "b", "spare": true }] }), "at least one cell that is not a spare");
+    rejects(json!({ "cells": [{ "name": "b" }, { "name": "A" }] }), "must be the name of an Orchestrator");
+    rejects(tenant("red", "c"), "pin must be the name of one of spec.cells");
+    rejects(tenant("Red", "a"), "must be the name of a namespace");
+    rejects(json!({ "isolateAboveFiles": 0 }), "at least 1");
+    rejects(json!({ "isolateAfter": "soon" }), "must be a duration");
+    rejects(json!({ "router": { "replicas": 0 } }), "between 1 and 32");
+    rejects(json!({ "controller": { "resources": { "requests": { "cpu": "plenty" } } } }), "must be a quantity");
+    rejects(json!({ "storage": { "url": "file:///site" } }), "url must be");
+    rejects(json!({ "storage": { "url": "s3://bucket/x", "endpoint": "http://minio:9000" } }), "allowHttp: true");
+    rejects(json!({ "storage": { "url": "s3://bucket/x", "endpoint": "minio:9000" } }), "endpoint must be");
+    rejects(json!({ "storage": { "url": "gs://bucket/x", "region": "eu" } }), "are for s3://");
+    assert_rejects_change::<Site>(&base, &json!({ "storage": { "url": "s3://bucket/y" } }), "cannot change");
+    assert_ne!(rejections::<Site>("7site", &base, None), [""; 0]);
+    assert_ne!(rejections::<Site>(&format!("site-{}", "x".repeat(40)), &base, None), [""; 0]);
+}
+
+#[test]
 fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     let dataset = json!({ "versions": { "url": "s3://bucket/d" } });
     assert_rejects::<BatchDataset>(&dataset, &json!({ "shards": 0 }), "shards must be between 1 and 64");
@@ -345,6 +369,25 @@ fn only_the_current_orchestrator_can_be_referenced_later() {
 }
 
 #[test]
+fn site_reference_is_exclusive_and_fixed_once_used() {
+    fn check<K: CustomResourceExt>(bare: &Value) {
+        let named = |name: &str| merged(bare, &json!({ "siteRef": { "namespace": "shared", "name": name } }));
+        let (a, b) = (named("a"), named("b"));
+        assert_rejects::<K>(&a, &json!({ "orchestratorRef": { "name": "a" } }), "either orchestratorRef or siteRef");
+        let update = |old, new, status: Value| rejections_with_status::<K>("x", new, Some(old), Some(&status));
+        let in_site = || json!({ "site": "shared/a" });
+        assert_eq!(update(&a, &a, in_site()), [""; 0]);
+        assert_eq!(update(&a, &b, json!({ "observedGeneration": 1 })), [""; 0], "a wrong reference can be fixed");
+        let in_cluster = json!({ "orchestrator": "a" });
+        for messages in [update(&a, &b, in_site()), update(&a, bare, in_site()), update(bare, &a, in_cluster)] {
+            assert!(messages.iter().any(|message| message.contains("siteRef cannot change")), "{messages:?}");
+        }
+    }
+    check::<Corpus>(&json!({ "url": "s3://bucket/files" }));
+    check::<YaraRuleset>(&json!({ "sources": [{ "name": "a.yar", "inline": "x" }] }));
+}
+
+#[test]
 fn shared_fields_are_validated_in_every_kind() {
     let dataset = json!({
         "versions": { "url": "s3://bucket/d" }, "volume": { "size": "10Gi", "storageClassName": "fast" }
@@ -399,11 +442,13 @@ fn all_cases() -> Vec<Case> {
     an_orchestrator_may_change_within_limits();
     names_that_are_invalid_for_pods_are_rejected();
     invalid_scan_worker_is_rejected();
+    invalid_site_is_rejected();
     invalid_datasets_corpora_and_rulesets_are_rejected();
     numbers_out_of_range_are_rejected();
     invalid_settings_of_scheduled_builds_are_rejected();
     immutable_fields_cannot_change();
     only_the_current_orchestrator_can_be_referenced_later();
+    site_reference_is_exclusive_and_fixed_once_used();
     shared_fields_are_validated_in_every_kind();
     CASES.take()
 }

@@ -1,0 +1,211 @@
+//! The `Site` resource: several Orchestrators behind one address, shared by the tenants of other namespaces.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::{CustomResource, KubeSchema};
+use serde::{Deserialize, Serialize};
+
+use crate::{PodOverrides, Resources, Span, StorageLocation, schemas};
+
+/// Orchestrators (cells) behind a router. Each tenant lives in one cell, and can move to another without downtime.
+#[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[kube(
+    group = "dragnet.dev",
+    version = "v1alpha1",
+    kind = "Site",
+    plural = "sites",
+    category = "dragnet",
+    namespaced,
+    status = "SiteStatus",
+    derive = "PartialEq",
+    doc = "Orchestrators (cells) behind a router. Each tenant lives in one cell, and can move to another without downtime.",
+    cel,
+    validation = Rule::new("self.metadata.name.size() <= 39").message("metadata.name must have at most 39 characters: pod and volume names are derived from it"),
+    validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')").message("metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it")
+)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("!has(self.tenants) || self.tenants.all(t, !has(t.pin) || self.cells.exists(c, c.name == t.pin))", "a tenant's pin must be the name of one of spec.cells"))]
+pub struct SiteSpec {
+    /// Object storage for the placement of tenants and the progress of moves. It must be outside the storage of
+    /// every cell.
+    #[x_kube(validation = ("self.url == oldSelf.url", "storage.url cannot change: the site would lose the placement of its tenants"))]
+    pub storage: StorageLocation,
+    /// The cells: Orchestrators in this namespace with `access: strict`, each with its own storage URL and
+    /// ScanWorkers. An Orchestrator cannot leave a site that it has joined.
+    #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
+    #[x_kube(validation = ("self.exists(c, !has(c.spare) || !c.spare)", "cells must list at least one cell that is not a spare"))]
+    pub cells: Vec<SiteCell>,
+    /// Namespaces whose Corpus and YaraRuleset resources may name this Site in `siteRef`. Each is one tenant.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 500), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
+    pub tenants: Vec<SiteTenant>,
+    /// Number of files above which a tenant moves to an empty spare cell. Default: 100000000.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = ("self >= 1", "isolateAboveFiles must be at least 1"))]
+    pub isolate_above_files: Option<i64>,
+    /// Time for which a tenant must stay above `isolateAboveFiles` before it moves. Default: 10m.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub isolate_after: Option<Span>,
+    /// Container image of the router and the controller. Default: the operator's image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 512))]
+    pub image: Option<String>,
+    /// The router, which sends each call to the cell of its tenant.
+    #[serde(default)]
+    pub router: SiteComponent,
+    /// The controller, which joins cells to the site and carries out moves.
+    #[serde(default)]
+    pub controller: SiteComponent,
+    /// Suspends reconciliation. Pods keep running, and moves continue.
+    #[serde(default)]
+    pub paused: bool,
+}
+
+impl SiteSpec {
+    /// Returns the entry of `namespace`, if it is a tenant of this site.
+    pub fn tenant(&self, namespace: &str) -> Option<&SiteTenant> {
+        self.tenants.iter().find(|tenant| tenant.namespace == namespace)
+    }
+}
+
+/// A cell of a site.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteCell {
+    /// Name of the Orchestrator, which is also the name of the cell.
+    #[schemars(length(max = 39))]
+    #[x_kube(validation = ("self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')", "a cell's name must be the name of an Orchestrator: a-z, 0-9 and dashes, beginning with a letter"))]
+    pub name: String,
+    /// Reserves the cell for a single tenant, which is pinned to it or exceeds `isolateAboveFiles`.
+    #[serde(default)]
+    pub spare: bool,
+}
+
+/// A tenant of a site.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SiteTenant {
+    /// Name of the namespace, which is also the name of the tenant.
+    #[schemars(length(max = 63))]
+    #[x_kube(validation = ("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')", "namespace must be the name of a namespace: a-z, 0-9 and dashes"))]
+    pub namespace: String,
+    /// URLs below which the tenant's corpora must be, such as `s3://samples/red`. Required, because the workers of a
+    /// cell can read the files of all its tenants.
+    #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 1024)))]
+    pub allowed_prefixes: Vec<String>,
+    /// Cell to which the tenant moves and in which it stays. Default: the site chooses, and `kubectl dragnet tenant
+    /// move` can move the tenant.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 39))]
+    pub pin: Option<String>,
+}
+
+/// Settings of the router's or the controller's Deployment.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct SiteComponent {
+    /// Number of pods. They keep no state, and a second pod takes over when the first fails.
+    #[serde(default = "default_replicas")]
+    #[x_kube(validation = ("self >= 1 && self <= 32", "replicas must be between 1 and 32"))]
+    pub replicas: i32,
+    /// Compute resources of each pod. Default requests: 128Mi of memory and 50m CPU.
+    #[serde(default)]
+    pub resources: Resources,
+    /// Additional settings for the pods.
+    #[serde(default)]
+    pub pods: PodOverrides,
+}
+
+impl Default for SiteComponent {
+    fn default() -> Self {
+        Self { replicas: default_replicas(), resources: Resources::default(), pods: PodOverrides::default() }
+    }
+}
+
+fn default_replicas() -> i32 {
+    2
+}
+
+/// Observed state of a Site.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SiteStatus {
+    /// Generation of the spec that this status describes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// Number of ready router pods.
+    #[serde(default)]
+    pub ready_routers: i32,
+    /// Number of ready controller pods.
+    #[serde(default)]
+    pub ready_controllers: i32,
+    /// Cells that respond and all cells, such as `2/3`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ready_cells: Option<String>,
+    /// The cells, in the order of the spec.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub cells: Vec<SiteCellStatus>,
+    /// Number of tenants that are placed in a cell.
+    #[serde(default)]
+    pub placed_tenants: i32,
+    /// Up to 1000 placed tenants, those of the spec first. The last known list is kept while the router is unreachable.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub tenants: Vec<SiteTenantStatus>,
+    /// Number of moves that have not ended.
+    #[serde(default)]
+    pub open_moves: i32,
+    /// Signer name for users' CertificateSigningRequests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signer: Option<String>,
+    /// Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub restarted: Option<String>,
+    /// CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
+    /// architecture, unless the chart or the spec selects another, or the spec sets an image.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub architecture: Option<String>,
+    #[serde(default)]
+    #[schemars(schema_with = "schemas::conditions")]
+    pub conditions: Vec<Condition>,
+}
+
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SiteCellStatus {
+    /// Name of the Orchestrator.
+    pub name: String,
+    /// Use of the cell: `shared`, `spare` or `dedicated`. Absent until it has joined the site.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kind: Option<String>,
+    /// Whether the cell responds to the router.
+    #[serde(default)]
+    pub ready: bool,
+    /// Reason why the cell is not ready.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}
+
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SiteTenantStatus {
+    /// Name of the tenant.
+    pub name: String,
+    /// Cell that serves the tenant.
+    pub cell: String,
+    /// Cell to which the tenant is pinned.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pinned_to: Option<String>,
+    /// Whether the pin comes from the spec. Such a pin is removed when the spec no longer has it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pinned_by_spec: bool,
+    /// The tenant's move, if one is open.
+    #[serde(rename = "move", skip_serializing_if = "Option::is_none")]
+    pub open_move: Option<MoveStatus>,
+}
+
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MoveStatus {
+    /// Target cell.
+    pub to: String,
+    /// Stage of the move, such as `Copying` or `Held`. `kubectl dragnet tenant list` also shows the progress.
+    pub stage: String,
+    /// Reason why the move is blocked.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error: Option<String>,
+}

@@ -1,0 +1,792 @@
+# Generated from crates/crd by `cargo xtask fix`; not to be edited.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: sites.dragnet.dev
+spec:
+  group: dragnet.dev
+  names:
+    categories:
+    - dragnet
+    kind: Site
+    plural: sites
+    singular: site
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.readyCells
+      name: CELLS
+      type: string
+    - jsonPath: .status.placedTenants
+      name: TENANTS
+      type: integer
+    - jsonPath: .status.openMoves
+      name: MOVES
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: READY
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: STATUS
+      type: string
+    - jsonPath: .status.readyRouters
+      name: ROUTERS
+      priority: 1
+      type: string
+    - jsonPath: .status.readyControllers
+      name: CONTROLLERS
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: MESSAGE
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: AGE
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: Orchestrators (cells) behind a router. Each tenant lives in one cell, and can move to another without downtime.
+        properties:
+          spec:
+            description: Orchestrators (cells) behind a router. Each tenant lives in one cell, and can move to another without downtime.
+            properties:
+              cells:
+                description: |-
+                  The cells: Orchestrators in this namespace with `access: strict`, each with its own storage URL and
+                  ScanWorkers. An Orchestrator cannot leave a site that it has joined.
+                items:
+                  description: A cell of a site.
+                  properties:
+                    name:
+                      description: Name of the Orchestrator, which is also the name of the cell.
+                      maxLength: 39
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'a cell''s name must be the name of an Orchestrator: a-z, 0-9 and dashes, beginning with a letter'
+                        rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+                    spare:
+                      default: false
+                      description: Reserves the cell for a single tenant, which is pinned to it or exceeds `isolateAboveFiles`.
+                      type: boolean
+                  required:
+                  - name
+                  type: object
+                maxItems: 64
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+                x-kubernetes-validations:
+                - message: cells must list at least one cell that is not a spare
+                  rule: self.exists(c, !has(c.spare) || !c.spare)
+              controller:
+                default:
+                  pods: {}
+                  replicas: 2
+                  resources: {}
+                description: The controller, which joins cells to the site and carries out moves.
+                properties:
+                  pods:
+                    default: {}
+                    description: Additional settings for the pods.
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod spec.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations to add to each pod. They cannot override Dragnet's own.
+                        type: object
+                      env:
+                        description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
+                        items:
+                          properties:
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                      imagePullSecrets:
+                        description: Secrets for pulling the image.
+                        items:
+                          description: Reference to an object in the same namespace.
+                          properties:
+                            name:
+                              description: Name of the object.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 16
+                        type: array
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels to add to each pod. They cannot override Dragnet's own.
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Node selector of the pods.
+                        type: object
+                      priorityClassName:
+                        description: Priority class of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      runtimeClassName:
+                        description: Runtime class of the pods, for a sandboxed runtime such as gVisor or Kata Containers.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      serviceAccountName:
+                        description: |-
+                          Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
+                          creates.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: Tolerations, as in a pod spec.
+                        items:
+                          properties:
+                            effect:
+                              enum:
+                              - NoSchedule
+                              - PreferNoSchedule
+                              - NoExecute
+                              type: string
+                            key:
+                              type: string
+                            operator:
+                              enum:
+                              - Exists
+                              - Equal
+                              type: string
+                            tolerationSeconds:
+                              format: int64
+                              type: integer
+                            value:
+                              type: string
+                          type: object
+                        maxItems: 64
+                        type: array
+                      topologySpreadConstraints:
+                        description: |-
+                          Topology spread constraints, as in a pod spec. A missing `labelSelector` is filled in. Default: prefer different
+                          nodes and zones.
+                        items:
+                          properties:
+                            maxSkew:
+                              format: int32
+                              minimum: 1.0
+                              type: integer
+                            topologyKey:
+                              type: string
+                            whenUnsatisfiable:
+                              enum:
+                              - DoNotSchedule
+                              - ScheduleAnyway
+                              type: string
+                          required:
+                          - maxSkew
+                          - topologyKey
+                          - whenUnsatisfiable
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                      volumeMounts:
+                        description: Additional volume mounts for each container, as in a pod spec.
+                        items:
+                          properties:
+                            mountPath:
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - mountPath
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                      volumes:
+                        description: Additional volumes, as in a pod spec. They cannot override Dragnet's own.
+                        items:
+                          properties:
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                    type: object
+                  replicas:
+                    default: 2
+                    description: Number of pods. They keep no state, and a second pod takes over when the first fails.
+                    format: int32
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: replicas must be between 1 and 32
+                      rule: self >= 1 && self <= 32
+                  resources:
+                    default: {}
+                    description: 'Compute resources of each pod. Default requests: 128Mi of memory and 50m CPU.'
+                    properties:
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          maxLength: 32
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
+                            rule: isQuantity(string(self))
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          maxLength: 32
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
+                            rule: isQuantity(string(self))
+                        maxProperties: 16
+                        type: object
+                    type: object
+                type: object
+              image:
+                description: 'Container image of the router and the controller. Default: the operator''s image.'
+                maxLength: 512
+                minLength: 1
+                nullable: true
+                type: string
+              isolateAboveFiles:
+                description: 'Number of files above which a tenant moves to an empty spare cell. Default: 100000000.'
+                format: int64
+                nullable: true
+                type: integer
+                x-kubernetes-validations:
+                - message: isolateAboveFiles must be at least 1
+                  rule: self >= 1
+              isolateAfter:
+                description: 'Time for which a tenant must stay above `isolateAboveFiles` before it moves. Default: 10m.'
+                maxLength: 16
+                minLength: 2
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: must be a duration such as 30s, 5m or 1h30m
+                  rule: self.matches('^([0-9]{1,6}h)?([0-9]{1,6}m)?([0-9]{1,6}s)?$')
+              paused:
+                default: false
+                description: Suspends reconciliation. Pods keep running, and moves continue.
+                type: boolean
+              router:
+                default:
+                  pods: {}
+                  replicas: 2
+                  resources: {}
+                description: The router, which sends each call to the cell of its tenant.
+                properties:
+                  pods:
+                    default: {}
+                    description: Additional settings for the pods.
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod spec.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations to add to each pod. They cannot override Dragnet's own.
+                        type: object
+                      env:
+                        description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
+                        items:
+                          properties:
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                      imagePullSecrets:
+                        description: Secrets for pulling the image.
+                        items:
+                          description: Reference to an object in the same namespace.
+                          properties:
+                            name:
+                              description: Name of the object.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 16
+                        type: array
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels to add to each pod. They cannot override Dragnet's own.
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Node selector of the pods.
+                        type: object
+                      priorityClassName:
+                        description: Priority class of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      runtimeClassName:
+                        description: Runtime class of the pods, for a sandboxed runtime such as gVisor or Kata Containers.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      serviceAccountName:
+                        description: |-
+                          Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
+                          creates.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: Tolerations, as in a pod spec.
+                        items:
+                          properties:
+                            effect:
+                              enum:
+                              - NoSchedule
+                              - PreferNoSchedule
+                              - NoExecute
+                              type: string
+                            key:
+                              type: string
+                            operator:
+                              enum:
+                              - Exists
+                              - Equal
+                              type: string
+                            tolerationSeconds:
+                              format: int64
+                              type: integer
+                            value:
+                              type: string
+                          type: object
+                        maxItems: 64
+                        type: array
+                      topologySpreadConstraints:
+                        description: |-
+                          Topology spread constraints, as in a pod spec. A missing `labelSelector` is filled in. Default: prefer different
+                          nodes and zones.
+                        items:
+                          properties:
+                            maxSkew:
+                              format: int32
+                              minimum: 1.0
+                              type: integer
+                            topologyKey:
+                              type: string
+                            whenUnsatisfiable:
+                              enum:
+                              - DoNotSchedule
+                              - ScheduleAnyway
+                              type: string
+                          required:
+                          - maxSkew
+                          - topologyKey
+                          - whenUnsatisfiable
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                      volumeMounts:
+                        description: Additional volume mounts for each container, as in a pod spec.
+                        items:
+                          properties:
+                            mountPath:
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - mountPath
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                      volumes:
+                        description: Additional volumes, as in a pod spec. They cannot override Dragnet's own.
+                        items:
+                          properties:
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                    type: object
+                  replicas:
+                    default: 2
+                    description: Number of pods. They keep no state, and a second pod takes over when the first fails.
+                    format: int32
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: replicas must be between 1 and 32
+                      rule: self >= 1 && self <= 32
+                  resources:
+                    default: {}
+                    description: 'Compute resources of each pod. Default requests: 128Mi of memory and 50m CPU.'
+                    properties:
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          maxLength: 32
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
+                            rule: isQuantity(string(self))
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          maxLength: 32
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
+                            rule: isQuantity(string(self))
+                        maxProperties: 16
+                        type: object
+                    type: object
+                type: object
+              storage:
+                description: |-
+                  Object storage for the placement of tenants and the progress of moves. It must be outside the storage of
+                  every cell.
+                properties:
+                  allowHttp:
+                    description: Allows an unencrypted `http://` endpoint.
+                    nullable: true
+                    type: boolean
+                  caSecret:
+                    description: |-
+                      Secret whose `ca.crt` key holds the endpoint's CA certificates in PEM format. Not needed for a publicly trusted
+                      CA.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  credentialsSecret:
+                    description: |-
+                      Secret with the keys `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and optionally `AWS_SESSION_TOKEN`. Default:
+                      pods authenticate with their ServiceAccount.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  endpoint:
+                    description: 'Endpoint of an S3-compatible service, such as `https://s3.example.org`. Default: AWS.'
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: endpoint must be https://host or https://host:port, without a path
+                      rule: self.matches('^https?://[^/?#]+/?$')
+                  region:
+                    description: AWS region.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  url:
+                    description: |-
+                      Location: `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container@account.blob.core.windows.net/prefix`.
+                      For GCS and Azure, pods authenticate with their ServiceAccount (workload identity).
+                    maxLength: 1024
+                    type: string
+                    x-kubernetes-validations:
+                    - message: url must be s3://bucket/prefix, gs://bucket/prefix or az://container@account.blob.core.windows.net/prefix; pods share no files, so file:// cannot work
+                      rule: self.matches('^(s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]|gs://[a-z0-9][a-z0-9._-]{1,61}[a-z0-9]|az://[a-z0-9][a-z0-9-]{1,61}[a-z0-9]@[a-z0-9]{3,24}[.]blob[.]core[.]windows[.]net)(/[^?#]*)?$')
+                required:
+                - url
+                type: object
+                x-kubernetes-validations:
+                - message: 'endpoint is unencrypted (http://); use https://, or set allowHttp: true'
+                  rule: '!has(self.endpoint) || !self.endpoint.startsWith(''http://'') || (has(self.allowHttp) && self.allowHttp)'
+                - message: endpoint, region and credentialsSecret are for s3://; for gs:// and az://, pods authenticate as the ServiceAccount in spec.pods.serviceAccountName
+                  rule: self.url.startsWith('s3://') || !(has(self.endpoint) || has(self.region) || has(self.credentialsSecret))
+                - message: 'storage.url cannot change: the site would lose the placement of its tenants'
+                  rule: self.url == oldSelf.url
+              tenants:
+                description: Namespaces whose Corpus and YaraRuleset resources may name this Site in `siteRef`. Each is one tenant.
+                items:
+                  description: A tenant of a site.
+                  properties:
+                    allowedPrefixes:
+                      description: |-
+                        URLs below which the tenant's corpora must be, such as `s3://samples/red`. Required, because the workers of a
+                        cell can read the files of all its tenants.
+                      items:
+                        maxLength: 1024
+                        minLength: 1
+                        type: string
+                      maxItems: 16
+                      minItems: 1
+                      type: array
+                    namespace:
+                      description: Name of the namespace, which is also the name of the tenant.
+                      maxLength: 63
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'namespace must be the name of a namespace: a-z, 0-9 and dashes'
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                    pin:
+                      description: |-
+                        Cell to which the tenant moves and in which it stays. Default: the site chooses, and `kubectl dragnet tenant
+                        move` can move the tenant.
+                      maxLength: 39
+                      minLength: 1
+                      nullable: true
+                      type: string
+                  required:
+                  - allowedPrefixes
+                  - namespace
+                  type: object
+                maxItems: 500
+                type: array
+                x-kubernetes-list-map-keys:
+                - namespace
+                x-kubernetes-list-type: map
+            required:
+            - cells
+            - storage
+            type: object
+            x-kubernetes-validations:
+            - message: a tenant's pin must be the name of one of spec.cells
+              rule: '!has(self.tenants) || self.tenants.all(t, !has(t.pin) || self.cells.exists(c, c.name == t.pin))'
+          status:
+            description: Observed state of a Site.
+            nullable: true
+            properties:
+              architecture:
+                description: |-
+                  CPU architecture of the operator when this resource was created. Pods are scheduled on nodes of this
+                  architecture, unless the chart or the spec selects another, or the spec sets an image.
+                nullable: true
+                type: string
+              cells:
+                description: The cells, in the order of the spec.
+                items:
+                  properties:
+                    error:
+                      description: Reason why the cell is not ready.
+                      nullable: true
+                      type: string
+                    kind:
+                      description: 'Use of the cell: `shared`, `spare` or `dedicated`. Absent until it has joined the site.'
+                      nullable: true
+                      type: string
+                    name:
+                      description: Name of the Orchestrator.
+                      type: string
+                    ready:
+                      default: false
+                      description: Whether the cell responds to the router.
+                      type: boolean
+                  required:
+                  - name
+                  type: object
+                type: array
+              conditions:
+                default: []
+                description: Current conditions, each with a machine-readable reason and a human-readable message.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      minimum: 0.0
+                      type: integer
+                    reason:
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    status:
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                      type: string
+                    type:
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              openMoves:
+                default: 0
+                description: Number of moves that have not ended.
+                format: int32
+                type: integer
+              placedTenants:
+                default: 0
+                description: Number of tenants that are placed in a cell.
+                format: int32
+                type: integer
+              readyCells:
+                description: Cells that respond and all cells, such as `2/3`.
+                nullable: true
+                type: string
+              readyControllers:
+                default: 0
+                description: Number of ready controller pods.
+                format: int32
+                type: integer
+              readyRouters:
+                default: 0
+                description: Number of ready router pods.
+                format: int32
+                type: integer
+              restarted:
+                description: Last value of the `dragnet.dev/restart` annotation for which the pods were restarted.
+                nullable: true
+                type: string
+              signer:
+                description: Signer name for users' CertificateSigningRequests.
+                nullable: true
+                type: string
+              tenants:
+                description: Up to 1000 placed tenants, those of the spec first. The last known list is kept while the router is unreachable.
+                items:
+                  properties:
+                    cell:
+                      description: Cell that serves the tenant.
+                      type: string
+                    move:
+                      description: The tenant's move, if one is open.
+                      nullable: true
+                      properties:
+                        error:
+                          description: Reason why the move is blocked.
+                          nullable: true
+                          type: string
+                        stage:
+                          description: Stage of the move, such as `Copying` or `Held`. `kubectl dragnet tenant list` also shows the progress.
+                          type: string
+                        to:
+                          description: Target cell.
+                          type: string
+                      required:
+                      - stage
+                      - to
+                      type: object
+                    name:
+                      description: Name of the tenant.
+                      type: string
+                    pinnedBySpec:
+                      description: Whether the pin comes from the spec. Such a pin is removed when the spec no longer has it.
+                      type: boolean
+                    pinnedTo:
+                      description: Cell to which the tenant is pinned.
+                      nullable: true
+                      type: string
+                  required:
+                  - cell
+                  - name
+                  type: object
+                type: array
+            type: object
+        required:
+        - spec
+        title: Site
+        type: object
+        x-kubernetes-validations:
+        - message: 'metadata.name must have at most 39 characters: pod and volume names are derived from it'
+          rule: self.metadata.name.size() <= 39
+        - message: 'metadata.name must begin with a letter and have only a-z, 0-9 and dashes: Service names are derived from it'
+          rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+    served: true
+    storage: true
+    subresources:
+      status: {}

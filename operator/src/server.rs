@@ -213,7 +213,8 @@ async fn run_controllers(
             let synced = ctx.children.wait_for_sync().await
                 && ctx.orchestrators.wait_for_sync().await
                 && ctx.datasets.wait_for_sync().await
-                && ctx.workers.wait_for_sync().await;
+                && ctx.workers.wait_for_sync().await
+                && ctx.sites.wait_for_sync().await;
             if !synced {
                 return Err(Error::InitialSync);
             }

@@ -6,6 +6,7 @@ mod hunting;
 pub(crate) mod orchestrator;
 pub mod ruleset;
 mod scan_worker;
+mod site;
 
 use std::sync::Arc;
 
@@ -22,5 +23,6 @@ pub async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationT
         orchestrator::run(Arc::clone(&ctx), stop.clone()),
         user_certs::run(Arc::clone(&ctx), stop.clone()),
         scan_worker::run(Arc::clone(&ctx), stop.clone()),
+        site::run(Arc::clone(&ctx), stop.clone()),
     );
 }

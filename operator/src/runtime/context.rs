@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crd::{BatchDataset, ScanWorker};
+use crd::{BatchDataset, ScanWorker, Site};
 use k8s_openapi::api::core::v1::ObjectReference;
 use kube::{
     Client, Resource,
@@ -31,6 +31,7 @@ pub struct Context {
     pub orchestrators: Orchestrators,
     pub datasets: ResourceCache<BatchDataset>,
     pub workers: ResourceCache<ScanWorker>,
+    pub sites: ResourceCache<Site>,
     pub applied: Arc<ApplyCache>,
     pub pki: Pki,
     pub(super) network_policies: network_policies::ExistenceCache,
@@ -50,6 +51,8 @@ impl Context {
         cache_tasks.extend(more);
         let (workers, more) = ResourceCache::new(&client, &settings.namespaces);
         cache_tasks.extend(more);
+        let (sites, more) = ResourceCache::new(&client, &settings.namespaces);
+        cache_tasks.extend(more);
         let pki = Pki::new(client.clone(), metrics.clone(), settings.ca.clone());
         let reporter = Reporter { controller: labels::MANAGER.to_owned(), instance: Some(pod.to_owned()) };
         let recorder = Recorder::new(client.clone(), reporter);
@@ -62,6 +65,7 @@ impl Context {
                 orchestrators,
                 datasets,
                 workers,
+                sites,
                 applied,
                 pki,
                 network_policies: network_policies::ExistenceCache::default(),

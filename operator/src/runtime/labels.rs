@@ -18,10 +18,13 @@ pub enum Component {
     ScanWorker,
     KvServer,
     DatasetBuild,
+    Router,
+    SiteController,
 }
 
 impl Component {
-    pub const ALL: [Self; 4] = [Self::Orchestrator, Self::ScanWorker, Self::KvServer, Self::DatasetBuild];
+    pub const ALL: [Self; 6] =
+        [Self::Orchestrator, Self::ScanWorker, Self::KvServer, Self::DatasetBuild, Self::Router, Self::SiteController];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -29,6 +32,8 @@ impl Component {
             Self::ScanWorker => "scan-worker",
             Self::KvServer => "kv-server",
             Self::DatasetBuild => "dataset-build",
+            Self::Router => "router",
+            Self::SiteController => "site-controller",
         }
     }
 
@@ -38,6 +43,7 @@ impl Component {
             Self::Orchestrator => Kind::Orchestrator,
             Self::ScanWorker => Kind::ScanWorker,
             Self::KvServer | Self::DatasetBuild => Kind::BatchDataset,
+            Self::Router | Self::SiteController => Kind::Site,
         }
     }
 

@@ -45,8 +45,23 @@ pub(crate) async fn ensure<K>(ctx: &Context, owner: &K, component: Component, is
 where
     K: Resource<DynamicType = ()> + Debug,
 {
+    ensure_with_clients(ctx, owner, component, is_new, &[]).await
+}
+
+/// Like [`ensure`], but allows `more_clients` in addition to the chart's clients.
+pub(crate) async fn ensure_with_clients<K>(
+    ctx: &Context,
+    owner: &K,
+    component: Component,
+    is_new: bool,
+    more_clients: &[NetworkPolicyPeer],
+) -> Result<(), Error>
+where
+    K: Resource<DynamicType = ()> + Debug,
+{
     let Some(peers) = &ctx.settings.network_peers else { return Ok(()) };
-    let policy = policy(peers, owner, component);
+    let peers = Peers { clients: [&peers.clients, more_clients].concat(), ..peers.clone() };
+    let policy = policy(&peers, owner, component);
     let key = (policy.namespace().unwrap_or_default(), policy.name_any());
     let cached = ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).get(&key).copied();
     let exists = match cached {
@@ -101,6 +116,8 @@ fn policy<K: Resource<DynamicType = ()>>(peers: &Peers, owner: &K, component: Co
         Component::KvServer => {
             vec![(6379, [managed_pods, clients].concat()), (9121, [&operator[..], metrics].concat())]
         }
+        Component::Router => vec![(7601, [&operator[..], clients].concat()), (7692, metrics.clone())],
+        Component::SiteController => vec![(7692, metrics.clone())],
         Component::DatasetBuild => Vec::new(),
     };
     // A rule without peers would allow all traffic.

@@ -61,8 +61,8 @@ impl<K: Resource> Resource for Watched<K> {
     }
 }
 
-/// Returns the parts of an unparsable object that cleanup needs: its name and its Orchestrator. Returns `None` if it is
-/// not being deleted or its kind needs no cleanup.
+/// Returns the parts of an unparsable object that cleanup needs: its name and its Orchestrator or Site. Returns `None`
+/// if it is not being deleted or its kind needs no cleanup.
 pub(super) fn cleanup_stub<K: Resource<DynamicType = ()> + DeserializeOwned>(
     kind: Kind,
     stored: &DynamicObject,
@@ -72,17 +72,21 @@ pub(super) fn cleanup_stub<K: Resource<DynamicType = ()> + DeserializeOwned>(
     let mut spec = match kind {
         Kind::Corpus => json!({ "url": "" }),
         Kind::YaraRuleset => json!({ "sources": [] }),
-        Kind::Orchestrator | Kind::ScanWorker | Kind::BatchDataset => return None,
+        Kind::Orchestrator | Kind::ScanWorker | Kind::BatchDataset | Kind::Site => return None,
     };
     let at = |path: &str| stored.data.pointer(path);
     if let Some(name) = at("/spec/orchestratorRef/name").and_then(Value::as_str) {
         spec["orchestratorRef"] = json!({ "name": name });
     }
+    if let Some(name) = at("/spec/siteRef/name").and_then(Value::as_str) {
+        spec["siteRef"] = json!({ "name": name, "namespace": at("/spec/siteRef/namespace").and_then(Value::as_str) });
+    }
+    let site = at("/status/site").and_then(Value::as_str);
     let orchestrator = at("/status/orchestrator").and_then(Value::as_str);
     let version = at("/status/version").and_then(Value::as_i64);
     let object = json!({
         "apiVersion": K::api_version(&()), "kind": K::kind(&()), "metadata": stored.metadata, "spec": spec,
-        "status": { "orchestrator": orchestrator, "version": version },
+        "status": { "orchestrator": orchestrator, "site": site, "version": version },
     });
     serde_json::from_value(object).ok()
 }

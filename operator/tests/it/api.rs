@@ -35,7 +35,7 @@ fn waits_for_missing_crds() {
         operator.get("/readyz").filter(|(_, body)| body.contains("custom resource definitions are missing"))
     });
     assert_eq!(status, 503);
-    assert!(reason.contains("Orchestrator, ScanWorker, BatchDataset, Corpus, YaraRuleset"), "{reason}");
+    assert!(reason.contains("Orchestrator, ScanWorker, BatchDataset, Site, Corpus, YaraRuleset"), "{reason}");
     assert_eq!(operator.get("/healthz").unwrap().0, 200, "a waiting operator is live");
     let other = Operator::start(&server, "two", &[]);
     other.eventually("the second replica waits too", || {

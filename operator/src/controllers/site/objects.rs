@@ -1,0 +1,245 @@
+//! Builds the desired Kubernetes objects of a Site.
+
+use crd::{Site, SiteComponent};
+use k8s_openapi::{
+    api::{
+        apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment},
+        core::v1::{
+            ConfigMap, ConfigMapVolumeSource, Container, PodSpec, PodTemplateSpec, Service, ServiceAccount,
+            ServicePort, ServiceSpec, Volume,
+        },
+        networking::v1::NetworkPolicyPeer,
+        policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
+    },
+    apimachinery::pkg::{
+        apis::meta::v1::{LabelSelector, LabelSelectorRequirement, ObjectMeta},
+        util::intstr::IntOrString,
+    },
+};
+use kube::ResourceExt as _;
+
+use crate::{
+    config::Settings,
+    pki::{
+        self,
+        site::{CELLS_DIR, IDENTITY_DIR},
+    },
+    runtime::{
+        affinity, apply,
+        labels::{self, Component},
+        orchestrators::GRPC_PORT,
+        pods, storage,
+        upgrade_limit::TEMPLATE,
+    },
+};
+
+/// Port for metrics and health checks.
+const HTTP_PORT: i32 = 7692;
+const FILE_DIR: &str = "/etc/dragnet/site";
+const FILE_NAME: &str = "site.yaml";
+const CERTIFICATES_DIR: &str = "/etc/dragnet/certificates";
+/// Pod annotation that lists the cells whose certificates the pod mounts.
+const CELLS: &str = "dragnet.dev/cells";
+
+/// A program that runs in a Deployment of a Site.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Program {
+    Router,
+    Controller,
+}
+
+impl Program {
+    pub(super) const ALL: [Self; 2] = [Self::Router, Self::Controller];
+
+    pub(super) fn component(self) -> Component {
+        match self {
+            Self::Router => Component::Router,
+            Self::Controller => Component::SiteController,
+        }
+    }
+
+    /// Returns the name of the program's Deployment and of its other objects.
+    pub(super) fn name(self, site: &Site) -> String {
+        format!("{}-{}", site.name_any(), self.component().as_str())
+    }
+
+    /// Returns the name of the spec field with the program's settings.
+    pub(super) fn field(self) -> &'static str {
+        match self {
+            Self::Router => "router",
+            Self::Controller => "controller",
+        }
+    }
+
+    /// Rewrites the pod settings that a hint names to their paths in a Site.
+    pub(super) fn qualify_fields(self, hint: &str) -> String {
+        let qualify =
+            |hint: &str, name| hint.replace(&format!("spec.{name}"), &format!("spec.{}.{name}", self.field()));
+        qualify(&qualify(hint, "pods"), "resources")
+    }
+
+    fn settings(self, site: &Site) -> &SiteComponent {
+        match self {
+            Self::Router => &site.spec.router,
+            Self::Controller => &site.spec.controller,
+        }
+    }
+
+    fn meta(self, site: &Site) -> ObjectMeta {
+        apply::meta(site, self.name(site), labels::labels(self.component(), &site.name_any()))
+    }
+
+    fn selector(self, site: &Site) -> LabelSelector {
+        LabelSelector { match_labels: Some(labels::selector(self.component(), &site.name_any())), ..Default::default() }
+    }
+}
+
+/// Returns the names of the cells, sorted so that reordering the spec replaces no pods.
+pub(super) fn cell_names(site: &Site) -> Vec<String> {
+    let mut names: Vec<_> = site.spec.cells.iter().map(|cell| cell.name.clone()).collect();
+    names.sort();
+    names
+}
+
+/// Returns the cells whose certificates a pod or a pod template mounts.
+pub(super) fn mounted_cells(pod: &ObjectMeta) -> Vec<String> {
+    let list = pod.annotations.as_ref().and_then(|annotations| annotations.get(CELLS));
+    list.into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect()
+}
+
+fn config_map_name(site: &Site) -> String {
+    format!("{}-site", site.name_any())
+}
+
+/// Returns the ConfigMap with the site file. Pods reread it, so a change of the tenants replaces none of them.
+pub(super) fn config_map(site: &Site, file: &str) -> ConfigMap {
+    ConfigMap {
+        metadata: ObjectMeta { name: Some(config_map_name(site)), ..Program::Router.meta(site) },
+        data: Some([(FILE_NAME.to_owned(), file.to_owned())].into()),
+        ..ConfigMap::default()
+    }
+}
+
+pub(super) fn service(site: &Site) -> Service {
+    let port = ServicePort {
+        name: Some("grpc".to_owned()),
+        port: GRPC_PORT,
+        target_port: Some(IntOrString::String("grpc".to_owned())),
+        ..ServicePort::default()
+    };
+    let selector = Program::Router.selector(site).match_labels;
+    Service {
+        metadata: Program::Router.meta(site),
+        spec: Some(ServiceSpec { ports: Some(vec![port]), selector, ..ServiceSpec::default() }),
+        ..Service::default()
+    }
+}
+
+pub(super) fn account(site: &Site, program: Program) -> ServiceAccount {
+    ServiceAccount { metadata: program.meta(site), automount_service_account_token: Some(false), ..Default::default() }
+}
+
+pub(super) fn budget(site: &Site, program: Program) -> PodDisruptionBudget {
+    let spec = PodDisruptionBudgetSpec {
+        max_unavailable: Some(IntOrString::Int(1)),
+        selector: Some(program.selector(site)),
+        unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),
+        ..PodDisruptionBudgetSpec::default()
+    };
+    PodDisruptionBudget { metadata: program.meta(site), spec: Some(spec), status: None }
+}
+
+/// Returns a NetworkPolicy peer for the pods in the tenants' namespaces, or `None` if there are no tenants.
+pub(super) fn tenant_namespaces(site: &Site) -> Option<NetworkPolicyPeer> {
+    let names: Vec<_> = site.spec.tenants.iter().map(|tenant| tenant.namespace.clone()).collect();
+    let requirement = LabelSelectorRequirement {
+        key: "kubernetes.io/metadata.name".to_owned(),
+        operator: "In".to_owned(),
+        values: Some(Some(names).filter(|names| !names.is_empty())?),
+    };
+    let selector = LabelSelector { match_expressions: Some(vec![requirement]), match_labels: None };
+    Some(NetworkPolicyPeer { namespace_selector: Some(selector), ..NetworkPolicyPeer::default() })
+}
+
+pub(super) fn deployment(settings: &Settings, site: &Site, program: Program) -> Deployment {
+    let template = template(settings, site, program);
+    let annotations = Some([(TEMPLATE.to_owned(), pods::digest(&template))].into());
+    // An old pod stops only after its replacement is ready, so a faulty update causes no outage.
+    let rolling_update =
+        RollingUpdateDeployment { max_surge: Some(IntOrString::Int(1)), max_unavailable: Some(IntOrString::Int(0)) };
+    let spec = DeploymentSpec {
+        replicas: Some(program.settings(site).replicas),
+        selector: program.selector(site),
+        strategy: Some(DeploymentStrategy {
+            type_: Some("RollingUpdate".to_owned()),
+            rolling_update: Some(rolling_update),
+        }),
+        revision_history_limit: Some(2),
+        template,
+        ..DeploymentSpec::default()
+    };
+    Deployment { metadata: ObjectMeta { annotations, ..program.meta(site) }, spec: Some(spec), status: None }
+}
+
+fn template(settings: &Settings, site: &Site, program: Program) -> PodTemplateSpec {
+    let (instance, cells) = (site.name_any(), cell_names(site));
+    let mut container = container(settings, site, program);
+    let file = ConfigMapVolumeSource { name: config_map_name(site), ..ConfigMapVolumeSource::default() };
+    let mut volumes = vec![Volume { name: "site".to_owned(), config_map: Some(file), ..Volume::default() }];
+    volumes.extend(match program {
+        Program::Router => Some(pki::site::router_volume("certificates", &instance, &cells)),
+        Program::Controller => pki::site::controller_volume("certificates", &instance, &cells),
+    });
+    volumes.extend(storage::configure(&mut container, &site.spec.storage.credentials(), "storage", ""));
+    volumes.extend(pki::secure_metrics(settings, &mut container, site));
+    let pod = PodSpec {
+        containers: vec![container],
+        service_account_name: Some(program.name(site)),
+        volumes: Some(volumes),
+        ..PodSpec::default()
+    };
+    let status = site.status.as_ref();
+    let overrides = pods::with_restart(&program.settings(site).pods, status.and_then(|it| it.restarted.as_ref()));
+    let settings = affinity::settings_for(settings, &overrides, status.and_then(|it| it.architecture.as_ref()));
+    let template = pods::template(&settings, &overrides, program.component(), &instance, pod);
+    pods::with_annotation(template, CELLS, &cells.join(","))
+}
+
+fn container(settings: &Settings, site: &Site, program: Program) -> Container {
+    let any = settings.wildcard_address();
+    let mut arguments =
+        vec![format!("--site={FILE_DIR}/{FILE_NAME}"), format!("--cell-identities={CERTIFICATES_DIR}/{CELLS_DIR}")];
+    let mut ports = vec![pods::port("http", HTTP_PORT)];
+    let command: &[&str] = match program {
+        Program::Router => {
+            let address = pki::site::router_address(&site.namespace().unwrap_or_default(), &site.name_any());
+            arguments.extend([
+                format!("--listen={any}:{GRPC_PORT}"),
+                format!("--advertise={address}"),
+                format!("--http-listen={any}:{HTTP_PORT}"),
+                "--access=strict".to_owned(),
+                format!("--identity={CERTIFICATES_DIR}/{IDENTITY_DIR}"),
+            ]);
+            ports.push(pods::port("grpc", GRPC_PORT));
+            &["/dragnet", "router"]
+        }
+        Program::Controller => {
+            arguments.push(format!("--metrics-listen={any}:{HTTP_PORT}"));
+            &["/dragnet", "site", "control"]
+        }
+    };
+    let mut container = pods::container(settings, site.spec.image.as_ref(), program.field(), command);
+    let mounts = [pods::mount("site", FILE_DIR), pods::mount("certificates", CERTIFICATES_DIR)];
+    container.volume_mounts.get_or_insert_default().extend(mounts);
+    let env = [pods::variable("DRAGNET_LOG_FORMAT", "json")].into_iter().chain(pods::tracing_env(settings));
+    let defaults = [("cpu", "50m".to_owned()), ("memory", "128Mi".to_owned())];
+    Container {
+        args: Some(arguments),
+        env: Some(env.collect()),
+        ports: Some(ports),
+        resources: Some(program.settings(site).resources.with_defaults(&defaults).requirements()),
+        liveness_probe: Some(pods::probe("/healthz", 10, 6)),
+        readiness_probe: Some(pods::probe("/readyz", 3, 2)),
+        ..container
+    }
+}

@@ -1,0 +1,52 @@
+//! Renders a Site's spec as the site file that its routers and controllers read.
+
+use std::path::Path;
+
+use ::site::SiteFile;
+use crd::{Site, SiteTenant, reason};
+use kube::ResourceExt as _;
+use serde_json::{Map, Value, json};
+
+use crate::runtime::orchestrators::{Unresolved, stable_addresses};
+
+/// Returns the file as JSON, which is also YAML. Fails if the programs would reject it.
+pub(super) fn render(site: &Site) -> Result<String, Unresolved> {
+    let (namespace, spec) = (site.namespace().unwrap_or_default(), &site.spec);
+    spec.tenants.iter().try_for_each(check_prefixes)?;
+    let cells = spec.cells.iter().map(|cell| {
+        (cell.name.clone(), json!({ "addresses": stable_addresses(&namespace, &cell.name), "spare": cell.spare }))
+    });
+    let tenants =
+        spec.tenants.iter().map(|it| (it.namespace.clone(), json!({ "allowed_prefixes": it.allowed_prefixes })));
+    let mut document = json!({
+        "storage": spec.storage.url,
+        "cells": cells.collect::<Map<String, Value>>(),
+        // Pods see a new file late. Until then, a new tenant must not be created without its prefixes.
+        "listed_tenants_only": true,
+        "tenants": tenants.collect::<Map<String, Value>>(),
+    });
+    if let Some(files) = spec.isolate_above_files {
+        document["isolate_above_files"] = files.into();
+    }
+    if let Some(after) = &spec.isolate_after {
+        document["isolate_after"] = after.to_string().into();
+    }
+    let text = format!("{document:#}\n");
+    // Running pods would ignore an invalid file, but new ones would not start.
+    SiteFile::parse(&text, Path::new("/")).map_err(|error| invalid(format!("the spec is invalid: {error}")))?;
+    Ok(text)
+}
+
+/// Rejects prefixes that are not in object storage. The site file would take them as paths in the pods.
+fn check_prefixes(tenant: &SiteTenant) -> Result<(), Unresolved> {
+    let is_bucket = |url: &str| ["s3://", "gs://", "az://"].iter().any(|scheme| url.starts_with(scheme));
+    let Some(prefix) = tenant.allowed_prefixes.iter().find(|url| !is_bucket(url)) else { return Ok(()) };
+    Err(invalid(format!(
+        "spec.tenants: the allowedPrefixes of {} must begin with s3://, gs:// or az://, unlike {prefix:?}",
+        tenant.namespace
+    )))
+}
+
+fn invalid(message: String) -> Unresolved {
+    Unresolved { reason: reason::INVALID_SPEC, message }
+}

@@ -1,0 +1,202 @@
+//! Computes a Site's status from its Deployments and from the placement that its router reports.
+
+use crd::{
+    ConditionType::{CellsHealthy, Degraded, Paused, Progressing, Ready},
+    Kind, MoveStatus, Site, SiteCellStatus, SiteStatus, SiteTenantStatus, reason,
+};
+use jiff::Timestamp;
+use k8s_openapi::api::apps::v1::Deployment;
+use kube::ResourceExt as _;
+use protocol::v1::{self, MoveStage};
+
+use super::pins::Pins;
+use crate::runtime::{
+    Error,
+    conditions::{self, ConditionUpdate},
+    orchestrators::Unresolved,
+    pods::problem_reason,
+    upgrade_limit::is_same_template,
+};
+
+/// Maximum number of tenants in a status. It exceeds the maximum of the spec, whose tenants come first.
+const MAX_TENANTS: usize = 1000;
+
+/// The state of the router's or the controller's pods.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Workload {
+    pub(super) ready: i32,
+    /// Whether exactly the desired pods exist and are ready.
+    pub(super) is_settled: bool,
+    /// Reason why a pod does not start, with a remedy.
+    pub(super) problem: Option<String>,
+}
+
+impl Workload {
+    pub(super) fn new(existing: Option<&Deployment>, desired: &Deployment) -> Self {
+        let Some((existing, status)) = existing.and_then(|it| Some((it, it.status.as_ref()?))) else {
+            return Self::default();
+        };
+        let replicas = desired.spec.as_ref().and_then(|spec| spec.replicas);
+        let is_settled = is_same_template(existing.annotations(), desired.annotations())
+            && status.observed_generation >= existing.metadata.generation
+            && [status.replicas, status.updated_replicas, status.ready_replicas] == [replicas; 3];
+        Self { ready: status.ready_replicas.unwrap_or(0), is_settled, problem: None }
+    }
+}
+
+/// The results of one reconcile.
+pub(super) struct Observed<'a> {
+    /// Reason why the spec was not applied.
+    pub(super) invalid: Option<Unresolved>,
+    pub(super) unsuitable_cell: Option<Unresolved>,
+    pub(super) failed: Option<&'a Error>,
+    pub(super) router: Workload,
+    pub(super) controller: Workload,
+    /// The router's response, or the reason why there is none.
+    pub(super) placement: Result<v1::ListTenantsResponse, String>,
+    pub(super) pins: Pins,
+}
+
+pub(super) fn status(site: &Site, observed: &Observed<'_>, now: Timestamp) -> SiteStatus {
+    let mut status = site.status.clone().unwrap_or_default();
+    status.cells = site.spec.cells.iter().map(|cell| cell_status(&cell.name, &status.cells, observed)).collect();
+    status.ready_cells = Some(format!("{}/{}", status.cells.iter().filter(|it| it.ready).count(), status.cells.len()));
+    (status.ready_routers, status.ready_controllers) = (observed.router.ready, observed.controller.ready);
+    if let Ok(placement) = &observed.placement {
+        let mut tenants: Vec<_> = placement.tenants.iter().map(|it| tenant_status(it, &observed.pins)).collect();
+        let count = |number: usize| i32::try_from(number).unwrap_or(i32::MAX);
+        status.placed_tenants = count(tenants.len());
+        status.open_moves = count(tenants.iter().filter(|tenant| tenant.open_move.is_some()).count());
+        tenants.sort_by_key(|tenant| site.spec.tenant(&tenant.name).is_none());
+        tenants.truncate(MAX_TENANTS);
+        status.tenants = tenants;
+    }
+    let updates = [
+        ready(observed, &status),
+        progressing(site, observed, &status),
+        degraded(site, observed, &status),
+        paused(site),
+        cells_healthy(observed, &status),
+    ];
+    status.observed_generation = site.metadata.generation;
+    status.conditions = conditions::merge(Kind::Site, &status.conditions, &updates, site.metadata.generation, now);
+    status
+}
+
+fn cell_status(name: &str, before: &[SiteCellStatus], observed: &Observed<'_>) -> SiteCellStatus {
+    let known_kind = before.iter().find(|cell| cell.name == name).and_then(|cell| cell.kind.clone());
+    let reported = observed.placement.as_ref().map(|it| it.cells.iter().find(|cell| cell.name == name));
+    let (kind, error) = match reported {
+        Ok(Some(cell)) if cell.error.is_empty() => (Some(cell.kind.clone()), None),
+        Ok(Some(cell)) => (known_kind, Some(cell.error.clone())),
+        Ok(None) => (known_kind, Some("the router does not know this cell yet".to_owned())),
+        Err(_) => (known_kind, Some("the router does not respond".to_owned())),
+    };
+    SiteCellStatus { name: name.to_owned(), kind, ready: error.is_none(), error }
+}
+
+fn tenant_status(placed: &v1::PlacedTenant, pins: &Pins) -> SiteTenantStatus {
+    let non_empty = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    let open = placed.r#move.as_ref().filter(|it| !matches!(it.stage(), MoveStage::Completed | MoveStage::Aborted));
+    SiteTenantStatus {
+        name: placed.tenant.clone(),
+        cell: placed.cell.clone(),
+        pinned_to: non_empty(&placed.pinned_to),
+        pinned_by_spec: !placed.pinned_to.is_empty() && pins.by_spec.contains(&placed.tenant),
+        open_move: open.map(|open| MoveStatus {
+            to: open.to.clone(),
+            stage: format!("{:?}", open.stage()),
+            error: non_empty(&open.error).filter(|_| open.stage() != MoveStage::Aborting),
+        }),
+    }
+}
+
+/// A site is ready once any cell serves, because an outage of one cell does not affect the tenants of the others.
+fn ready(observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
+    let serving = status.cells.iter().filter(|cell| cell.ready).count();
+    match (&observed.placement, &observed.invalid) {
+        (Err(_), Some(invalid)) => ConditionUpdate::no(Ready, invalid.reason, invalid.message.clone()),
+        (Err(_), None) if observed.router.ready == 0 => ConditionUpdate::no(
+            Ready,
+            reason::WAITING_FOR_PODS,
+            "no router is ready; a router needs spec.storage, and in a new site also a controller that has reached \
+             every cell; the pods' logs have details",
+        ),
+        (Err(error), None) => ConditionUpdate::no(Ready, reason::ROUTER_UNREACHABLE, error.clone()),
+        (Ok(_), _) if serving == 0 => ConditionUpdate::no(Ready, reason::CELL_UNREACHABLE, "no cell responds"),
+        (Ok(_), _) => {
+            let message = format!("{serving} of {} cells respond", status.cells.len());
+            ConditionUpdate::yes(Ready, reason::AS_EXPECTED, message)
+        }
+    }
+}
+
+fn progressing(site: &Site, observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
+    let is_applied = !site.spec.paused && observed.invalid.is_none();
+    let workloads = [("router", &observed.router), ("controller", &observed.controller)];
+    if let Some((name, workload)) = workloads.into_iter().find(|(_, it)| is_applied && !it.is_settled) {
+        let reason = if workload.ready == 0 { reason::WAITING_FOR_PODS } else { reason::ROLLING };
+        ConditionUpdate::yes(Progressing, reason, format!("waiting for the {name} pods"))
+    } else if let Some((tenant, open)) = open_moves(status).next() {
+        let message = format!("tenant {} is moving from cell {} to cell {}", tenant.name, tenant.cell, open.to);
+        ConditionUpdate::yes(Progressing, reason::MOVING, message)
+    } else if let Some(cell) = status.cells.iter().find(|cell| is_applied && cell.kind.is_none()) {
+        ConditionUpdate::yes(Progressing, reason::CELL_UNREACHABLE, format!("waiting for cell {} to join", cell.name))
+    } else {
+        ConditionUpdate::no(Progressing, reason::AS_EXPECTED, "")
+    }
+}
+
+fn degraded(site: &Site, observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
+    let yes = |reason, message: &str| ConditionUpdate::yes(Degraded, reason, message);
+    // A cell that has not joined yet is still starting.
+    let lost_cell = status.cells.iter().find(|cell| !cell.ready && cell.kind.is_some());
+    let blocked = open_moves(status).find_map(|(tenant, open)| Some((&tenant.name, open.error.as_ref()?)));
+    if let Some(error) = observed.failed.filter(|error| !error.is_conflict()) {
+        let reason = if matches!(error, Error::NameTaken { .. }) { reason::NAME_TAKEN } else { reason::API_REFUSED };
+        yes(reason, &error.message())
+    } else if let Some(problem) = observed.invalid.as_ref().or(observed.unsuitable_cell.as_ref()) {
+        yes(problem.reason, &problem.message)
+    } else if let Some(problem) = observed.router.problem.as_ref().or(observed.controller.problem.as_ref()) {
+        yes(problem_reason(problem), problem)
+    } else if let Some(cell) = lost_cell {
+        match &observed.placement {
+            Ok(_) => yes(reason::CELL_UNREACHABLE, &unreachable_message(cell)),
+            Err(error) => {
+                yes(reason::ROUTER_UNREACHABLE, &format!("{error}; see the pods of {}-router", site.name_any()))
+            }
+        }
+    } else if let Some((tenant, error)) = blocked {
+        yes(reason::MOVE_BLOCKED, &format!("the move of tenant {tenant} is blocked: {error}"))
+    } else if let Some(error) = &observed.pins.error {
+        yes(reason::MOVE_BLOCKED, &format!("spec.tenants: {error}"))
+    } else {
+        ConditionUpdate::no(Degraded, reason::AS_EXPECTED, "")
+    }
+}
+
+fn paused(site: &Site) -> ConditionUpdate {
+    if site.spec.paused {
+        ConditionUpdate::yes(Paused, reason::PAUSED_BY_SPEC, "spec.paused is true; reconciliation is suspended")
+    } else {
+        ConditionUpdate::no(Paused, reason::AS_EXPECTED, "")
+    }
+}
+
+fn cells_healthy(observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
+    match (&observed.placement, status.cells.iter().find(|cell| !cell.ready)) {
+        (Err(error), _) => {
+            ConditionUpdate { condition: CellsHealthy, status: None, reason: reason::UNKNOWN, message: error.clone() }
+        }
+        (Ok(_), Some(cell)) => ConditionUpdate::no(CellsHealthy, reason::CELL_UNREACHABLE, unreachable_message(cell)),
+        (Ok(_), None) => ConditionUpdate::yes(CellsHealthy, reason::AS_EXPECTED, ""),
+    }
+}
+
+fn unreachable_message(SiteCellStatus { name, error, .. }: &SiteCellStatus) -> String {
+    format!("cell {name}: {}; see `kubectl describe orchestrator {name}`", error.as_deref().unwrap_or_default())
+}
+
+fn open_moves(status: &SiteStatus) -> impl Iterator<Item = (&SiteTenantStatus, &MoveStatus)> {
+    status.tenants.iter().filter_map(|tenant| Some((tenant, tenant.open_move.as_ref()?)))
+}

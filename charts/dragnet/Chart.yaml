@@ -35,6 +35,11 @@ annotations:
       name: batchdatasets.dragnet.dev
       displayName: Batch dataset
       description: Versioned key-value data, built in batches and served over the Redis protocol
+    - kind: Site
+      version: v1alpha1
+      name: sites.dragnet.dev
+      displayName: Site
+      description: Several Orchestrators behind one router, shared by the tenants of other namespaces
     - kind: Corpus
       version: v1alpha1
       name: corpora.dragnet.dev

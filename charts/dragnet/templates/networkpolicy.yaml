@@ -63,7 +63,7 @@ spec:
         - ipBlock: {cidr: {{ . | quote }}}
         {{- end }}
       {{- end }}
-    # Orchestrators and the admin API of dataset servers, in any namespace.
+    # Orchestrators, routers and the admin API of dataset servers, in any namespace.
     - ports:
         - port: 7601
           protocol: TCP

@@ -47,6 +47,23 @@ rules:
   {{- with include "dragnet.certificateOf" (list . "dragnet-admin") }}
   {{- nindent 2 . }}
   {{- end }}
+---
+# Bound in a Site's namespace, lets its tenants' users reach the router with `kubectl dragnet`. It gives no Dragnet role.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $name }}-site-connect
+  {{- include "dragnet.metadata" (list . dict dict) | nindent 2 }}
+rules:
+  - apiGroups: [""]
+    resources: [services]
+    verbs: [get]
+  - apiGroups: [""]
+    resources: [pods]
+    verbs: [get, list]
+  - apiGroups: [""]
+    resources: [pods/portforward]
+    verbs: [get, create]
 {{- end }}
 {{- if include "dragnet.hasLoginRole" . }}
 ---

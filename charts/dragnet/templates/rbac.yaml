@@ -149,10 +149,10 @@ subjects:
   resources: {{ include "dragnet.allResources" . }}
   verbs: [get, list, watch, patch]
 - apiGroups: [dragnet.dev]
-  resources: [orchestrators/status, scanworkers/status, batchdatasets/status, corpora/status, yararulesets/status]
+  resources: [orchestrators/status, scanworkers/status, batchdatasets/status, sites/status, corpora/status, yararulesets/status]
   verbs: [get, patch]
 - apiGroups: [dragnet.dev]
-  resources: [orchestrators/finalizers, scanworkers/finalizers, batchdatasets/finalizers, corpora/finalizers, yararulesets/finalizers]
+  resources: [orchestrators/finalizers, scanworkers/finalizers, batchdatasets/finalizers, sites/finalizers, corpora/finalizers, yararulesets/finalizers]
   verbs: [update]
 # The objects that the operator creates for them.
 - apiGroups: [apps]

@@ -364,6 +364,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   - corpora
   - yararulesets
   verbs:
@@ -417,6 +418,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   verbs:
   - create
   - update
@@ -450,6 +452,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   - corpora
   - yararulesets
   verbs:
@@ -463,6 +466,7 @@ rules:
   - orchestrators/status
   - scanworkers/status
   - batchdatasets/status
+  - sites/status
   - corpora/status
   - yararulesets/status
   verbs:
@@ -474,6 +478,7 @@ rules:
   - orchestrators/finalizers
   - scanworkers/finalizers
   - batchdatasets/finalizers
+  - sites/finalizers
   - corpora/finalizers
   - yararulesets/finalizers
   verbs:
@@ -643,6 +648,40 @@ rules:
   resources:
   - subjectaccessreviews
   verbs:
+  - create
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+  name: dragnet-operator-site-connect
+rules:
+- apiGroups:
+  - ''
+  resources:
+  - services
+  verbs:
+  - get
+- apiGroups:
+  - ''
+  resources:
+  - pods
+  verbs:
+  - get
+  - list
+- apiGroups:
+  - ''
+  resources:
+  - pods/portforward
+  verbs:
+  - get
   - create
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -668,6 +668,87 @@ metadata:
     app.kubernetes.io/version: 0.1.0
     helm.sh/chart: dragnet-0.1.0
     team: security
+  name: dragnet-router
+  namespace: hunting
+spec:
+  egress:
+  - ports:
+    - port: 53
+      protocol: UDP
+    - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
+      protocol: TCP
+  - ports:
+    - port: 9000
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 10.1.0.0/16
+  - ports:
+    - port: 80
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 169.254.170.23/32
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+  - ports:
+    - port: 4317
+      protocol: TCP
+  - ports:
+    - port: 7601
+      protocol: TCP
+    to:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: orchestrator
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
+  ingress:
+  - from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: dragnet-system
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/instance: dragnet
+          app.kubernetes.io/name: dragnet
+    - podSelector: {}
+    ports:
+    - port: 7601
+      protocol: TCP
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - port: 7692
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: router
+      app.kubernetes.io/managed-by: dragnet-operator
+      app.kubernetes.io/part-of: dragnet
+  policyTypes:
+  - Ingress
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  annotations:
+    owner: security@example.com
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+    team: security
   name: dragnet-scan-worker
   namespace: hunting
 spec:
@@ -731,6 +812,74 @@ spec:
   - Ingress
   - Egress
 ---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  annotations:
+    owner: security@example.com
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+    team: security
+  name: dragnet-site-controller
+  namespace: hunting
+spec:
+  egress:
+  - ports:
+    - port: 53
+      protocol: UDP
+    - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
+      protocol: TCP
+  - ports:
+    - port: 9000
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 10.1.0.0/16
+  - ports:
+    - port: 80
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 169.254.170.23/32
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+  - ports:
+    - port: 4317
+      protocol: TCP
+  - ports:
+    - port: 7601
+      protocol: TCP
+    to:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: orchestrator
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
+  ingress:
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - port: 7692
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: site-controller
+      app.kubernetes.io/managed-by: dragnet-operator
+      app.kubernetes.io/part-of: dragnet
+  policyTypes:
+  - Ingress
+  - Egress
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -780,6 +929,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   - corpora
   - yararulesets
   verbs:
@@ -839,6 +989,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   verbs:
   - create
   - update
@@ -875,6 +1026,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   - corpora
   - yararulesets
   verbs:
@@ -888,6 +1040,7 @@ rules:
   - orchestrators/status
   - scanworkers/status
   - batchdatasets/status
+  - sites/status
   - corpora/status
   - yararulesets/status
   verbs:
@@ -899,6 +1052,7 @@ rules:
   - orchestrators/finalizers
   - scanworkers/finalizers
   - batchdatasets/finalizers
+  - sites/finalizers
   - corpora/finalizers
   - yararulesets/finalizers
   verbs:
@@ -1074,6 +1228,43 @@ rules:
   resources:
   - subjectaccessreviews
   verbs:
+  - create
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  annotations:
+    owner: security@example.com
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+    team: security
+  name: dragnet-operator-site-connect
+rules:
+- apiGroups:
+  - ''
+  resources:
+  - services
+  verbs:
+  - get
+- apiGroups:
+  - ''
+  resources:
+  - pods
+  verbs:
+  - get
+  - list
+- apiGroups:
+  - ''
+  resources:
+  - pods/portforward
+  verbs:
+  - get
   - create
 ---
 apiVersion: rbac.authorization.k8s.io/v1

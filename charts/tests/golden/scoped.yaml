@@ -810,6 +810,150 @@ metadata:
     app.kubernetes.io/part-of: dragnet
     app.kubernetes.io/version: 0.1.0
     helm.sh/chart: dragnet-0.1.0
+  name: dragnet-router
+  namespace: blue
+spec:
+  egress:
+  - ports:
+    - port: 53
+      protocol: UDP
+    - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
+      protocol: TCP
+  - ports:
+    - port: 443
+      protocol: TCP
+  - ports:
+    - port: 80
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 169.254.170.23/32
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+  - ports:
+    - port: 7601
+      protocol: TCP
+    to:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: orchestrator
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
+  ingress:
+  - from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: dragnet-system
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/instance: dragnet
+          app.kubernetes.io/name: dragnet
+    - podSelector: {}
+    ports:
+    - port: 7601
+      protocol: TCP
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - port: 7692
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: router
+      app.kubernetes.io/managed-by: dragnet-operator
+      app.kubernetes.io/part-of: dragnet
+  policyTypes:
+  - Ingress
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+  name: dragnet-router
+  namespace: red
+spec:
+  egress:
+  - ports:
+    - port: 53
+      protocol: UDP
+    - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
+      protocol: TCP
+  - ports:
+    - port: 443
+      protocol: TCP
+  - ports:
+    - port: 80
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 169.254.170.23/32
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+  - ports:
+    - port: 7601
+      protocol: TCP
+    to:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: orchestrator
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
+  ingress:
+  - from:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: dragnet-system
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/instance: dragnet
+          app.kubernetes.io/name: dragnet
+    - podSelector: {}
+    ports:
+    - port: 7601
+      protocol: TCP
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - port: 7692
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: router
+      app.kubernetes.io/managed-by: dragnet-operator
+      app.kubernetes.io/part-of: dragnet
+  policyTypes:
+  - Ingress
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
   name: dragnet-scan-worker
   namespace: blue
 spec:
@@ -935,6 +1079,124 @@ spec:
   - Ingress
   - Egress
 ---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+  name: dragnet-site-controller
+  namespace: blue
+spec:
+  egress:
+  - ports:
+    - port: 53
+      protocol: UDP
+    - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
+      protocol: TCP
+  - ports:
+    - port: 443
+      protocol: TCP
+  - ports:
+    - port: 80
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 169.254.170.23/32
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+  - ports:
+    - port: 7601
+      protocol: TCP
+    to:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: orchestrator
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
+  ingress:
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - port: 7692
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: site-controller
+      app.kubernetes.io/managed-by: dragnet-operator
+      app.kubernetes.io/part-of: dragnet
+  policyTypes:
+  - Ingress
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+  name: dragnet-site-controller
+  namespace: red
+spec:
+  egress:
+  - ports:
+    - port: 53
+      protocol: UDP
+    - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
+      protocol: TCP
+  - ports:
+    - port: 443
+      protocol: TCP
+  - ports:
+    - port: 80
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 169.254.170.23/32
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+  - ports:
+    - port: 7601
+      protocol: TCP
+    to:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: orchestrator
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
+  ingress:
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - port: 7692
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: site-controller
+      app.kubernetes.io/managed-by: dragnet-operator
+      app.kubernetes.io/part-of: dragnet
+  policyTypes:
+  - Ingress
+  - Egress
+---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -957,6 +1219,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   - corpora
   - yararulesets
   verbs:
@@ -1027,6 +1290,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   verbs:
   - create
   - update
@@ -1050,6 +1314,40 @@ rules:
   - get
 ---
 apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+  name: dragnet-operator-site-connect
+rules:
+- apiGroups:
+  - ''
+  resources:
+  - services
+  verbs:
+  - get
+- apiGroups:
+  - ''
+  resources:
+  - pods
+  verbs:
+  - get
+  - list
+- apiGroups:
+  - ''
+  resources:
+  - pods/portforward
+  verbs:
+  - get
+  - create
+---
+apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
   labels:
@@ -1069,6 +1367,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   - corpora
   - yararulesets
   verbs:
@@ -1082,6 +1381,7 @@ rules:
   - orchestrators/status
   - scanworkers/status
   - batchdatasets/status
+  - sites/status
   - corpora/status
   - yararulesets/status
   verbs:
@@ -1093,6 +1393,7 @@ rules:
   - orchestrators/finalizers
   - scanworkers/finalizers
   - batchdatasets/finalizers
+  - sites/finalizers
   - corpora/finalizers
   - yararulesets/finalizers
   verbs:
@@ -1223,6 +1524,7 @@ rules:
   - orchestrators
   - scanworkers
   - batchdatasets
+  - sites
   - corpora
   - yararulesets
   verbs:
@@ -1236,6 +1538,7 @@ rules:
   - orchestrators/status
   - scanworkers/status
   - batchdatasets/status
+  - sites/status
   - corpora/status
   - yararulesets/status
   verbs:
@@ -1247,6 +1550,7 @@ rules:
   - orchestrators/finalizers
   - scanworkers/finalizers
   - batchdatasets/finalizers
+  - sites/finalizers
   - corpora/finalizers
   - yararulesets/finalizers
   verbs:

@@ -129,10 +129,10 @@ fn edit_role_covers_hunts_and_admin_role_covers_infrastructure() {
         let role = objects.iter().find(|object| object.kind() == "ClusterRole" && object.name() == name).unwrap();
         rules(role).flat_map(|rule| texts(&rule["resources"])).map(str::to_owned).collect()
     };
-    assert_eq!(resources("dragnet-operator-view").len(), 5);
+    assert_eq!(resources("dragnet-operator-view").len(), 6);
     assert_eq!(resources("dragnet-operator-edit"), ["corpora", "yararulesets"]);
     assert_eq!(
         resources("dragnet-operator-admin"),
-        ["orchestrators", "scanworkers", "batchdatasets", "scanworkers/scale"]
+        ["orchestrators", "scanworkers", "batchdatasets", "sites", "scanworkers/scale"]
     );
 }

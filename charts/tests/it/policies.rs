@@ -87,6 +87,10 @@ fn each_component_reaches_what_it_needs_and_no_more() {
         (sorted(vec![grpc, orchestrator_http]), sorted([&outside[..], &[grpc]].concat()))
     );
     assert_eq!(reach("dragnet-scan-worker"), (vec![worker_http], sorted([&outside[..], &[redis, grpc]].concat())));
+    let (site_http, to_cells) =
+        (constant("operator/src/controllers/site/objects.rs", "HTTP_PORT"), sorted([&outside[..], &[grpc]].concat()));
+    assert_eq!(reach("dragnet-router"), (sorted(vec![grpc, site_http]), to_cells.clone()));
+    assert_eq!(reach("dragnet-site-controller"), (vec![site_http], to_cells));
     assert_eq!(reach("dragnet-kv-server"), (sorted(vec![redis, admin]), sorted(outside.clone())));
     assert_eq!(reach("dragnet-dataset-build"), (vec![], sorted(outside)));
 }
@@ -140,9 +144,9 @@ fn metadata_server_is_reachable_only_on_gke() {
         ["169.254.169.252/32", "169.254.169.254/32"].map(|address| rendered.matches(address).count())
     };
     assert_eq!(reached("1.36.0", "gke=auto"), [0, 0]);
-    assert_eq!(reached("1.36.0-gke.1200", "gke=auto"), [4, 4], "for members, workers, servers and builds");
-    assert_eq!(reached("1.36.0-gke.1200", "gke=null"), [4, 4], "as with --reuse-values from an earlier release");
-    assert_eq!(reached("1.36.0", "gke=true"), [4, 4], "Argo CD strips the suffix");
+    assert_eq!(reached("1.36.0-gke.1200", "gke=auto"), [6, 6], "for each kind of managed pod");
+    assert_eq!(reached("1.36.0-gke.1200", "gke=null"), [6, 6], "as with --reuse-values from an earlier release");
+    assert_eq!(reached("1.36.0", "gke=true"), [6, 6], "Argo CD strips the suffix");
     assert_eq!(reached("1.36.0-gke.1200", "gke=false"), [0, 0]);
 }
 

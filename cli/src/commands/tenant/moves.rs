@@ -41,7 +41,7 @@ pub struct Args {
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     rate: Option<u64>,
 
-    /// Maximum number of existing objects to copy per second; 0 for no limit [default: 0, or the open move's]
+    /// Maximum number of existing objects to copy per second; 0 derives it from --rate [default: 0, or the open move's]
     #[arg(long, value_name = "N")]
     max_objects_per_second: Option<u64>,
 

@@ -86,7 +86,7 @@ impl Driver<'_> {
             }
         };
         let Transfer { dual_write, backfill, .. } = &mut *transfer;
-        let limits = || self.request().filter(|_| is_throttled).map_or(Limits::NONE, |open| open.limits);
+        let limits = || self.request().filter(|_| is_throttled).map_or(Limits::NONE, |open| open.limits.effective());
         let backfill = backfill.run(link, limits, |progress| self.tracker.record_backfill(progress));
         race(Box::pin(backfill), Box::pin(self.forward_changes(link, dual_write))).await?;
         Ok(transfer)

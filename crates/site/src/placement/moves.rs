@@ -7,6 +7,11 @@ use types::{Name, Tenant};
 use super::{FIRST_EPOCH, PlacedTenant, Placement};
 use crate::SiteFile;
 
+/// The part of a limit on bytes that allows one object. Storing an empty object costs about as much as this many bytes.
+const BYTES_PER_OBJECT: u64 = 64 << 10;
+/// The lowest limit on objects that a limit on bytes implies.
+const MIN_OBJECTS_PER_SECOND: u64 = 100;
+
 /// One attempt to move a tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Move {
@@ -24,7 +29,7 @@ pub struct Move {
     pub abort: Option<String>,
 }
 
-/// The maximum rates of a backfill. 0 means no limit.
+/// The maximum rates of a backfill. 0 means that none was set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     pub bytes_per_second: u64,
@@ -33,6 +38,16 @@ pub struct Limits {
 
 impl Limits {
     pub(crate) const NONE: Self = Self { bytes_per_second: 0, objects_per_second: 0 };
+
+    /// Returns the limits to apply. Unless objects have their own limit, the limit on bytes implies one, because it
+    /// would otherwise let thousands of small objects through per second.
+    pub(crate) fn effective(self) -> Self {
+        if self.bytes_per_second == 0 || self.objects_per_second > 0 {
+            return self;
+        }
+        let objects_per_second = (self.bytes_per_second / BYTES_PER_OBJECT).max(MIN_OBJECTS_PER_SECOND);
+        Self { objects_per_second, ..self }
+    }
 }
 
 impl Default for Limits {

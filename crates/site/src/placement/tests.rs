@@ -46,6 +46,15 @@ fn site_can_refuse_new_tenants_that_its_file_does_not_list() {
 }
 
 #[test]
+fn limit_on_bytes_implies_one_on_objects() {
+    let objects = |bytes_per_second, objects_per_second| {
+        Limits { bytes_per_second, objects_per_second }.effective().objects_per_second
+    };
+    assert_eq!([objects(16 << 20, 0), objects(1, 0), objects(0, 0)], [256, 100, 0]);
+    assert_eq!([objects(16 << 20, 5_000), objects(0, 7)], [5_000, 7]);
+}
+
+#[test]
 fn each_attempt_has_a_new_epoch_and_only_its_own_outcome_closes_it() {
     let mut placement = placement(&[("red", "a", 1)]);
     let first = open(&mut placement, "red", &order("b")).unwrap().unwrap();

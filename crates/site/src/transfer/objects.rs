@@ -11,6 +11,7 @@ use protocol::v1;
 use scheduling::{ScanAttempt, TenantObject};
 use store::keys;
 use tonic::Status;
+use types::Digest;
 
 use super::{Link, throttle::Throttle};
 use crate::{Cell, Limits, cell::failed_to, clock::race};
@@ -121,7 +122,10 @@ pub(super) async fn copy(
     limits: impl Fn() -> Limits,
     mut copied: impl FnMut(Amount),
 ) -> Result<(), Status> {
-    let mut waiting: VecDeque<_> = remaining.iter().cloned().collect();
+    // The order of the keys would put all small objects together, and leave one of the two limits unused at any time.
+    let mut waiting: Vec<_> = remaining.iter().cloned().collect();
+    waiting.sort_by_cached_key(|object| Digest::of(object.key.as_bytes()));
+    let mut waiting = VecDeque::from(waiting);
     let mut throttle = Throttle::new(link.clock.elapsed());
     let (mut running, mut running_bytes) = (FuturesUnordered::new(), 0);
     while !remaining.is_empty() {
@@ -129,7 +133,7 @@ pub(super) async fn copy(
         let has_room = running.len() < MAX_RUNNING_BATCHES && running_bytes < BATCH.bytes * MAX_RUNNING_BATCHES as u64;
         let delay = if has_room && !waiting.is_empty() { throttle.delay(link.clock.elapsed(), limits) } else { TICK };
         if delay.is_zero() {
-            let batch = take_batch(&mut waiting, Throttle::step(limits, BATCH));
+            let batch = take_batch(&mut waiting, throttle.step(limits, BATCH));
             let size = amount(&batch);
             throttle.charge(size);
             running_bytes += size.bytes;

@@ -5,8 +5,10 @@ use std::time::Duration;
 use super::objects::Amount;
 use crate::Limits;
 
-/// Batches per second at the limit. Unused time counts for one batch at most, so there are no bursts.
-const STEPS_PER_SECOND: u64 = 10;
+/// Batches per second at the limit. A cell handles a batch's objects at once, so a large one delays its other work.
+const STEPS_PER_SECOND: u64 = 100;
+/// Unused time counts for this many batches at most, so there are no long bursts.
+const MAX_SAVED_STEPS: i128 = 10;
 const MICROS_PER_SECOND: i128 = 1_000_000;
 
 #[derive(Debug)]
@@ -25,12 +27,12 @@ impl Throttle {
         Self { updated_at: now, bytes: Bucket::default(), objects: Bucket::default() }
     }
 
-    /// Returns the size of a batch that keeps the rate even, up to `max`.
-    pub(super) fn step(limits: Limits, max: Amount) -> Amount {
-        let step = |limit: u64, max: u64| if limit == 0 { max } else { max.min(limit / STEPS_PER_SECOND) };
+    /// Returns the size of a batch that keeps the rate even, up to `max`. Batches grow when they start late, so that
+    /// storage with a high latency still reaches the limit.
+    pub(super) fn step(&self, limits: Limits, max: Amount) -> Amount {
         Amount {
-            objects: step(limits.objects_per_second, max.objects),
-            bytes: step(limits.bytes_per_second, max.bytes),
+            objects: self.objects.step(limits.objects_per_second, max.objects),
+            bytes: self.bytes.step(limits.bytes_per_second, max.bytes),
         }
     }
 
@@ -47,6 +49,11 @@ impl Throttle {
 }
 
 impl Bucket {
+    fn step(&self, per_second: u64, max: u64) -> u64 {
+        let saved = u64::try_from(-self.0 / MICROS_PER_SECOND).unwrap_or(0);
+        if per_second == 0 { max } else { max.min(saved.max(per_second / STEPS_PER_SECOND)) }
+    }
+
     /// Accounts for the elapsed time, and returns how long to wait to stay within the rate limit.
     fn refill(&mut self, passed: Duration, per_second: u64) -> Duration {
         let rate = i128::from(per_second);
@@ -55,7 +62,8 @@ impl Bucket {
             return Duration::ZERO;
         }
         let earned = i128::try_from(passed.as_micros()).unwrap_or(i128::MAX).saturating_mul(rate);
-        self.0 = self.0.saturating_sub(earned).max(-rate * MICROS_PER_SECOND / i128::from(STEPS_PER_SECOND));
+        let max_saved = rate * MICROS_PER_SECOND * MAX_SAVED_STEPS / i128::from(STEPS_PER_SECOND);
+        self.0 = self.0.saturating_sub(earned).max(-max_saved);
         Duration::from_micros(u64::try_from((self.0.max(0) + rate - 1) / rate).unwrap_or(u64::MAX))
     }
 }
@@ -86,6 +94,18 @@ mod tests {
         assert_eq!(seconds(100, 4), 1000);
         assert_eq!(seconds(0, 0), 0);
         assert_eq!(seconds(u64::MAX, u64::MAX), 0);
+    }
+
+    #[test]
+    fn batches_are_small_unless_they_start_late() {
+        let limits = Limits { bytes_per_second: 100_000, objects_per_second: 0 };
+        let step_after = |ms| {
+            let mut throttle = Throttle::new(Duration::ZERO);
+            throttle.delay(Duration::from_millis(ms), limits);
+            throttle.step(limits, Amount { objects: 64, bytes: 1 << 20 })
+        };
+        assert_eq!(step_after(0), Amount { objects: 64, bytes: 1_000 });
+        assert_eq!([50, 60_000].map(|ms| step_after(ms).bytes), [5_000, 10_000]);
     }
 
     #[test]

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     /// The directories of Kubernetes manifests and of the Spark module, which are not embedded.
-    const NOT_EMBEDDED: [&str; 2] = ["quickstart", "spark"];
+    const NOT_EMBEDDED: [&str; 3] = ["quickstart", "site", "spark"];
 
     fn list(root: &Path, dir: &Path, into: &mut BTreeMap<PathBuf, Vec<u8>>) {
         for entry in fs::read_dir(dir).unwrap() {

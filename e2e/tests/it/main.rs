@@ -9,6 +9,7 @@
 //! installations for the next run.
 
 mod context;
+mod page;
 mod runner;
 mod scenarios;
 mod setup;

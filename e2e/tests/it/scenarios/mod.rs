@@ -16,6 +16,7 @@ mod quorum;
 mod reinstall;
 mod rescan;
 mod scale;
+mod site;
 mod upgrade;
 mod volume;
 
@@ -26,6 +27,7 @@ pub(crate) const ALL: &[Scenario] = &[
     rescan::SCENARIO,
     lifecycle::SCENARIO,
     plugin::SCENARIO,
+    site::SCENARIO,
     scale::SCENARIO,
     autoscale::SCENARIO,
     fail_points::SPEC_CHANGES,

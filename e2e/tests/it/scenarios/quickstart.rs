@@ -1,13 +1,13 @@
 //! Runs the quickstart's commands verbatim and in order, from an empty cluster to the first findings.
 
-use std::fs;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use testcluster::run;
 
 use crate::context::{TestContext, secs};
+use crate::page;
 use crate::runner::{ClusterUse, Scenario};
 
 pub(crate) const SCENARIO: Scenario = Scenario {
@@ -17,10 +17,7 @@ pub(crate) const SCENARIO: Scenario = Scenario {
     run: run_quickstart,
 };
 
-/// The quickstart page, the heading of its command section, and the marker of its code blocks.
 const PAGE: &str = "examples/quickstart/README.md";
-const SECTION: &str = "\n## The commands\n";
-const BLOCK: &str = "```sh\n";
 
 /// Programs that build and load the image. Their commands are skipped because the image is preloaded under the
 /// documented name.
@@ -38,8 +35,7 @@ const COMMAND_TIMEOUT: Duration = secs(600);
 
 fn run_quickstart(ctx: &mut TestContext<'_>) -> Result<()> {
     let repository = ctx.installation().checkout().repository();
-    let page = fs::read_to_string(repository.join(PAGE)).with_context(|| format!("failed to read {PAGE}"))?;
-    let commands = commands(&page)?;
+    let commands = commands(ctx)?;
     ctx.uninstall_dragnet()?;
     ctx.delete_on_close(NAMESPACE);
     let mut printed = Vec::new();
@@ -76,14 +72,10 @@ fn run_quickstart(ctx: &mut TestContext<'_>) -> Result<()> {
 }
 
 /// Returns the section's commands in order, except those that build or load the image.
-fn commands(page: &str) -> Result<Vec<String>> {
-    let (_, section) = page.split_once(SECTION).with_context(|| format!("{PAGE} lacks its section of commands"))?;
-    let section = section.split("\n## ").next().unwrap_or_default();
-    let blocks = section.split(BLOCK).skip(1).filter_map(|rest| rest.split("```").next());
-    let joined = blocks.collect::<String>().replace("\\\n", " ");
-    let lines = joined.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+fn commands(ctx: &TestContext<'_>) -> Result<Vec<String>> {
     let is_image_command = |line: &str| IMAGE_TOOLS.iter().any(|program| line.split(' ').next() == Some(*program));
-    let commands: Vec<String> = lines.filter(|line| !is_image_command(line)).map(str::to_owned).collect();
+    let mut commands = page::commands(ctx, PAGE)?;
+    commands.retain(|line| !is_image_command(line));
     for fragment in ["helm test ", "wait --for=condition=Complete", OVERVIEW, FINDINGS] {
         let is_there = commands.iter().any(|command| command.contains(fragment));
         ensure!(is_there, "the commands of {PAGE} lack `{fragment}`: {commands:#?}");

@@ -1,6 +1,6 @@
 //! Every cluster command of the CLI, run as `kubectl dragnet` by a user who reaches only the API server.
 
-mod user;
+pub(super) mod user;
 
 use std::fs;
 

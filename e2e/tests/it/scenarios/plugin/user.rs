@@ -17,29 +17,42 @@ use crate::context::TestContext;
 /// Commands that need no cluster, with all their subcommands.
 const LOCAL: &[&str] =
     &["completions", "dataset", "identity", "lint", "man", "rules check", "rules examples", "up", "yara", "yarac"];
-/// Commands that need a router, which the operator does not deploy.
-const OF_SITES: &[&str] = &["tenant list", "tenant move", "tenant pin", "tenant unpin"];
+/// Commands that need a router. The test of a Site runs them.
+pub(crate) const OF_SITES: &[&str] = &["tenant list", "tenant move", "tenant pin", "tenant unpin"];
 
-pub(super) struct User<'s> {
+/// Name of a user's own kubeconfig in their home directory.
+const KUBECONFIG: &str = "kubeconfig";
+
+pub(crate) struct User<'s> {
     ctx: &'s TestContext<'s>,
     home: TempDir,
     lines: RefCell<BTreeSet<String>>,
 }
 
 impl<'s> User<'s> {
-    pub(super) fn new(ctx: &'s TestContext<'s>) -> Result<Self> {
+    pub(crate) fn new(ctx: &'s TestContext<'s>) -> Result<Self> {
         let home = tempfile::tempdir()?;
         symlink(ctx.installation().program("dragnet"), home.path().join("kubectl-dragnet"))?;
         Ok(Self { ctx, home, lines: RefCell::default() })
     }
 
+    /// Creates a user whose kubeconfig impersonates the Kubernetes user `name`.
+    pub(crate) fn impersonating(ctx: &'s TestContext<'s>, name: &str) -> Result<Self> {
+        let user = Self::new(ctx)?;
+        let config = ctx.kubectl().run(&["config", "view", "--raw", "--flatten", "--minify", "--output=json"])?;
+        let mut config: Value = serde_json::from_str(&config)?;
+        config["users"][0]["user"]["as"] = name.into();
+        fs::write(user.home().join(KUBECONFIG), config.to_string())?;
+        Ok(user)
+    }
+
     /// Returns the working directory of all commands.
-    pub(super) fn home(&self) -> &Path {
+    pub(crate) fn home(&self) -> &Path {
         self.home.path()
     }
 
     /// Returns the shell command that runs `line` through the plugin.
-    pub(super) fn command_line(&self, line: &str) -> String {
+    pub(crate) fn command_line(&self, line: &str) -> String {
         self.lines.borrow_mut().insert(line.to_owned());
         format!("kubectl dragnet --namespace {} {line}", self.ctx.namespace())
     }
@@ -49,17 +62,26 @@ impl<'s> User<'s> {
         // Set the variables in the inner shell, because the script that enters the cluster's network uses its own
         // cache. The missing CA bundle makes any direct bucket access fail with an error.
         let settings = "export PATH=$PWD:$PATH XDG_CACHE_HOME=$PWD AWS_CA_BUNDLE=$PWD/none.pem";
-        command.args(["-c", &format!("{settings}; exec {script}")]).current_dir(self.home());
+        let identity = format!("[[ ! -e {KUBECONFIG} ]] || export KUBECONFIG=$PWD/{KUBECONFIG}");
+        command.args(["-c", &format!("{settings}; {identity}; exec {script}")]).current_dir(self.home());
         command
     }
 
-    pub(super) fn run(&self, line: &str) -> Result<Output> {
+    pub(crate) fn run(&self, line: &str) -> Result<Output> {
         println!("$ kubectl dragnet {line}");
         testcluster::output(self.shell(&format!("timeout 300 {}", self.command_line(line))), None)
     }
 
+    /// Runs a complete command line, which must succeed, and returns its output.
+    pub(crate) fn run_verbatim(&self, line: &str) -> Result<String> {
+        println!("$ {line}");
+        let output = testcluster::run(self.shell(&format!("timeout 330 {line}")), None)?;
+        println!("{output}");
+        Ok(output)
+    }
+
     /// Runs a command that must succeed, print `expected`, and report no storage or connection errors.
-    pub(super) fn expect_output(&self, line: &str, expected: &str) -> Result<String> {
+    pub(crate) fn expect_output(&self, line: &str, expected: &str) -> Result<String> {
         let output = self.run(line)?;
         let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
         let is_quiet = !["storage", "error", "is unreachable"].iter().any(|word| stderr.contains(word));
@@ -72,28 +94,32 @@ impl<'s> User<'s> {
     }
 
     /// Runs a command that the cluster must reject with `reason`.
-    pub(super) fn expect_error(&self, line: &str, reason: &str) -> Result<()> {
+    pub(crate) fn expect_error(&self, line: &str, reason: &str) -> Result<()> {
         let output = self.run(line)?;
         let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.code() == Some(1) && stderr.contains(reason), "`{line}` was not rejected: {output:?}");
         Ok(())
     }
 
-    pub(super) fn objects(&self, line: &str) -> Result<Vec<Value>> {
+    pub(crate) fn objects(&self, line: &str) -> Result<Vec<Value>> {
         let stdout = self.expect_output(&format!("{line} --json"), "{")?;
         stdout.lines().map(|line| serde_json::from_str(line).with_context(|| format!("not JSON: {line}"))).collect()
     }
 
     /// Starts an interactive shell command to which the test can send input.
-    pub(super) fn start(&self, script: &str) -> Result<Session<'s>> {
+    pub(crate) fn start(&self, script: &str) -> Result<Session<'s>> {
         let output = tempfile::NamedTempFile::new()?;
         let file = File::options().append(true).open(output.path())?;
         let child = self.shell(script).stdin(Stdio::piped()).stdout(file.try_clone()?).stderr(file).spawn()?;
         Ok(Session { ctx: self.ctx, child, output })
     }
 
+    pub(crate) fn has_run(&self, command: &str) -> bool {
+        self.lines.borrow().iter().any(|line| format!("{line} ").starts_with(&format!("{command} ")))
+    }
+
     /// Returns the commands in the program's help that need a cluster and have not been run.
-    pub(super) fn commands_not_run(&self) -> Result<Vec<String>> {
+    pub(crate) fn commands_not_run(&self) -> Result<Vec<String>> {
         let (mut pending, mut missing) = (vec![String::new()], Vec::new());
         while let Some(name) = pending.pop() {
             let mut help = Command::new(self.ctx.installation().program("dragnet"));
@@ -103,8 +129,7 @@ impl<'s> User<'s> {
             // Continuation lines are indented further, so their first word is empty.
             let names = section.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
             let names: Vec<_> = names.filter(|word| !word.is_empty() && *word != "help").collect();
-            let was_run = self.lines.borrow().iter().any(|line| format!("{line} ").starts_with(&format!("{name} ")));
-            if names.is_empty() && !was_run {
+            if names.is_empty() && !self.has_run(&name) {
                 missing.push(name.clone());
             }
             let below = names.into_iter().map(|word| format!("{name} {word}").trim_start().to_owned());
@@ -115,18 +140,18 @@ impl<'s> User<'s> {
 }
 
 /// A running command. It is killed when dropped.
-pub(super) struct Session<'s> {
+pub(crate) struct Session<'s> {
     ctx: &'s TestContext<'s>,
     child: Child,
     output: tempfile::NamedTempFile,
 }
 
 impl Session<'_> {
-    pub(super) fn send(&mut self, text: &str) -> Result<()> {
+    pub(crate) fn send(&mut self, text: &str) -> Result<()> {
         Ok(self.child.stdin.as_mut().context("stdin is not piped")?.write_all(text.as_bytes())?)
     }
 
-    pub(super) fn wait_for_output(&self, text: &str) -> Result<()> {
+    pub(crate) fn wait_for_output(&self, text: &str) -> Result<()> {
         self.ctx.wait_for(&format!("the session shows {text:?}"), 30, || {
             let output = String::from_utf8_lossy(&fs::read(self.output.path())?).into_owned();
             ensure!(output.contains(text), "output so far:\n{output}");

@@ -9,13 +9,15 @@ export ROCKSDB_LIB_DIR ?= $(shell tools/rocksdb.sh --where)
 export ROCKSDB_STATIC ?= 1
 endif
 
+export RUSTC_WRAPPER ?= $(CURDIR)/tools/rustc-wrapper.sh
+
 # A fresh checkout has no next build: what the compiler notes for one is gigabytes, and a tenth of its time.
 ifdef CI
 export CARGO_INCREMENTAL ?= 0
 endif
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test check e2e cluster bench setup build dist install env
+.PHONY: help demo test check e2e check-and-e2e cluster bench setup build dist install env
 
 # Where `make install` puts it; ~/.local/bin is on most people's PATH, and needs no root.
 PREFIX ?= $(HOME)/.local
@@ -43,6 +45,10 @@ check: ## check formatting, lints, docs, licences and protobuf compatibility
 
 e2e: setup ## test with Kubernetes, third-party clients and earlier releases, and fuzz; needs root
 	@cargo --locked xtask verify --suite e2e
+
+# Faster than `make check e2e`, because the checks use the CPU time that the Kubernetes tests leave idle.
+check-and-e2e: setup
+	@cargo --locked xtask verify --suite check --suite e2e
 
 bench: setup build ## benchmark against yara, redis-server and PostgreSQL; RULES=DIR scans only with those rules
 ifdef RULES
@@ -75,5 +81,5 @@ install: ## install dragnet in PREFIX (default: ~/.local)
 	@tools/package.sh install "$(BIN)/dragnet" "$(PREFIX)"
 
 env: ## print the environment variables for running cargo directly
-	@printf "export %s='%s'\\n" CARGO_TARGET_DIR '$(CARGO_TARGET_DIR)' \
+	@printf "export %s='%s'\\n" CARGO_TARGET_DIR '$(CARGO_TARGET_DIR)' RUSTC_WRAPPER '$(RUSTC_WRAPPER)' \
 		$(if $(ROCKSDB_LIB_DIR),ROCKSDB_LIB_DIR '$(ROCKSDB_LIB_DIR)' ROCKSDB_STATIC '$(ROCKSDB_STATIC)')

@@ -4,7 +4,7 @@
 //! from the last. A failing input is printed with the command that reproduces it.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::thread;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -26,9 +26,8 @@ const INSTRUMENTATION: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-cov
 /// below these.
 const LIMITS: [&str; 3] = ["-malloc_limit_mb=64", "-rss_limit_mb=1024", "-timeout=10"];
 
-/// Runs all targets in parallel and reports their failures together.
-pub(crate) fn run() -> Result<()> {
-    let workspace = Workspace::load_separate(MANIFEST)?;
+/// Builds all targets, and returns their directory.
+pub(crate) fn build() -> Result<PathBuf> {
     let dir = cache()?.join("fuzz");
     let host = host()?;
     // An explicit `--target` keeps the instrumentation out of build scripts, which would fail to link with it.
@@ -36,7 +35,13 @@ pub(crate) fn run() -> Result<()> {
         .with_env("RUSTFLAGS", INSTRUMENTATION)
         .with_env("CARGO_TARGET_DIR", &path(&dir)?)
         .run()?;
-    let programs = dir.join(&host).join("release");
+    Ok(dir.join(&host).join("release"))
+}
+
+/// Runs all targets in parallel and reports their failures together.
+pub(crate) fn run() -> Result<()> {
+    let workspace = Workspace::load_separate(MANIFEST)?;
+    let (programs, dir) = (build()?, cache()?.join("fuzz"));
     let failures: Vec<String> = thread::scope(|scope| {
         let targets = workspace.packages.iter().flat_map(|package| &package.targets);
         let runs: Vec<_> = targets

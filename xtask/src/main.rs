@@ -45,9 +45,9 @@ struct Args {
 enum Command {
     /// Run tests and checks without modifying the source tree
     Verify {
-        /// Run the steps of `make test`, `make check` or `make e2e`
+        /// Run the steps of `make test`, `make check` or `make e2e`; may be repeated
         #[arg(long, value_enum, conflicts_with = "steps")]
-        suite: Option<Suite>,
+        suite: Vec<Suite>,
         /// Steps to run [default: all]
         #[arg(value_enum)]
         steps: Vec<Step>,
@@ -91,8 +91,9 @@ enum Command {
 
 fn main() -> ExitCode {
     let outcome = match Args::parse().command {
-        Command::Verify { suite, steps } => {
-            verify::run(suite.map_or(&steps[..], |suite| suite.steps())).map(|()| ExitCode::SUCCESS)
+        Command::Verify { suite, mut steps } => {
+            steps.extend(suite.into_iter().flat_map(Suite::steps));
+            verify::run(&steps).map(|()| ExitCode::SUCCESS)
         }
         Command::Fix { generated } => fix::run(generated).map(|()| ExitCode::SUCCESS),
         Command::Prefilter { times } => prefilter::run(times).map(|()| ExitCode::SUCCESS),

@@ -35,7 +35,9 @@ impl Suite {
                 Step::Clippy,
                 Step::Docs,
             ],
-            Self::E2e => &[Step::Build, Step::Upgrade, Step::Kubernetes, Step::System, Step::Spark, Step::Fuzz],
+            Self::E2e => {
+                &[Step::Build, Step::Upgrade, Step::System, Step::Spark, Step::Kubernetes, Step::FuzzBuild, Step::Fuzz]
+            }
         }
     }
 }
@@ -68,21 +70,24 @@ pub(crate) enum Step {
     Tests,
     /// Test a mixed-version cluster of the first release and this checkout
     Upgrade,
-    /// Run the end-to-end tests on Kubernetes, concurrently with the steps below
-    #[value(alias = "stories")]
-    Kubernetes,
     /// Run the tests marked `#[ignore]` because they need root or third-party programs
     System,
     /// Test the Spark module and its guide with PySpark
     Spark,
+    /// Run the end-to-end tests on Kubernetes
+    #[value(alias = "stories")]
+    Kubernetes,
+    /// Build the fuzz targets
+    FuzzBuild,
     /// Run each fuzz target for 1 minute
     Fuzz,
 }
 
 impl Step {
-    /// Returns whether the step mostly waits, so that later steps can run concurrently with it.
-    pub(crate) fn is_concurrent(self) -> bool {
-        self == Self::Kubernetes
+    /// Returns whether the step has no timeouts and no other step depends on its timing, so that it can run on idle CPU
+    /// time.
+    pub(crate) fn can_run_in_background(self) -> bool {
+        self == Self::FuzzBuild || Suite::Check.steps().contains(&self)
     }
 
     /// Runs the step and adds its test results, if any, to `counts`.
@@ -102,6 +107,7 @@ impl Step {
             Self::Kubernetes => test_steps::kubernetes(counts),
             Self::System => test_steps::system_tests(counts),
             Self::Spark => python::test(counts),
+            Self::FuzzBuild => fuzz::build().map(drop),
             Self::Fuzz => fuzz::run(),
         }
     }

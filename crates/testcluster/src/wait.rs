@@ -8,7 +8,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Limits of the pause between polls. Within them, a pause is twice as long as the last poll took, so that a poll that
+/// starts `kubectl exec` does not take the CPU from the cluster that it waits for.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+const MAX_PAUSE: Duration = Duration::from_secs(1);
 
 /// The point in time at which a wait fails.
 #[derive(Clone, Copy, Debug)]
@@ -38,6 +41,7 @@ impl Deadline {
 /// If the deadline passes first. Includes the last poll's error, if any.
 pub fn eventually<T>(description: &str, deadline: Deadline, mut poll: impl FnMut() -> Result<Option<T>>) -> Result<T> {
     loop {
+        let started = Instant::now();
         let result = poll();
         if let Ok(Some(result)) = result {
             return Ok(result);
@@ -49,7 +53,7 @@ pub fn eventually<T>(description: &str, deadline: Deadline, mut poll: impl FnMut
             }
             bail!(message);
         }
-        sleep(POLL_INTERVAL);
+        sleep((started.elapsed() * 2).clamp(MIN_PAUSE, MAX_PAUSE));
     }
 }
 

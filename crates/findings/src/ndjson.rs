@@ -19,9 +19,9 @@ use crate::{Enrichment, Finding, LookupResult, Match};
 const MAX_PRINTED_BYTES: usize = 120;
 
 #[derive(Serialize)]
-struct FileLine<'a> {
+struct FileLine<'a, T> {
     path: &'a str,
-    rules: Vec<Rule<'a>>,
+    rules: Vec<Rule<'a, T>>,
     #[serde(flatten)]
     attributes: Option<FileAttributes<'a>>,
 }
@@ -42,7 +42,7 @@ struct FileAttributes<'a> {
 }
 
 #[derive(Serialize)]
-struct Rule<'a> {
+struct Rule<'a, T> {
     identifier: &'a str,
     namespace: &'a str,
     meta: Value,
@@ -63,6 +63,8 @@ struct Rule<'a> {
     strings_truncated: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     enrichment: Vec<EnrichmentJson<'a>>,
+    #[serde(flatten)]
+    extra: T,
 }
 
 /// The lookup result from one dataset. `reason` is set if the dataset was unavailable, and `source` if it had a
@@ -101,6 +103,16 @@ struct Pattern<'a> {
 /// As in `yr`, matched bytes use Rust's ASCII escapes (`\n`, `\"`, `\xff`), and a match longer than 120 bytes ends with
 /// ` ... N more bytes`.
 pub fn line(path: &str, path_hex: Option<String>, findings: &[&Finding]) -> String {
+    line_with(path, path_hex, findings, |_| ())
+}
+
+/// Formats a line like [`line()`], and appends the fields of the struct that `extra` returns to each rule.
+pub fn line_with<T: Serialize>(
+    path: &str,
+    path_hex: Option<String>,
+    findings: &[&Finding],
+    extra: impl Fn(&Finding) -> T,
+) -> String {
     let attributes = findings.first().map(|finding| FileAttributes {
         path_hex,
         sha256: finding.sha256.to_string(),
@@ -111,7 +123,8 @@ pub fn line(path: &str, path_hex: Option<String>, findings: &[&Finding]) -> Stri
         file: finding.file,
         member: finding.member.as_ref(),
     });
-    let line = FileLine { path, rules: findings.iter().map(|finding| rule(finding)).collect(), attributes };
+    let rules = findings.iter().map(|finding| rule(finding, extra(finding))).collect();
+    let line = FileLine { path, rules, attributes };
     serde_json::to_string(&line).expect("all JSON keys in a line are strings")
 }
 
@@ -121,7 +134,7 @@ pub fn strings(finding: &Finding) -> String {
     serde_json::to_string(&strings).expect("all JSON keys in a match are strings")
 }
 
-fn rule(finding: &Finding) -> Rule<'_> {
+fn rule<T>(finding: &Finding, extra: T) -> Rule<'_, T> {
     Rule {
         identifier: &finding.rule,
         namespace: &finding.namespace,
@@ -140,6 +153,7 @@ fn rule(finding: &Finding) -> Rule<'_> {
         engine_version: &finding.engine_version,
         strings_truncated: finding.matches_truncated,
         enrichment: finding.enrichment.iter().map(enrichment_json).collect(),
+        extra,
     }
 }
 

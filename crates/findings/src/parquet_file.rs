@@ -2,6 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use arrow_array::RecordBatch;
 use bytes::Bytes;
 use parquet::{
     arrow::{ArrowWriter, arrow_reader::ParquetRecordBatchReaderBuilder},
@@ -59,6 +60,11 @@ pub fn encode(findings: &[Finding]) -> Result<Bytes, Error> {
 ///
 /// Returns [`Error::Corrupt`] if the file is corrupt, and [`Error::Format`] if it has a newer format.
 pub fn decode(bytes: Bytes) -> Result<Vec<Finding>, Error> {
+    read_verified(bytes, |bytes| read_rows(open(bytes)?))
+}
+
+/// Verifies the checksum and then calls `read`.
+pub(crate) fn read_verified<T>(bytes: Bytes, read: impl FnOnce(Bytes) -> Result<T, Error>) -> Result<T, Error> {
     checksum::verify(&bytes).map_err(|reason| Error::Corrupt { reason })?;
     // The checksum does not protect against a malicious writer, so catch panics in the Parquet reader.
     catch_unwind(AssertUnwindSafe(|| read(bytes)))
@@ -99,18 +105,28 @@ fn write(findings: &[Finding]) -> Result<Vec<u8>, ParquetError> {
     writer.into_inner()
 }
 
-fn read(bytes: Bytes) -> Result<Vec<Finding>, Error> {
-    let unreadable = |source| Error::Read { source };
-    let file = ParquetRecordBatchReaderBuilder::try_new(bytes).map_err(unreadable)?;
+/// Parses the footer and checks the format version.
+pub(crate) fn open(bytes: Bytes) -> Result<ParquetRecordBatchReaderBuilder<Bytes>, Error> {
+    let file = ParquetRecordBatchReaderBuilder::try_new(bytes).map_err(|source| Error::Read { source })?;
     let pairs = file.metadata().file_metadata().key_value_metadata();
     let format = pairs.into_iter().flatten().find(|pair| pair.key == FORMAT_KEY).and_then(|pair| pair.value.as_deref());
     if format != Some(FORMAT) {
         return Err(Error::Format { found: format.unwrap_or("none").chars().take(80).collect() });
     }
+    Ok(file)
+}
+
+pub(crate) fn batches(
+    file: ParquetRecordBatchReaderBuilder<Bytes>,
+) -> Result<impl Iterator<Item = Result<RecordBatch, Error>>, Error> {
+    let batches = file.build().map_err(|source| Error::Read { source })?;
+    Ok(batches.map(|batch| batch.map_err(|source| Error::Read { source: source.into() })))
+}
+
+pub(crate) fn read_rows(file: ParquetRecordBatchReaderBuilder<Bytes>) -> Result<Vec<Finding>, Error> {
     let mut findings = Vec::new();
-    for batch in file.build().map_err(unreadable)? {
-        let batch = batch.map_err(|source| unreadable(source.into()))?;
-        columns::from_batch(&batch, &mut findings).map_err(|reason| Error::Corrupt { reason })?;
+    for batch in batches(file)? {
+        columns::from_batch(&batch?, &mut findings).map_err(|reason| Error::Corrupt { reason })?;
     }
     Ok(findings)
 }

@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use findings::{Error, Finding, decode, encode};
+use findings::{Error, Finding, decode, decode_rules, encode};
 
 use crate::sample::{bare, enriched, finding, in_member, sample_findings};
 
@@ -123,4 +123,21 @@ fn members_round_trip_and_follow_their_stored_file() {
     ];
     let reversed: Vec<_> = sorted.iter().rev().cloned().collect();
     assert_eq!(decode(encode(&reversed).unwrap()).unwrap(), sorted);
+}
+
+#[test]
+fn decoding_some_rules_equals_filtering_all_findings() {
+    let rule = |file| if file % 97 == 0 || (5000..5100).contains(&file) { "rare" } else { "common" };
+    let mut findings: Vec<_> = (10..6000).map(|file| finding(file, "a", rule(file))).collect();
+    findings.extend([enriched(), in_member(&["m"], "rare"), Finding { version: 2, ..finding(4, "a", "stale") }]);
+    let file = encode(&findings).unwrap();
+    let all = decode(file.clone()).unwrap();
+    for prefix in ["rare", "r", "", "stale"] {
+        let selection = decode_rules(file.clone(), 3, 7, |rule| rule.starts_with(prefix)).unwrap();
+        let expected = all.iter().filter(|row| row.version == 3 && row.rule.starts_with(prefix));
+        assert!(selection.findings.iter().eq(expected), "{prefix}");
+        assert_eq!(selection.rows, findings.len() - 1);
+        assert_eq!(Vec::from_iter(selection.rules), ["common", "r1", "rare"]);
+    }
+    assert!(matches!(decode_rules(file.slice(1..), 3, 7, |_| false), Err(Error::Corrupt { .. })));
 }

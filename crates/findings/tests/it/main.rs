@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod format;
 #[cfg(test)]
+mod id;
+#[cfg(test)]
 mod ndjson;
 #[cfg(test)]
 mod sample;

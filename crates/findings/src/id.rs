@@ -1,0 +1,95 @@
+//! The stable identity of a finding.
+
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use types::Digest;
+
+use crate::Finding;
+
+/// Identifies a finding across ruleset versions, rescans and moves. Displayed and serialized as 32 hex digits.
+///
+/// Triage decisions are stored under this ID, so the way in which it is computed must never change.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct FindingId([u8; 16]);
+
+/// The error for text or bytes that are not a [`FindingId`].
+#[derive(Debug, thiserror::Error)]
+#[error("invalid finding ID {text:?}: expected 32 hex digits")]
+pub struct FindingIdError {
+    text: String,
+}
+
+impl Finding {
+    /// Returns the finding's ID: the first 16 bytes of a SHA-256 over the tenant, ruleset, namespace, rule, corpus,
+    /// path, file hash and member names, each prefixed with its length.
+    ///
+    /// Members of one archive that have the same name share an ID.
+    pub fn id(&self) -> FindingId {
+        let names = [&self.tenant, &self.ruleset, &self.namespace, &self.rule, &self.corpus].map(String::as_bytes);
+        let file: [&[u8]; 2] = [&self.path, self.sha256.as_bytes()];
+        let member = self.member.iter().flat_map(|member| &member.path).map(String::as_bytes);
+        let digest = Digest::of_parts(names.into_iter().chain(file).chain(member));
+        FindingId(*digest.as_bytes().first_chunk().expect("a digest has 32 bytes"))
+    }
+}
+
+impl FindingId {
+    pub const fn from_bytes(bytes: [u8; 16]) -> Self {
+        Self(bytes)
+    }
+
+    pub const fn as_bytes(&self) -> &[u8; 16] {
+        &self.0
+    }
+}
+
+impl From<[u8; 16]> for FindingId {
+    fn from(bytes: [u8; 16]) -> Self {
+        Self(bytes)
+    }
+}
+
+impl TryFrom<&[u8]> for FindingId {
+    type Error = FindingIdError;
+
+    fn try_from(bytes: &[u8]) -> Result<Self, FindingIdError> {
+        bytes.try_into().map(Self).map_err(|_| FindingIdError { text: format!("{} bytes", bytes.len()) })
+    }
+}
+
+impl FromStr for FindingId {
+    type Err = FindingIdError;
+
+    fn from_str(text: &str) -> Result<Self, FindingIdError> {
+        let is_hex = text.len() == 32 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+        match u128::from_str_radix(text, 16) {
+            Ok(number) if is_hex => Ok(Self(number.to_be_bytes())),
+            _ => Err(FindingIdError { text: text.chars().take(80).collect() }),
+        }
+    }
+}
+
+impl fmt::Display for FindingId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:032x}", u128::from_be_bytes(self.0))
+    }
+}
+
+impl fmt::Debug for FindingId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "FindingId({self})")
+    }
+}
+
+impl Serialize for FindingId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+impl<'de> Deserialize<'de> for FindingId {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer)?.parse().map_err(de::Error::custom)
+    }
+}

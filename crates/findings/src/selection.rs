@@ -1,0 +1,83 @@
+//! Decodes only the findings of some rules.
+//!
+//! A first pass reads the rule, version and segment columns. The second pass decodes the other columns of the selected
+//! rows, which for a rare rule is a small part of the work.
+
+use std::collections::{BTreeSet, HashMap};
+
+use arrow_array::{BooleanArray, RecordBatch, StringArray, UInt32Array};
+use bytes::Bytes;
+use parquet::arrow::{ProjectionMask, arrow_reader::RowSelection};
+
+use crate::{Error, Finding, parquet_file};
+
+/// The result of [`decode_rules`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Selection {
+    /// The findings of the wanted rules, in row order.
+    pub findings: Vec<Finding>,
+    /// Number of findings of all rules.
+    pub rows: usize,
+    /// The names of all rules that have findings.
+    pub rules: BTreeSet<String>,
+}
+
+/// Decodes the findings whose rule name is `wanted`. Rows of any other ruleset version or segment are ignored.
+///
+/// Fails in the same cases as [`decode`](crate::decode), except that rows that are not wanted are not validated.
+pub fn decode_rules(
+    bytes: Bytes,
+    version: u32,
+    segment: u32,
+    wanted: impl Fn(&str) -> bool,
+) -> Result<Selection, Error> {
+    parquet_file::read_verified(bytes, |bytes| {
+        let file = parquet_file::open(bytes.clone())?;
+        let columns = ProjectionMask::columns(file.parquet_schema(), ["rule", "version", "segment"]);
+        let mut pass = FirstPass { version, segment, wanted, rules: HashMap::new(), rows: 0 };
+        let mut filters = Vec::new();
+        for batch in parquet_file::batches(file.with_projection(columns))? {
+            let filter = pass.filter(&batch?);
+            filters.push(filter.ok_or(Error::Corrupt { reason: "a column is missing or has the wrong type" })?);
+        }
+        let findings = if pass.rules.values().any(|wanted| *wanted) {
+            parquet_file::read_rows(
+                parquet_file::open(bytes)?.with_row_selection(RowSelection::from_filters(&filters)),
+            )?
+        } else {
+            Vec::new()
+        };
+        Ok(Selection { findings, rows: pass.rows, rules: pass.rules.into_keys().collect() })
+    })
+}
+
+struct FirstPass<F> {
+    version: u32,
+    segment: u32,
+    wanted: F,
+    /// The result of `wanted` for each rule name seen so far.
+    rules: HashMap<String, bool>,
+    rows: usize,
+}
+
+impl<F: Fn(&str) -> bool> FirstPass<F> {
+    /// Returns which rows of the batch to decode, or `None` if the columns are invalid.
+    fn filter(&mut self, batch: &RecordBatch) -> Option<BooleanArray> {
+        let numbers = |name| batch.column_by_name(name)?.as_any().downcast_ref::<UInt32Array>();
+        let rules = batch.column_by_name("rule")?.as_any().downcast_ref::<StringArray>()?;
+        let mut filter = Vec::with_capacity(batch.num_rows());
+        for ((rule, version), segment) in rules.iter().zip(numbers("version")?).zip(numbers("segment")?) {
+            let is_valid = (version?, segment?) == (self.version, self.segment);
+            self.rows += usize::from(is_valid);
+            filter.push(is_valid && self.is_wanted(rule?));
+        }
+        Some(filter.into())
+    }
+
+    fn is_wanted(&mut self, rule: &str) -> bool {
+        match self.rules.get(rule) {
+            Some(wanted) => *wanted,
+            None => *self.rules.entry(rule.to_owned()).or_insert((self.wanted)(rule)),
+        }
+    }
+}

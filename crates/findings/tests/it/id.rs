@@ -1,0 +1,60 @@
+use std::collections::BTreeSet;
+
+use findings::{Finding, FindingId};
+use types::{Digest, Timestamp};
+
+use crate::sample::{finding, in_member};
+
+/// Stored triage decisions depend on these values. They were computed with Python's hashlib.
+#[test]
+fn id_never_changes() {
+    assert_eq!(finding(1, "a", "r1").id().to_string(), "458343b4999566124e260186d7066838");
+    assert_eq!(in_member(&["b.tar", "c.exe"], "r1").id().to_string(), "f71e073bf461da8c57860d0cbdae9155");
+}
+
+#[test]
+fn id_survives_new_versions_and_rescans() {
+    let first = finding(1, "a", "r1");
+    let later = Finding {
+        version: 9,
+        found_in: 9,
+        segment: 70,
+        file: 5,
+        unit: Digest::of(b"edited"),
+        tags: Vec::new(),
+        metadata: "[]".to_owned(),
+        matches: Vec::new(),
+        first_found: Some(Timestamp(5)),
+        ..first.clone()
+    };
+    assert_eq!(first.id(), later.id());
+}
+
+#[test]
+fn each_identifying_field_changes_the_id() {
+    let base = || finding(1, "a", "r1");
+    let findings = [
+        base(),
+        Finding { tenant: "other".to_owned(), ..base() },
+        Finding { ruleset: "other".to_owned(), ..base() },
+        Finding { corpus: "other".to_owned(), ..base() },
+        Finding { path: b"other".to_vec(), ..base() },
+        Finding { sha256: Digest::of(b"other"), ..base() },
+        finding(1, "b", "r1"),
+        finding(1, "a", "r2"),
+        finding(1, "ar", "1"),
+        in_member(&["a!/b"], "r1"),
+        in_member(&["a", "b"], "r1"),
+    ];
+    assert_eq!(findings.iter().map(Finding::id).collect::<BTreeSet<_>>().len(), findings.len());
+}
+
+#[test]
+fn only_32_hex_digits_are_an_id() {
+    let id = FindingId::from_bytes([0x0a; 16]);
+    assert_eq!("0A".repeat(16).parse::<FindingId>().unwrap(), id);
+    assert_eq!(id.to_string(), "0a".repeat(16));
+    for text in [String::new(), "0a".repeat(15), "0a".repeat(17), format!("+{}", "a".repeat(31)), "é".repeat(16)] {
+        assert!(text.parse::<FindingId>().is_err(), "{text}");
+    }
+}

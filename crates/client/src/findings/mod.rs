@@ -1,12 +1,14 @@
 //! Reads findings from the objects that the leader lists.
 
+mod download;
 mod glob;
 pub mod incomplete;
 mod objects;
 mod read;
 mod skipped;
 
+pub use download::Download;
 pub use glob::Glob;
 pub use objects::ObjectReader;
-pub use read::{Filter, ReadSummary, read};
-pub use skipped::SkippedObjects;
+pub use read::{Filter, ReadSummary, RuleNames, read, read_indexed};
+pub use skipped::{SkippedObjects, is_lost_object, report_lost_object};

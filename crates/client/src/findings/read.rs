@@ -1,12 +1,12 @@
 //! Reads findings. The leader lists the committed objects, and this module fetches and decodes them.
 
-use std::ops::ControlFlow;
+use std::{collections::BTreeSet, ops::ControlFlow};
 
 use findings::Finding;
-use protocol::{ConvertError, v1};
-use types::{CorpusKey, LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal, Timestamp};
+use protocol::v1;
+use types::{Name, Timestamp};
 
-use super::{Glob, ObjectReader, SkippedObjects};
+use super::{Download, Glob, ObjectReader, SkippedObjects};
 use crate::{Error, Result};
 
 /// A filter for findings. A field that is `None` matches everything.
@@ -34,13 +34,33 @@ pub struct ReadSummary {
     pub undated: u64,
 }
 
+/// An index of the rules that have findings in each object.
+pub trait RuleNames: Send {
+    /// Returns whether the object is known to have no findings of rules that match `rule`.
+    fn excludes(&mut self, object: &v1::FindingsObject, rule: &Glob) -> bool;
+
+    /// Records the names of all rules that have findings in the object.
+    fn insert(&mut self, object: &v1::FindingsObject, rules: BTreeSet<String>);
+}
+
 /// Passes findings to the callback `on_segment` until all findings are read or the callback returns `Break`.
 ///
 /// Each call gets the findings of one segment, sorted by file and member, provided that the leader lists a segment's
 /// objects consecutively. Only one segment's findings are held in memory.
 pub async fn read<E: From<Error>>(
+    reader: ObjectReader<'_>,
+    filter: &Filter,
+    on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
+) -> Result<ReadSummary, E> {
+    read_indexed(reader, filter, None, on_segment).await
+}
+
+/// Reads findings like [`read()`]. With [`Filter::rule`], skips the objects that `index` excludes and adds the others
+/// to it.
+pub async fn read_indexed<E: From<Error>>(
     mut reader: ObjectReader<'_>,
     filter: &Filter,
+    mut index: Option<&mut dyn RuleNames>,
     mut on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
 ) -> Result<ReadSummary, E> {
     let name = |name: &Option<Name>| name.as_ref().map(ToString::to_string).unwrap_or_default();
@@ -53,18 +73,37 @@ pub async fn read<E: From<Error>>(
         if segment.replace(position) != Some(position) && flush_segment(&mut rows, &mut on_segment)?.is_break() {
             return Ok(ReadSummary { stopped_early: true, ..summary });
         }
-        let matches_rule = |row: &Finding| filter.rule.as_ref().is_none_or(|rule| rule.matches(&row.rule));
+        let fetched = match &filter.rule {
+            Some(rule) => fetch_rules(&object, &mut reader, rule, &mut index).await,
+            None => Download::fetch(&object, &mut reader).await.and_then(Download::decode),
+        };
+        let found = summary.skipped.skip_if_lost(&object, reader.cluster(), fetched).await?;
         let is_new = |row: &Finding| {
             summary.undated += u64::from(filter.since.is_some() && row.first_found.is_none());
             filter.since.is_none_or(|since| row.first_found.is_some_and(|time| time >= since))
         };
-        let found = summary.skipped.fetch(&object, &mut reader).await?.into_iter().filter(matches_rule).filter(is_new);
         let is_gone = |row: &Finding| !filter.gone && object.gone.binary_search(&row.file).is_ok();
-        let (gone, present): (Vec<_>, Vec<_>) = found.partition(is_gone);
+        let (gone, present): (Vec<_>, Vec<_>) = found.into_iter().filter(is_new).partition(is_gone);
         summary.gone += gone.len() as u64;
         rows.extend(present);
     }
     Ok(ReadSummary { stopped_early: flush_segment(&mut rows, &mut on_segment)?.is_break(), ..summary })
+}
+
+async fn fetch_rules(
+    object: &v1::FindingsObject,
+    reader: &mut ObjectReader<'_>,
+    rule: &Glob,
+    index: &mut Option<&mut dyn RuleNames>,
+) -> Result<Vec<Finding>> {
+    if index.as_mut().is_some_and(|index| index.excludes(object, rule)) {
+        return Ok(Vec::new());
+    }
+    let selection = Download::fetch(object, reader).await?.decode_rules(|name| rule.matches(name))?;
+    if let Some(index) = index {
+        index.insert(object, selection.rules);
+    }
+    Ok(selection.findings)
 }
 
 fn flush_segment<E>(
@@ -86,27 +125,4 @@ fn flush_segment<E>(
     let flow = on_segment(rows)?;
     rows.clear();
     Ok(flow)
-}
-
-/// Fetches and decodes one object. Drops rows of any version or segment other than the one that the leader listed.
-pub(super) async fn fetch(object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Vec<Finding>> {
-    let (key, version, segment) = object_key(object)?;
-    let bytes = reader.get(object, &key).await?;
-    let mut rows =
-        findings::decode(bytes.into()).map_err(|source| Error::DecodeFindings { key: key.clone(), source })?;
-    rows.retain(|row| row.version == version.0 && row.segment == segment.0);
-    if rows.len() != object.findings as usize {
-        return Err(Error::CountMismatch { key, found: rows.len(), expected: object.findings });
-    }
-    Ok(rows)
-}
-
-fn object_key(object: &v1::FindingsObject) -> Result<(String, RulesetVersion, SegmentOrdinal), ConvertError> {
-    let missing = ConvertError::missing;
-    let ruleset: RulesetKey = object.ruleset.clone().ok_or_else(missing("ruleset"))?.try_into()?;
-    let corpus: CorpusKey = object.corpus.clone().ok_or_else(missing("corpus"))?.try_into()?;
-    let version = RulesetVersion(object.version.as_ref().ok_or_else(missing("version"))?.number);
-    let segment = SegmentOrdinal(object.segment.as_ref().ok_or_else(missing("segment"))?.ordinal);
-    let lease: LeaseId = object.lease.ok_or_else(missing("lease"))?.into();
-    Ok((store::keys::findings(&ruleset, version, &corpus, segment, lease), version, segment))
 }

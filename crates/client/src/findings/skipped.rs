@@ -5,7 +5,7 @@ use std::time::Duration;
 use findings::Finding;
 use protocol::v1::{self, storage_client::StorageClient};
 
-use super::{ObjectReader, read::fetch};
+use super::{Download, ObjectReader};
 use crate::{Cluster, Error, ErrorKind, Notice, Result, names::key_name};
 
 /// Maximum number of damaged objects to report. The leader finds any others itself.
@@ -23,14 +23,24 @@ impl SkippedObjects {
     /// Returns the findings in an object. If the object is missing or corrupt, counts it as skipped and returns an
     /// empty list. A failure of the whole storage is an error.
     pub async fn fetch(&mut self, object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Vec<Finding>> {
-        let cause = match fetch(object, reader).await {
+        let fetched = Download::fetch(object, reader).await.and_then(Download::decode);
+        self.skip_if_lost(object, reader.cluster(), fetched).await
+    }
+
+    pub(super) async fn skip_if_lost(
+        &mut self,
+        object: &v1::FindingsObject,
+        cluster: &Cluster,
+        fetched: Result<Vec<Finding>>,
+    ) -> Result<Vec<Finding>> {
+        let cause = match fetched {
             Err(error) if is_lost_object(&error) => error,
             other => return other,
         };
         self.objects += 1;
         self.findings += u64::from(object.findings);
         if self.objects <= MAX_REPORTED {
-            report(reader.cluster(), object, cause).await;
+            report_lost_object(cluster, object, cause).await;
         }
         Ok(Vec::new())
     }
@@ -47,7 +57,7 @@ impl SkippedObjects {
 }
 
 /// Reports a lost object to the notice handler and to the leader.
-async fn report(cluster: &Cluster, object: &v1::FindingsObject, cause: Error) {
+pub async fn report_lost_object(cluster: &Cluster, object: &v1::FindingsObject, cause: Error) {
     let (ruleset, corpus) = (key_name(object.ruleset.as_ref()).to_owned(), key_name(object.corpus.as_ref()).to_owned());
     let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
     cluster.notify(Notice::SkippedFindings { ruleset, corpus, segment, findings: object.findings, cause });
@@ -61,7 +71,8 @@ async fn report(cluster: &Cluster, object: &v1::FindingsObject, cause: Error) {
     let _ = cluster.leader().call(REPORT_TIMEOUT, verify).await;
 }
 
-fn is_lost_object(error: &Error) -> bool {
+/// Returns whether an error means that one findings object is missing or corrupt.
+pub fn is_lost_object(error: &Error) -> bool {
     use findings::Error::{Corrupt, Read};
     let is_lost = matches!(
         error,

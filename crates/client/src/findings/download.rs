@@ -1,0 +1,61 @@
+//! Fetches a findings object and checks it against the leader's listing.
+
+use findings::{Finding, Selection};
+use protocol::{ConvertError, v1};
+use types::{CorpusKey, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal};
+
+use super::ObjectReader;
+use crate::{Error, Result};
+
+/// A findings object that has been fetched but not decoded. Decoding takes a few microseconds per finding, so a server
+/// should do it on a blocking thread.
+pub struct Download {
+    key: String,
+    version: RulesetVersion,
+    segment: SegmentOrdinal,
+    /// Number of findings that the leader recorded.
+    expected: u32,
+    bytes: Vec<u8>,
+}
+
+impl Download {
+    /// Fetches an object that the leader listed.
+    pub async fn fetch(object: &v1::FindingsObject, reader: &mut ObjectReader<'_>) -> Result<Self> {
+        let (key, version, segment) = object_key(object)?;
+        let bytes = reader.get(object, &key).await?;
+        Ok(Self { key, version, segment, expected: object.findings, bytes })
+    }
+
+    /// Decodes all findings. Drops rows of any version or segment other than the one that the leader listed.
+    pub fn decode(self) -> Result<Vec<Finding>> {
+        let Self { key, version, segment, expected, bytes } = self;
+        let mut rows =
+            findings::decode(bytes.into()).map_err(|source| Error::DecodeFindings { key: key.clone(), source })?;
+        rows.retain(|row| row.version == version.0 && row.segment == segment.0);
+        check_count(key, rows.len(), expected)?;
+        Ok(rows)
+    }
+
+    /// Decodes only the findings whose rule name is `wanted`.
+    pub fn decode_rules(self, wanted: impl Fn(&str) -> bool) -> Result<Selection> {
+        let Self { key, version, segment, expected, bytes } = self;
+        let selection = findings::decode_rules(bytes.into(), version.0, segment.0, wanted)
+            .map_err(|source| Error::DecodeFindings { key: key.clone(), source })?;
+        check_count(key, selection.rows, expected)?;
+        Ok(selection)
+    }
+}
+
+fn check_count(key: String, found: usize, expected: u32) -> Result<()> {
+    if found == expected as usize { Ok(()) } else { Err(Error::CountMismatch { key, found, expected }) }
+}
+
+fn object_key(object: &v1::FindingsObject) -> Result<(String, RulesetVersion, SegmentOrdinal), ConvertError> {
+    let missing = ConvertError::missing;
+    let ruleset: RulesetKey = object.ruleset.clone().ok_or_else(missing("ruleset"))?.try_into()?;
+    let corpus: CorpusKey = object.corpus.clone().ok_or_else(missing("corpus"))?.try_into()?;
+    let version = RulesetVersion(object.version.as_ref().ok_or_else(missing("version"))?.number);
+    let segment = SegmentOrdinal(object.segment.as_ref().ok_or_else(missing("segment"))?.ordinal);
+    let lease: LeaseId = object.lease.ok_or_else(missing("lease"))?.into();
+    Ok((store::keys::findings(&ruleset, version, &corpus, segment, lease), version, segment))
+}

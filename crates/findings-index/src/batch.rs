@@ -1,0 +1,56 @@
+//! Collects the rows of a run in memory.
+
+use std::sync::Arc;
+
+use findings::Finding;
+use protocol::v1;
+
+use crate::{
+    HashMap,
+    object::ObjectKey,
+    rule::{Dictionary, Rule},
+    run::{Key, Record},
+};
+
+/// Number of rows at which a batch should be written. They take about 10 MB.
+const FULL_ROWS: usize = 32_768;
+/// The last millisecond that RFC 3339 can represent in every time zone. Later times come from a broken clock.
+const MAX_TIME_MS: u64 = 253_402_207_200_000;
+
+/// Findings that are ready to be added to an [`Index`](crate::Index).
+#[derive(Debug, Default)]
+pub struct Batch {
+    pub(crate) objects: Vec<(ObjectKey, u64)>,
+    pub(crate) rules: Dictionary,
+    pub(crate) rows: Vec<(Key, Record)>,
+}
+
+impl Batch {
+    /// Adds all findings of an object, in the order in which they were decoded.
+    pub fn push(&mut self, object: &v1::FindingsObject, findings: &[Finding]) {
+        // Avoids parsing a rule's metadata for each of its findings.
+        let mut rules = HashMap::default();
+        let mut occurrences = HashMap::default();
+        for finding in findings {
+            let rule = *rules
+                .entry((&finding.namespace, &finding.rule, &finding.metadata, &finding.tags))
+                .or_insert_with(|| self.rules.intern(Arc::new(Rule::of(finding))));
+            let id = finding.id();
+            let occurrence = *occurrences.entry(id).and_modify(|count| *count += 1).or_insert(0);
+            let time = finding.first_found.map_or(0, |time| time.0.min(MAX_TIME_MS));
+            let key = Key { id, time, object: self.objects.len(), rule, file: finding.file, occurrence };
+            let Finding { path, size, sha256, member, .. } = finding;
+            self.rows.push((key, Record { path: path.clone(), size: *size, sha256: *sha256, member: member.clone() }));
+        }
+        self.objects.push((ObjectKey::of(object), findings.len() as u64));
+    }
+
+    /// Returns whether the batch should be added to the index before more objects are pushed.
+    pub fn is_full(&self) -> bool {
+        self.rows.len() >= FULL_ROWS
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.objects.is_empty()
+    }
+}

@@ -1,0 +1,67 @@
+//! Chooses runs to merge, and merges them.
+//!
+//! Small runs are grouped into tiers by the base-4 logarithm of their size, and 4 runs of a tier are merged. A row is
+//! thus rewritten at most 7 times as the index grows, and at most 21 runs are small.
+
+use std::collections::BTreeMap;
+
+use crate::{
+    Batch, Result, Snapshot,
+    run::Key,
+    snapshot::{LiveRun, Source},
+};
+
+const RUNS_PER_MERGE: usize = 4;
+/// Number of rows from which a run is not merged with others.
+const LARGE_ROWS: u64 = 16_384;
+
+/// Returns the runs that should be replaced by one, or none if the index is compact.
+pub(crate) fn plan(snapshot: &Snapshot) -> Vec<&LiveRun> {
+    let mut tiers: BTreeMap<u32, Vec<&LiveRun>> = BTreeMap::new();
+    for live in &snapshot.runs {
+        let sizes = live.run.objects.iter().map(|(_, rows)| *rows);
+        let all_rows: u64 = sizes.clone().sum();
+        let live_rows: u64 = sizes.zip(&live.sources).filter(|(_, it)| it.is_some()).map(|(rows, _)| rows).sum();
+        if live_rows * 2 < all_rows || live.sources.iter().all(Option::is_none) {
+            return vec![live];
+        }
+        if live_rows < LARGE_ROWS {
+            let tier = tiers.entry(live_rows.max(1).ilog(4)).or_default();
+            tier.push(live);
+            if tier.len() == RUNS_PER_MERGE {
+                return std::mem::take(tier);
+            }
+        }
+    }
+    Vec::new()
+}
+
+/// Returns the rows of `inputs` that still count.
+pub(crate) fn merge(snapshot: &Snapshot, inputs: &[&LiveRun]) -> Result<Batch> {
+    let mut batch = Batch::default();
+    let mut buffer = Vec::new();
+    for LiveRun { run, sources } in inputs {
+        let mut keep = |(object, source): (_, &Option<Source>)| {
+            source.as_ref()?;
+            batch.objects.push(object);
+            Some(batch.objects.len() - 1)
+        };
+        let objects: Vec<_> = run.objects.iter().copied().zip(sources).map(&mut keep).collect();
+        if objects.iter().all(Option::is_none) {
+            continue;
+        }
+        let mut rules = vec![None; run.rules.len()];
+        for partition in &run.partitions {
+            let keys = run.read(partition.keys, &mut buffer)?.as_chunks().0.iter().map(Key::decode);
+            for (row, key) in (partition.first_row..).zip(keys) {
+                let (Some(object), Some(rule)) = (objects.get(key.object), rules.get_mut(key.rule)) else {
+                    return Err(run.mark_damaged());
+                };
+                let Some(object) = *object else { continue };
+                let rule = *rule.get_or_insert_with(|| batch.rules.intern(snapshot.rules[run.rules[key.rule]].clone()));
+                batch.rows.push((Key { object, rule, ..key }, run.record(row)?));
+            }
+        }
+    }
+    Ok(batch)
+}

@@ -1,0 +1,43 @@
+//! Disposable on-disk indexes of findings.
+//!
+//! ```text
+//! ListFindings ──► Index::set_listing ─────────────┐
+//! objects ──► Batch ──► Index::add ──► run files ──┴──► Snapshot ──► pages, facets, groups
+//!                                             Triage ──────┘
+//! ```
+//! An [`Index`] stores one tenant's findings in immutable column files, called runs. A query scans the columns that it
+//! needs, a small block at a time. The leader's latest listing decides which rows count, so an index never returns a
+//! finding of an object that the cluster does not list, and its files can be deleted at any time.
+//!
+//! A [`RuleIndex`] records only which rules have findings in which objects. It is for short-lived clients that read
+//! the objects anyway, because they need the matched bytes. Neither index stores those bytes.
+//!
+//! All calls block, and none uses the network.
+
+mod batch;
+mod compaction;
+mod directory;
+mod error;
+mod index;
+mod object;
+mod query;
+mod rule;
+mod rule_index;
+mod run;
+mod snapshot;
+mod triage;
+
+pub use batch::Batch;
+pub use directory::Directory;
+pub use error::{Error, Result};
+pub use index::Index;
+pub use query::{
+    Counts, Cursor, Facets, Filter, Group, GroupBy, HashPrefix, Histogram, Hit, InvalidCursor, InvalidHashPrefix, Page,
+    StateCounts,
+};
+pub use rule::Rule;
+pub use rule_index::RuleIndex;
+pub use snapshot::{Coverage, Entry, Snapshot};
+pub use triage::Triage;
+
+type HashMap<K, V> = std::collections::HashMap<K, V, foldhash::fast::RandomState>;

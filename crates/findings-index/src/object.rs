@@ -1,0 +1,41 @@
+//! The identity of a findings object.
+
+use std::sync::Arc;
+
+use protocol::v1;
+use serde::{Deserialize, Serialize};
+use types::Digest;
+
+/// Identifies the content of a findings object among all clusters and tenants.
+///
+/// Names, ordinals and leases repeat between clusters, so the key also covers the storage's URL and the digests of the
+/// segment's manifest and of the rules.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct ObjectKey {
+    /// Identifies the ruleset and the segment. An object that replaces another has the same slot.
+    pub(crate) slot: Digest,
+    /// Identifies the ruleset version and the scan.
+    pub(crate) attempt: Digest,
+}
+
+impl ObjectKey {
+    pub(crate) fn of(object: &v1::FindingsObject) -> Self {
+        let names = [&object.ruleset, &object.corpus].into_iter().flatten().flat_map(|key| [&key.tenant, &key.name]);
+        let (ordinal, manifest) = object.segment.as_ref().map_or((0, &[][..]), |it| (it.ordinal, &it.manifest[..]));
+        let numbers = [object.ruleset_id, object.corpus_id, ordinal].map(u32::to_le_bytes);
+        let location = [object.storage_url.as_bytes(), manifest, numbers.as_flattened()];
+        let slot = Digest::of_parts(names.map(String::as_bytes).chain(location));
+
+        let (version, rules) = object.version.as_ref().map_or((0, &[][..]), |it| (it.number, &it.digest[..]));
+        let lease = object.lease.unwrap_or_default();
+        let numbers = [version.into(), lease.index, lease.slot.into(), object.findings.into()].map(u64::to_le_bytes);
+        Self { slot, attempt: Digest::of_parts([rules, numbers.as_flattened()]) }
+    }
+}
+
+/// An object in the leader's latest listing.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    pub(crate) key: ObjectKey,
+    pub(crate) object: Arc<v1::FindingsObject>,
+}

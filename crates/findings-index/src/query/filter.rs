@@ -1,0 +1,134 @@
+//! Filters, and their evaluation for each rule and corpus ahead of a scan.
+
+use std::str::FromStr;
+
+use client::{findings::Glob, triage::TriageState};
+use findings::FindingId;
+use types::{Digest, Timestamp};
+
+use super::Hit;
+use crate::{Rule, Snapshot, Triage};
+
+/// Selects findings. A finding must match every field, and any one value of a list. An empty list matches everything.
+#[derive(Clone, Debug, Default)]
+pub struct Filter {
+    pub rules: Vec<Glob>,
+    /// Severities in lowercase. `none` also matches rules without one.
+    pub severities: Vec<String>,
+    pub tags: Vec<String>,
+    pub rulesets: Vec<String>,
+    pub corpora: Vec<String>,
+    pub states: Vec<TriageState>,
+    /// Selects findings first seen at or after this time. Findings without a time never match.
+    pub since: Option<Timestamp>,
+    /// Selects findings first seen before this time. Findings without a time never match.
+    pub until: Option<Timestamp>,
+    /// Matches the hash of the stored file or of the archive member.
+    pub sha256: Option<HashPrefix>,
+    /// Bytes that the full path must contain. ASCII case is ignored.
+    pub path: Option<Vec<u8>>,
+    pub id: Option<FindingId>,
+    /// Includes findings in files that have since been deleted or changed.
+    pub gone: bool,
+}
+
+/// The first 4 to 64 hex digits of a SHA-256.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HashPrefix {
+    first: [u8; 32],
+    last: [u8; 32],
+}
+
+/// The error for text that is not a [`HashPrefix`].
+#[derive(Debug, thiserror::Error)]
+#[error("invalid SHA-256: expected 4 to 64 hex digits")]
+pub struct InvalidHashPrefix;
+
+impl HashPrefix {
+    #[inline]
+    pub(super) fn matches(&self, hash: &[u8; 32]) -> bool {
+        // The first byte is always part of the prefix, and rejects nearly every hash.
+        hash[0] == self.first[0] && (&self.first..=&self.last).contains(&hash)
+    }
+}
+
+impl From<Digest> for HashPrefix {
+    fn from(digest: Digest) -> Self {
+        Self { first: *digest.as_bytes(), last: *digest.as_bytes() }
+    }
+}
+
+impl FromStr for HashPrefix {
+    type Err = InvalidHashPrefix;
+
+    fn from_str(text: &str) -> Result<Self, InvalidHashPrefix> {
+        let (mut first, mut last) = ([0; 32], [0; 32]);
+        let is_valid = text.len() >= 4
+            && hex::decode_to_slice(format!("{text:0<64}"), &mut first).is_ok()
+            && hex::decode_to_slice(format!("{text:f<64}"), &mut last).is_ok();
+        if is_valid { Ok(Self { first, last }) } else { Err(InvalidHashPrefix) }
+    }
+}
+
+/// The result of each condition on the attributes of a rule.
+#[derive(Clone, Copy)]
+pub(super) struct RuleMatch {
+    pub(super) name: bool,
+    pub(super) severity: bool,
+    pub(super) tag: bool,
+    pub(super) ruleset: bool,
+}
+
+impl RuleMatch {
+    fn new(filter: &Filter, rule: &Rule) -> Self {
+        Self {
+            name: allows(&filter.rules, |glob| glob.matches(&rule.name)),
+            severity: allows(&filter.severities, |severity| severity == rule.severity_label()),
+            tag: allows(&filter.tags, |tag| rule.tags.contains(tag)),
+            ruleset: allows(&filter.rulesets, |ruleset| *ruleset == rule.ruleset),
+        }
+    }
+
+    #[inline]
+    pub(super) fn all(self) -> bool {
+        self.name & self.severity & self.tag & self.ruleset
+    }
+}
+
+/// The conditions of a filter that have facets. The scan applies the others.
+pub(super) struct Conditions<'a> {
+    /// The result for each of the snapshot's rules.
+    pub(super) rules: Vec<RuleMatch>,
+    /// The result for each of the snapshot's corpora.
+    pub(super) corpora: Vec<bool>,
+    states: &'a [TriageState],
+    triage: &'a Triage,
+}
+
+impl<'a> Conditions<'a> {
+    pub(super) fn new(snapshot: &Snapshot, filter: &'a Filter, triage: &'a Triage) -> Self {
+        Self {
+            rules: snapshot.rules.iter().map(|rule| RuleMatch::new(filter, rule)).collect(),
+            corpora: snapshot.corpora.iter().map(|name| allows(&filter.corpora, |corpus| corpus == name)).collect(),
+            states: &filter.states,
+            triage,
+        }
+    }
+
+    #[inline]
+    pub(super) fn allows_state(&self, state: TriageState) -> bool {
+        allows(self.states, |allowed| *allowed == state)
+    }
+
+    #[inline]
+    pub(super) fn matches(&self, hit: &Hit) -> bool {
+        self.rules[hit.rule].all()
+            && self.corpora[hit.corpus]
+            && (self.states.is_empty() || self.allows_state(self.triage.state(&hit.id())))
+    }
+}
+
+#[inline]
+fn allows<T>(values: &[T], matches: impl Fn(&T) -> bool) -> bool {
+    values.is_empty() || values.iter().any(matches)
+}

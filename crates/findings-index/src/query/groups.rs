@@ -1,0 +1,96 @@
+//! Groups findings by rule or by file.
+
+use client::triage::TriageState;
+
+use super::{Cursor, Filter, Hit, Page, StateCounts, filter::Conditions, page::PageBuilder, scan::Scan};
+use crate::{HashMap, Result, Snapshot, Triage, run::PARTITIONS};
+
+/// The attribute that the findings of a group share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GroupBy {
+    /// The ruleset and the name of the rule.
+    Rule,
+    /// The hash of the stored file.
+    File,
+}
+
+/// The findings of one rule or file that match a filter.
+#[derive(Clone, Copy, Debug)]
+pub struct Group {
+    pub latest: Hit,
+    pub states: StateCounts,
+}
+
+impl Group {
+    #[inline]
+    fn new(latest: &Hit) -> Self {
+        Self { latest: *latest, states: StateCounts::default() }
+    }
+
+    #[inline]
+    fn add(&mut self, hit: &Hit, state: TriageState) {
+        self.states.add(state);
+        if hit.cursor > self.latest.cursor {
+            self.latest = *hit;
+        }
+    }
+}
+
+impl Snapshot {
+    /// Returns `limit` groups that come after `cursor`, ordered by their newest finding.
+    pub fn groups(
+        &self,
+        by: GroupBy,
+        filter: &Filter,
+        triage: &Triage,
+        cursor: Option<Cursor>,
+        limit: usize,
+    ) -> Result<Page<Group>> {
+        let mut page = PageBuilder::new(cursor, limit);
+        let offer = |group: &Group| page.offer(group.latest.cursor, group);
+        match by {
+            GroupBy::Rule => self.group_by_rule(filter, triage, offer)?,
+            GroupBy::File => self.group_by_file(filter, triage, offer)?,
+        }
+        Ok(page.finish())
+    }
+
+    fn group_by_rule(&self, filter: &Filter, triage: &Triage, visit: impl FnMut(&Group)) -> Result<()> {
+        // Rules with the same ruleset and name use the group of the first one.
+        let mut first = HashMap::default();
+        let rules = self.rules.iter().enumerate();
+        let numbers: Vec<usize> =
+            rules.map(|(number, rule)| *first.entry((&rule.ruleset, &rule.name)).or_insert(number)).collect();
+        let conditions = Conditions::new(self, filter, triage);
+        let mut groups = vec![None; self.rules.len()];
+        Scan::new(self, filter).all(|hit| {
+            if conditions.matches(hit) {
+                groups[numbers[hit.rule]].get_or_insert_with(|| Group::new(hit)).add(hit, triage.state(&hit.id()));
+            }
+        })?;
+        groups.iter().flatten().for_each(visit);
+        Ok(())
+    }
+
+    fn group_by_file(&self, filter: &Filter, triage: &Triage, mut visit: impl FnMut(&Group)) -> Result<()> {
+        let conditions = Conditions::new(self, filter, triage);
+        let mut scan = Scan::new(self, filter).with_hashes();
+        // The groups are kept out of the hash table, which then fits in a CPU cache.
+        let (mut numbers, mut groups) = (HashMap::default(), Vec::new());
+        for partition in 0..PARTITIONS {
+            scan.partition(partition, |hit, hash| {
+                if let Some(hash) = hash.filter(|_| conditions.matches(hit)) {
+                    let number = *numbers.entry(*hash).or_insert_with(|| {
+                        groups.push(Group::new(hit));
+                        groups.len() - 1
+                    });
+                    groups[number].add(hit, triage.state(&hit.id()));
+                }
+            })?;
+            groups.iter().for_each(&mut visit);
+            groups.clear();
+            numbers.clear();
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,17 @@
+//! Queries of a [`Snapshot`](crate::Snapshot). Each is one scan, which takes O(findings).
+
+mod cursor;
+mod facets;
+mod filter;
+mod groups;
+mod histogram;
+mod page;
+mod scan;
+
+pub use cursor::{Cursor, InvalidCursor};
+pub use facets::{Counts, Facets, StateCounts};
+pub use filter::{Filter, HashPrefix, InvalidHashPrefix};
+pub use groups::{Group, GroupBy};
+pub use histogram::Histogram;
+pub use page::Page;
+pub use scan::Hit;

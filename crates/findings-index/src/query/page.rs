@@ -1,0 +1,96 @@
+//! Selects one page of findings, newest first.
+
+use std::cmp::Reverse;
+
+use findings::FindingId;
+
+use super::{Cursor, Filter, Hit, filter::Conditions, scan::Scan};
+use crate::{Entry, Result, Snapshot, Triage};
+
+/// One page of a list, newest first.
+#[derive(Debug)]
+pub struct Page<T> {
+    pub items: Vec<T>,
+    /// The cursor that selects the next page, or `None` on the last page.
+    pub next: Option<Cursor>,
+    /// Number of items on all pages.
+    pub total: u64,
+}
+
+impl Snapshot {
+    /// Returns the newest `limit` findings that match `filter` and come after `cursor`. Uses O(`limit`) memory.
+    pub fn page(&self, filter: &Filter, triage: &Triage, cursor: Option<Cursor>, limit: usize) -> Result<Page<Hit>> {
+        let conditions = Conditions::new(self, filter, triage);
+        let mut page = PageBuilder::new(cursor, limit);
+        Scan::new(self, filter).all(|hit| {
+            if conditions.matches(hit) {
+                page.offer(hit.cursor, hit);
+            }
+        })?;
+        Ok(page.finish())
+    }
+
+    /// Returns the finding with an ID. If several have it, prefers one whose file still exists.
+    pub fn find(&self, id: FindingId) -> Result<Option<Entry>> {
+        for gone in [false, true] {
+            let filter = Filter { id: Some(id), gone, ..Filter::default() };
+            if let Some(hit) = self.page(&filter, &Triage::default(), None, 1)?.items.first() {
+                return self.entry(hit).map(Some);
+            }
+        }
+        Ok(None)
+    }
+
+    /// Passes the ID of each finding that matches `filter` to `visit`, in no particular order.
+    pub fn for_each_id(&self, filter: &Filter, triage: &Triage, mut visit: impl FnMut(FindingId)) -> Result<()> {
+        let conditions = Conditions::new(self, filter, triage);
+        Scan::new(self, filter).all(|hit| {
+            if conditions.matches(hit) {
+                visit(hit.id());
+            }
+        })
+    }
+}
+
+/// Keeps the greatest items below a cursor, in amortized O(1) per item.
+pub(super) struct PageBuilder<T> {
+    ceiling: Option<Cursor>,
+    /// The position at and below which no item can be on the page.
+    floor: Option<Cursor>,
+    limit: usize,
+    items: Vec<(Cursor, T)>,
+    total: u64,
+}
+
+impl<T: Copy> PageBuilder<T> {
+    pub(super) fn new(cursor: Option<Cursor>, limit: usize) -> Self {
+        Self { ceiling: cursor, floor: None, limit: limit.max(1), items: Vec::new(), total: 0 }
+    }
+
+    #[inline]
+    pub(super) fn offer(&mut self, position: Cursor, item: &T) {
+        self.total += 1;
+        if self.floor.is_none_or(|floor| position > floor) && self.ceiling.is_none_or(|ceiling| position < ceiling) {
+            self.items.push((position, *item));
+            if self.items.len() / 2 >= self.limit {
+                self.trim();
+            }
+        }
+    }
+
+    /// Drops all but the greatest `limit` items.
+    fn trim(&mut self) {
+        if self.items.len() > self.limit {
+            let (_, (greatest_dropped, _), _) = self.items.select_nth_unstable_by_key(self.limit, |it| Reverse(it.0));
+            self.floor = Some(*greatest_dropped);
+            self.items.truncate(self.limit);
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Page<T> {
+        self.trim();
+        self.items.sort_unstable_by_key(|(position, _)| Reverse(*position));
+        let next = self.floor.and(self.items.last()).map(|(position, _)| *position);
+        Page { items: self.items.into_iter().map(|(_, item)| item).collect(), next, total: self.total }
+    }
+}

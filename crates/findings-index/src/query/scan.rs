@@ -1,0 +1,122 @@
+//! Scans the columns of all runs, and applies the conditions on time, hash, path and ID.
+
+use std::ops::Range;
+
+use findings::FindingId;
+use memchr::memmem::Finder;
+
+use super::{Cursor, Filter};
+use crate::{
+    Result, Snapshot,
+    run::{Key, PARTITIONS},
+    snapshot::LiveRun,
+};
+
+/// A reference to a finding in a snapshot. [`Snapshot::entry`] reads its attributes.
+#[derive(Clone, Copy, Debug)]
+pub struct Hit {
+    pub(crate) cursor: Cursor,
+    /// Index into the snapshot's runs.
+    pub(crate) run: usize,
+    pub(crate) row: usize,
+    /// Index into the run's objects.
+    pub(crate) object: usize,
+    /// Index into the snapshot's rules.
+    pub(crate) rule: usize,
+    /// Index into the snapshot's corpora.
+    pub(crate) corpus: usize,
+    pub(crate) file: u32,
+}
+
+impl Hit {
+    #[inline]
+    pub fn id(&self) -> FindingId {
+        FindingId::from_bytes(self.cursor.id.to_be_bytes())
+    }
+}
+
+/// The state of one query's scan.
+pub(super) struct Scan<'a> {
+    snapshot: &'a Snapshot,
+    filter: &'a Filter,
+    times: Range<u64>,
+    path: Option<Finder<'static>>,
+    reads_hashes: bool,
+    /// One buffer per column.
+    buffers: [Vec<u8>; 4],
+}
+
+impl<'a> Scan<'a> {
+    pub(super) fn new(snapshot: &'a Snapshot, filter: &'a Filter) -> Self {
+        let times = match (filter.since, filter.until) {
+            (None, None) => 0..u64::MAX,
+            (since, until) => since.map_or(0, |time| time.0).max(1)..until.map_or(u64::MAX, |time| time.0),
+        };
+        let path = filter.path.as_ref().map(|path| Finder::new(&path.to_ascii_lowercase()).into_owned());
+        Self { snapshot, filter, times, path, reads_hashes: filter.sha256.is_some(), buffers: Default::default() }
+    }
+
+    /// Makes the scan pass the hash of each stored file to its visitor.
+    pub(super) fn with_hashes(self) -> Self {
+        Self { reads_hashes: true, ..self }
+    }
+
+    /// Visits the matching rows of all partitions.
+    pub(super) fn all(mut self, mut visit: impl FnMut(&Hit)) -> Result<()> {
+        (0..PARTITIONS).try_for_each(|number| self.partition(number, |hit, _| visit(hit)))
+    }
+
+    /// Visits the matching rows of one partition, which has either all findings of a file or none.
+    pub(super) fn partition(&mut self, number: usize, mut visit: impl FnMut(&Hit, Option<&[u8; 32]>)) -> Result<()> {
+        let filter = self.filter;
+        let [keys, file_hashes, member_hashes, paths] = &mut self.buffers;
+        // Recent runs tend to have the newest findings, which lets a page reject the others early.
+        for (run_index, LiveRun { run, sources }) in self.snapshot.runs.iter().enumerate().rev() {
+            let partition = &run.partitions[number];
+            let read = |is_needed, section, buffer| if is_needed { run.read(section, buffer) } else { Ok(&[][..]) };
+            let keys = read(true, partition.keys, &mut *keys)?.as_chunks().0;
+            let file_hashes = read(self.reads_hashes, partition.file_hashes, &mut *file_hashes)?.as_chunks().0;
+            let member_hashes = read(filter.sha256.is_some(), partition.member_hashes, &mut *member_hashes)?;
+            let member_hashes = member_hashes.as_chunks().0;
+            let mut paths = read(self.path.is_some(), partition.paths, &mut *paths)?;
+
+            for (offset, key) in keys.iter().enumerate() {
+                if let Some(finder) = &self.path
+                    && finder.find(next_path(&mut paths).ok_or_else(|| run.mark_damaged())?).is_none()
+                {
+                    continue;
+                }
+                let hash = file_hashes.get(offset);
+                if let Some(prefix) = &filter.sha256
+                    && !hash.is_some_and(|hash| prefix.matches(hash))
+                    && !member_hashes.get(offset).is_some_and(|hash| prefix.matches(hash))
+                {
+                    continue;
+                }
+                let Key { id, time, object, rule, file, occurrence } = Key::decode(key);
+                let (Some(source), Some(&rule)) = (sources.get(object), run.rules.get(rule)) else {
+                    return Err(run.mark_damaged());
+                };
+                if let Some(source) = source
+                    && self.times.contains(&time)
+                    && filter.id.is_none_or(|wanted| wanted == id)
+                    && (filter.gone || !source.is_gone(file))
+                {
+                    let id = u128::from_be_bytes(*id.as_bytes());
+                    let cursor = Cursor { time, id, segment: source.segment, occurrence };
+                    let row = partition.first_row + offset;
+                    visit(&Hit { cursor, run: run_index, row, object, rule, corpus: source.corpus, file }, hash);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+#[inline]
+fn next_path<'a>(paths: &mut &'a [u8]) -> Option<&'a [u8]> {
+    let (len, rest) = paths.split_first_chunk()?;
+    let (path, rest) = rest.split_at_checked(u32::from_le_bytes(*len) as usize)?;
+    *paths = rest;
+    Some(path)
+}

@@ -1,0 +1,142 @@
+//! A small index of the rules that have findings in each object.
+
+use std::{
+    collections::BTreeSet,
+    fs,
+    io::{self, Write as _},
+    path::{Path, PathBuf},
+    sync::Arc,
+    time::Duration,
+};
+
+use client::findings::{Glob, RuleNames};
+use protocol::v1;
+use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
+use types::{Digest, Tenant};
+use xxhash_rust::xxh3::xxh3_64;
+
+use crate::{Error, HashMap, Result, directory::create_private, object::ObjectKey};
+
+/// The first bytes of the file, before its checksum. Change the digits whenever the format changes.
+const MAGIC: &[u8; 8] = b"DGRIDX01";
+/// Age at which the file of another cluster or tenant is deleted.
+const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// Lets a search by rule skip the objects in which that rule has no findings.
+///
+/// It learns from the objects that a search reads, so filling it costs no extra reads. Processes replace the file
+/// atomically. If several do so at once, the last one wins and the others' objects are read once more.
+#[derive(Debug)]
+pub struct RuleIndex {
+    dir: PathBuf,
+    path: PathBuf,
+    /// The known objects by slot, so that a new object replaces its predecessor.
+    objects: HashMap<Digest, Object>,
+    has_changed: bool,
+}
+
+#[derive(Debug)]
+struct Object {
+    attempt: Digest,
+    rules: Vec<Arc<str>>,
+    /// Whether the leader has listed the object since the index was opened.
+    is_listed: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    names: Vec<Arc<str>>,
+    /// Each object with the indexes of its rules' names.
+    objects: Vec<(ObjectKey, Vec<usize>)>,
+}
+
+impl RuleIndex {
+    /// Opens the index in `dir` for a tenant of the cluster at `addresses`. It is empty if its file is missing, damaged
+    /// or of another format.
+    pub fn open(dir: &Path, addresses: &[String], tenant: &Tenant) -> Self {
+        let tenant = tenant.to_string();
+        let addresses = addresses.iter().collect::<BTreeSet<_>>();
+        let name = Digest::of_parts(addresses.into_iter().chain([&tenant]).map(String::as_bytes));
+        let path = dir.join(name.short());
+        Self { dir: dir.to_owned(), objects: load(&path).unwrap_or_default(), path, has_changed: false }
+    }
+
+    /// Removes the objects that no search has encountered since the index was opened. Call it after a complete search
+    /// of all rulesets and corpora.
+    pub fn remove_unlisted(&mut self) {
+        let known = self.objects.len();
+        self.objects.retain(|_, object| object.is_listed);
+        self.has_changed |= self.objects.len() != known;
+    }
+
+    /// Writes the index if it has changed, and deletes other files in its directory that are more than 30 days old.
+    pub fn save(&self) -> Result<()> {
+        if !self.has_changed {
+            return Ok(());
+        }
+        create_private(&self.dir)?;
+        self.write().map_err(Error::io(&self.path))?;
+        for entry in fs::read_dir(&self.dir).map_err(Error::io(&self.dir))?.flatten() {
+            let age = entry.metadata().ok().and_then(|metadata| metadata.modified().ok()?.elapsed().ok());
+            if age.is_some_and(|age| age > MAX_AGE) {
+                _ = fs::remove_file(entry.path());
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&self) -> io::Result<()> {
+        let mut stored = Stored { names: Vec::new(), objects: Vec::new() };
+        let mut numbers = HashMap::default();
+        for (&slot, Object { attempt, rules, .. }) in &self.objects {
+            let rules = rules.iter().map(|name| {
+                *numbers.entry(name).or_insert_with(|| {
+                    stored.names.push(name.clone());
+                    stored.names.len() - 1
+                })
+            });
+            let rules = rules.collect();
+            stored.objects.push((ObjectKey { slot, attempt: *attempt }, rules));
+        }
+        let body = rmp_serde::to_vec(&stored).map_err(io::Error::other)?;
+        let mut file = NamedTempFile::new_in(&self.dir)?;
+        file.write_all(&[&MAGIC[..], &xxh3_64(&body).to_le_bytes(), &body].concat())?;
+        file.persist(&self.path)?;
+        Ok(())
+    }
+}
+
+impl RuleNames for RuleIndex {
+    fn excludes(&mut self, object: &v1::FindingsObject, rule: &Glob) -> bool {
+        let key = ObjectKey::of(object);
+        let Some(known) = self.objects.get_mut(&key.slot).filter(|known| known.attempt == key.attempt) else {
+            return false;
+        };
+        known.is_listed = true;
+        !known.rules.iter().any(|name| rule.matches(name))
+    }
+
+    fn insert(&mut self, object: &v1::FindingsObject, rules: BTreeSet<String>) {
+        let ObjectKey { slot, attempt } = ObjectKey::of(object);
+        if self.objects.get(&slot).is_none_or(|known| known.attempt != attempt) {
+            let rules = rules.into_iter().map(Arc::from).collect();
+            self.objects.insert(slot, Object { attempt, rules, is_listed: true });
+            self.has_changed = true;
+        }
+    }
+}
+
+fn load(path: &Path) -> Option<HashMap<Digest, Object>> {
+    let bytes = fs::read(path).ok()?;
+    let (checksum, body) = bytes.strip_prefix(MAGIC)?.split_first_chunk()?;
+    if u64::from_le_bytes(*checksum) != xxh3_64(body) {
+        return None;
+    }
+    let Stored { names, objects } = rmp_serde::from_slice(body).ok()?;
+    let objects = objects.into_iter().map(|(ObjectKey { slot, attempt }, rules)| {
+        let rules = rules.into_iter().map(|number| names.get(number).cloned()).collect::<Option<_>>()?;
+        Some((slot, Object { attempt, rules, is_listed: false }))
+    });
+    objects.collect()
+}

@@ -1,0 +1,124 @@
+//! The format of a run, which is an immutable file with the findings of some objects.
+//!
+//! ```text
+//! 32 × (keys | file hashes | member hashes | paths) | records | record table | footer | trailer
+//! ```
+//! Rows are partitioned by the hash of their stored file. A query reads one partition of every run before the next
+//! partition, so grouping by file needs memory for only 1/32 of the files.
+//!
+//! The footer, each column of a partition and each record has a checksum that is verified on every read. Runs are
+//! therefore not synced to disk: one that a crash has damaged is discarded like any other.
+
+mod read;
+mod write;
+
+use std::sync::Arc;
+
+use findings::FindingId;
+use serde::{Deserialize, Serialize};
+use types::{Digest, Member};
+
+pub(crate) use self::{read::Run, write::write};
+use crate::{Rule, object::ObjectKey};
+
+/// The last bytes of a run. Change the digits whenever the format or the meaning of a field changes.
+const MAGIC: &[u8; 8] = b"DGFIDX01";
+/// Size of the trailer: the footer's [`Section`] and [`MAGIC`].
+const TRAILER_BYTES: usize = Section::BYTES + MAGIC.len();
+pub(crate) const PARTITIONS: usize = 32;
+
+/// The fields of a row that every query reads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Key {
+    pub(crate) id: FindingId,
+    /// Milliseconds since the Unix epoch, or 0 if the finding has no time.
+    pub(crate) time: u64,
+    /// Index into the run's objects.
+    pub(crate) object: usize,
+    /// Index into the run's rules.
+    pub(crate) rule: usize,
+    pub(crate) file: u32,
+    /// Number of earlier findings in the object that have the same ID.
+    pub(crate) occurrence: u32,
+}
+
+impl Key {
+    pub(crate) const BYTES: usize = 40;
+
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend(self.id.as_bytes());
+        out.extend(self.time.to_le_bytes());
+        let [object, rule] = [self.object, self.rule].map(|index| u32::try_from(index).unwrap_or(u32::MAX));
+        out.extend([object, rule, self.file, self.occurrence].map(u32::to_le_bytes).as_flattened());
+    }
+
+    #[inline]
+    pub(crate) fn decode(bytes: &[u8; Self::BYTES]) -> Self {
+        let number = |offset| u32::from_le_bytes(field(bytes, offset));
+        Self {
+            id: FindingId::from_bytes(field(bytes, 0)),
+            time: u64::from_le_bytes(field(bytes, 16)),
+            object: number(24) as usize,
+            rule: number(28) as usize,
+            file: number(32),
+            occurrence: number(36),
+        }
+    }
+}
+
+/// The fields of a row that are read only when it is returned.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) path: Vec<u8>,
+    pub(crate) size: u64,
+    pub(crate) sha256: Digest,
+    pub(crate) member: Option<Member>,
+}
+
+/// A range of a run's bytes, with its checksum.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct Section {
+    offset: u64,
+    len: u64,
+    checksum: u64,
+}
+
+impl Section {
+    const BYTES: usize = 24;
+
+    fn encode(self, out: &mut Vec<u8>) {
+        out.extend([self.offset, self.len, self.checksum].map(u64::to_le_bytes).as_flattened());
+    }
+
+    fn decode(bytes: &[u8; Self::BYTES]) -> Self {
+        let [offset, len, checksum] = [0, 8, 16].map(|offset| u64::from_le_bytes(field(bytes, offset)));
+        Self { offset, len, checksum }
+    }
+}
+
+/// The columns of the rows whose file hashes have 5 bits in common.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Partition {
+    pub(crate) first_row: usize,
+    pub(crate) keys: Section,
+    pub(crate) file_hashes: Section,
+    /// Empty if no row has a member. A row without one repeats the hash of its file.
+    pub(crate) member_hashes: Section,
+    /// Full paths in ASCII lowercase, each preceded by its length in 4 bytes.
+    pub(crate) paths: Section,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Footer {
+    /// The objects, each with its number of rows.
+    objects: Vec<(ObjectKey, u64)>,
+    rules: Vec<Arc<Rule>>,
+    partitions: Vec<Partition>,
+    /// Offset of the table that has the [`Section`] of each row's record.
+    record_table: u64,
+}
+
+#[inline]
+fn field<const N: usize>(bytes: &[u8], offset: usize) -> [u8; N] {
+    *bytes[offset..].first_chunk().expect("fields are within their fixed-size structure")
+}

@@ -1,0 +1,86 @@
+//! Writes a run.
+
+use std::{
+    io::{self, BufWriter, Write},
+    path::Path,
+};
+
+use serde::Serialize;
+use tempfile::NamedTempFile;
+use xxhash_rust::xxh3::xxh3_64;
+
+use super::{Footer, Key, MAGIC, PARTITIONS, Partition, Record, Section};
+use crate::Batch;
+
+/// Writes a batch to a temporary file in `dir`, which only this user can read.
+pub(crate) fn write(batch: Batch, dir: &Path) -> io::Result<NamedTempFile> {
+    let Batch { objects, rules, mut rows } = batch;
+    rows.sort_by_cached_key(|(_, record)| partition_of(record));
+    let mut file = NamedTempFile::new_in(dir)?;
+    let mut out = Writer { out: BufWriter::with_capacity(1 << 16, file.as_file_mut()), offset: 0 };
+
+    let mut partitions = Vec::with_capacity(PARTITIONS);
+    let mut start = 0;
+    for number in 0..PARTITIONS {
+        let end = rows.partition_point(|(_, record)| partition_of(record) <= number);
+        partitions.push(out.partition(start, &rows[start..end])?);
+        start = end;
+    }
+    let mut table = Vec::with_capacity(rows.len() * Section::BYTES);
+    for (_, record) in &rows {
+        out.value(record)?.encode(&mut table);
+    }
+    let record_table = out.section(&table)?.offset;
+    let mut trailer = Vec::new();
+    out.value(&Footer { objects, rules: rules.rules().to_vec(), partitions, record_table })?.encode(&mut trailer);
+    trailer.extend(MAGIC);
+    out.section(&trailer)?;
+    out.out.flush()?;
+    drop(out);
+    Ok(file)
+}
+
+fn partition_of(record: &Record) -> usize {
+    usize::from(record.sha256.as_bytes()[0]) % PARTITIONS
+}
+
+struct Writer<W> {
+    out: W,
+    offset: u64,
+}
+
+impl<W: Write> Writer<W> {
+    fn partition(&mut self, first_row: usize, rows: &[(Key, Record)]) -> io::Result<Partition> {
+        let has_members = rows.iter().any(|(_, record)| record.member.is_some());
+        let [mut keys, mut file_hashes, mut member_hashes, mut paths] = [const { Vec::<u8>::new() }; 4];
+        for (key, Record { path, sha256, member, .. }) in rows {
+            key.encode(&mut keys);
+            file_hashes.extend(sha256.as_bytes());
+            if has_members {
+                member_hashes.extend(member.as_ref().map_or(sha256, |member| &member.sha256).as_bytes());
+            }
+            let mut path = types::member_path(path, member.as_ref().map_or(&[], |member| &member.path));
+            path.make_ascii_lowercase();
+            paths.extend(u32::try_from(path.len()).map_err(io::Error::other)?.to_le_bytes());
+            paths.extend(path);
+        }
+        Ok(Partition {
+            first_row,
+            keys: self.section(&keys)?,
+            file_hashes: self.section(&file_hashes)?,
+            member_hashes: self.section(&member_hashes)?,
+            paths: self.section(&paths)?,
+        })
+    }
+
+    fn value(&mut self, value: &impl Serialize) -> io::Result<Section> {
+        self.section(&rmp_serde::to_vec(value).map_err(io::Error::other)?)
+    }
+
+    fn section(&mut self, bytes: &[u8]) -> io::Result<Section> {
+        self.out.write_all(bytes)?;
+        let section = Section { offset: self.offset, len: bytes.len() as u64, checksum: xxh3_64(bytes) };
+        self.offset += section.len;
+        Ok(section)
+    }
+}

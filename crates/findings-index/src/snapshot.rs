@@ -1,0 +1,164 @@
+//! A consistent view of an index, which matches the objects in its runs with the leader's listing.
+
+use std::{collections::HashSet, sync::Arc};
+
+use client::names::key_name;
+use findings::{Finding, FindingId};
+use protocol::v1;
+use types::{Digest, Member, Timestamp};
+
+use crate::{
+    HashMap, Hit, Result, Rule,
+    object::{Listed, ObjectKey},
+    run::{Record, Run},
+};
+
+/// An immutable view of an [`Index`](crate::Index).
+///
+/// When an object is replaced, for example after a change of the rules, the old findings remain visible until the new
+/// object has been added. [`Coverage`] counts the new ones as pending.
+#[derive(Debug, Default)]
+pub struct Snapshot {
+    pub(crate) runs: Vec<LiveRun>,
+    pub(crate) rules: Vec<Arc<Rule>>,
+    pub(crate) corpora: Vec<String>,
+    coverage: Coverage,
+    pending: Vec<Arc<v1::FindingsObject>>,
+    unreadable: Vec<Arc<v1::FindingsObject>>,
+}
+
+/// A run, with the listing's entry for each of its objects. Rows of an object without an entry do not count.
+#[derive(Debug)]
+pub(crate) struct LiveRun {
+    pub(crate) run: Arc<Run>,
+    pub(crate) sources: Vec<Option<Source>>,
+}
+
+/// The listing's entry for an object in a run.
+#[derive(Clone, Debug)]
+pub(crate) struct Source {
+    pub(crate) object: Arc<v1::FindingsObject>,
+    /// Index into the snapshot's corpora.
+    pub(crate) corpus: usize,
+    pub(crate) segment: u32,
+}
+
+impl Source {
+    #[inline]
+    pub(crate) fn is_gone(&self, file: u32) -> bool {
+        self.object.gone.binary_search(&file).is_ok()
+    }
+}
+
+/// Accounts for every finding in the leader's listing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Coverage {
+    pub indexed: u64,
+    /// Number of findings in objects that have not been added yet.
+    pub pending: u64,
+    /// Number of findings in objects that are missing or corrupt.
+    pub unreadable: u64,
+}
+
+/// The indexed attributes of one finding.
+#[derive(Clone, Debug)]
+pub struct Entry {
+    pub id: FindingId,
+    pub rule: Arc<Rule>,
+    /// The object that has the whole finding.
+    pub object: Arc<v1::FindingsObject>,
+    pub path: Vec<u8>,
+    pub size: u64,
+    pub sha256: Digest,
+    pub member: Option<Member>,
+    pub first_found: Option<Timestamp>,
+    /// Whether the file has since been deleted or changed.
+    pub gone: bool,
+    occurrence: u32,
+}
+
+impl Entry {
+    pub fn corpus(&self) -> &str {
+        key_name(self.object.corpus.as_ref())
+    }
+
+    /// Returns this entry's finding from the findings of its object.
+    pub fn select(&self, findings: Vec<Finding>) -> Option<Finding> {
+        let mut matching = findings.into_iter().filter(|finding| finding.path == self.path && finding.id() == self.id);
+        matching.nth(self.occurrence as usize)
+    }
+}
+
+impl Snapshot {
+    pub(crate) fn new(runs: &[Arc<Run>], rules: &[Arc<Rule>], listing: &[Listed], lost: &HashSet<ObjectKey>) -> Self {
+        // If an object is in several runs, the newest one wins.
+        let (mut by_key, mut by_slot) = (HashMap::default(), HashMap::default());
+        for (run_index, run) in runs.iter().enumerate() {
+            for (object_index, (key, _)) in run.objects.iter().enumerate() {
+                by_key.insert(key, (run_index, object_index));
+                by_slot.insert(&key.slot, (run_index, object_index));
+            }
+        }
+        let runs = runs.iter().map(|run| LiveRun { run: run.clone(), sources: vec![None; run.objects.len()] });
+        let mut snapshot = Self { runs: runs.collect(), rules: rules.to_vec(), ..Self::default() };
+        let mut corpora = HashMap::default();
+        for Listed { key, object } in listing {
+            let exact = by_key.get(key);
+            snapshot.account_for(object, exact.is_some(), lost.contains(key));
+            let Some(&(run_index, object_index)) = exact.or_else(|| by_slot.get(&key.slot)) else { continue };
+            let corpus = *corpora.entry(key_name(object.corpus.as_ref())).or_insert_with_key(|name| {
+                snapshot.corpora.push((*name).to_owned());
+                snapshot.corpora.len() - 1
+            });
+            let segment = object.segment.as_ref().map_or(0, |segment| segment.ordinal);
+            snapshot.runs[run_index].sources[object_index] = Some(Source { object: object.clone(), corpus, segment });
+        }
+        snapshot
+    }
+
+    fn account_for(&mut self, object: &Arc<v1::FindingsObject>, is_indexed: bool, is_lost: bool) {
+        let findings = u64::from(object.findings);
+        if is_indexed {
+            self.coverage.indexed += findings;
+        } else if is_lost {
+            self.coverage.unreadable += findings;
+            self.unreadable.push(object.clone());
+        } else {
+            self.coverage.pending += findings;
+            self.pending.push(object.clone());
+        }
+    }
+
+    pub fn coverage(&self) -> Coverage {
+        self.coverage
+    }
+
+    /// Returns the listed objects that have yet to be added.
+    pub fn pending(&self) -> &[Arc<v1::FindingsObject>] {
+        &self.pending
+    }
+
+    /// Returns the listed objects that were marked as unreadable.
+    pub fn unreadable(&self) -> &[Arc<v1::FindingsObject>] {
+        &self.unreadable
+    }
+
+    /// Reads the attributes of a finding that a query of this snapshot returned.
+    pub fn entry(&self, hit: &Hit) -> Result<Entry> {
+        let LiveRun { run, sources } = &self.runs[hit.run];
+        let source = sources[hit.object].as_ref().expect("queries return only rows of listed objects");
+        let Record { path, size, sha256, member } = run.record(hit.row)?;
+        Ok(Entry {
+            id: hit.id(),
+            rule: self.rules[hit.rule].clone(),
+            object: source.object.clone(),
+            path,
+            size,
+            sha256,
+            member,
+            first_found: (hit.cursor.time > 0).then_some(Timestamp(hit.cursor.time)),
+            gone: source.is_gone(hit.file),
+            occurrence: hit.cursor.occurrence,
+        })
+    }
+}

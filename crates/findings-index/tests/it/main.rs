@@ -1,0 +1,10 @@
+//! Integration tests for the indexes of findings.
+
+#[cfg(test)]
+mod files;
+#[cfg(test)]
+mod model;
+#[cfg(test)]
+mod rule_index;
+#[cfg(test)]
+mod sample;

@@ -1,0 +1,300 @@
+//! Compares the index with a list of findings that is filtered and counted naively.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use client::triage::{Decision, TriageChanges, TriageState};
+use findings::{Finding, FindingId};
+use findings_index::{Counts, Cursor, Filter, GroupBy, Page, Snapshot, Triage};
+use proptest::{
+    collection::vec,
+    option,
+    prelude::*,
+    sample::{select, subsequence},
+    test_runner::RngSeed,
+};
+use types::{Digest, Member, Timestamp};
+
+use crate::sample::{Object, finding, listing, open};
+
+/// The ruleset, corpus and segment of an object.
+type Slot = (&'static str, &'static str, u32);
+
+#[derive(Clone, Debug)]
+enum Step {
+    Put(Slot, Vec<Finding>),
+    Remove(Slot),
+    SetGone(Slot, Vec<u32>),
+    /// Triages every nth finding.
+    Triage(usize, TriageState),
+    Compact,
+    Reopen,
+}
+
+/// A filter, with its hash prefix as text.
+#[derive(Clone, Debug)]
+struct Query(Filter, Option<String>);
+
+fn hash(content: u32) -> Digest {
+    Digest::of(&content.to_le_bytes())
+}
+
+fn strings(values: &[&str]) -> impl Strategy<Value = Vec<String>> + use<> {
+    let values: Vec<_> = values.iter().map(|&value| value.to_owned()).collect();
+    prop_oneof![3 => Just(Vec::new()), 1 => subsequence(values, 1..=2)]
+}
+
+fn time() -> impl Strategy<Value = Timestamp> {
+    prop_oneof![1..4_u64, 1..100_000_u64, 1..10_000_000_000_u64].prop_map(Timestamp)
+}
+
+fn any_finding() -> impl Strategy<Value = Finding> {
+    let metadata = select(vec!["[]", r#"[["severity","High"]]"#, r#"[["score",75]]"#]);
+    let parts = (0..6_u32, 0..8_u32, select(vec!["php_a", "php_b", "asp"]), metadata, strings(&["x", "y", "x"]));
+    (parts, option::weighted(0.3, 0..12_u32), option::weighted(0.9, time())).prop_map(
+        |((file, content, rule, metadata, tags), member, first_found)| Finding {
+            sha256: hash(content),
+            member: member.map(|content| Member { path: vec!["Inner.exe".to_owned()], size: 1, sha256: hash(content) }),
+            metadata: metadata.to_owned(),
+            tags,
+            first_found,
+            ..finding(file, rule)
+        },
+    )
+}
+
+fn any_step() -> impl Strategy<Value = Step> {
+    let slot = || (select(vec!["r1", "r2"]), select(vec!["c1", "c2"]), 0..3_u32);
+    prop_oneof![
+        8 => (slot(), vec(any_finding(), 1..30)).prop_map(|(slot, findings)| Step::Put(slot, findings)),
+        1 => slot().prop_map(Step::Remove),
+        2 => (slot(), subsequence(vec![0, 1, 2, 3], 0..4)).prop_map(|(slot, files)| Step::SetGone(slot, files)),
+        2 => (1..6_usize, select(TriageState::ALL.to_vec())).prop_map(|(nth, state)| Step::Triage(nth, state)),
+        2 => Just(Step::Compact),
+        1 => Just(Step::Reopen),
+    ]
+}
+
+fn any_query() -> impl Strategy<Value = Query> {
+    let rule = (strings(&["php_*", "asp", "php_?"]), strings(&["high", "75", "none"]), strings(&["x", "y"]));
+    let states = prop_oneof![Just(Vec::new()), subsequence(TriageState::ALL.to_vec(), 1..=2)];
+    let place = (strings(&["r1", "r2", "r3"]), strings(&["c1", "c2", "c3"]), states, any::<bool>());
+    let prefix = (0..12_u32, 4..=64_usize).prop_map(|(content, len)| hash(content).to_string()[..len].to_owned());
+    let path = select(vec![&b"sRV/2"[..], b"\xff!/inner", b"", b"\xff/"]).prop_map(<[u8]>::to_vec);
+    let [since, until] = [(); 2].map(|()| option::weighted(0.15, time()));
+    (rule, place, since, until, option::weighted(0.15, prefix), option::weighted(0.2, path)).prop_map(
+        |((rules, severities, tags), (rulesets, corpora, states, gone), since, until, prefix, path)| {
+            let rules = rules.iter().map(|rule| rule.parse().unwrap()).collect();
+            let sha256 = prefix.as_ref().map(|prefix| prefix.parse().unwrap());
+            let id = None;
+            let filter =
+                Filter { rules, severities, tags, rulesets, corpora, states, since, until, sha256, path, id, gone };
+            Query(filter, prefix)
+        },
+    )
+}
+
+#[derive(Default)]
+struct Model {
+    objects: BTreeMap<Slot, Object>,
+    states: BTreeMap<FindingId, TriageState>,
+}
+
+fn severity(finding: &Finding) -> String {
+    findings::severity(finding).map_or("none".to_owned(), |severity| severity.to_lowercase())
+}
+
+impl Model {
+    fn state(&self, finding: &Finding) -> TriageState {
+        self.states.get(&finding.id()).copied().unwrap_or_default()
+    }
+
+    /// Returns the matching findings, newest first.
+    fn select(&self, filter: &Filter, prefix: Option<&str>) -> Vec<&Finding> {
+        let has = |values: &[String], value: &String| values.is_empty() || values.contains(value);
+        let matches = |it: &&Finding| {
+            let path = it.full_path().to_ascii_lowercase();
+            let mut hashes = [it.sha256].into_iter().chain(it.member.as_ref().map(|member| member.sha256));
+            (filter.rules.is_empty() || filter.rules.iter().any(|rule| rule.matches(&it.rule)))
+                && has(&filter.severities, &severity(it))
+                && (filter.tags.is_empty() || it.tags.iter().any(|tag| filter.tags.contains(tag)))
+                && has(&filter.rulesets, &it.ruleset)
+                && has(&filter.corpora, &it.corpus)
+                && (filter.states.is_empty() || filter.states.contains(&self.state(it)))
+                && filter.since.is_none_or(|since| it.first_found.is_some_and(|time| time >= since))
+                && filter.until.is_none_or(|until| it.first_found.is_some_and(|time| time < until))
+                && prefix.is_none_or(|prefix| hashes.any(|hash| hash.to_string().starts_with(prefix)))
+                && (filter.path.as_ref())
+                    .is_none_or(|part| (0..path.len()).any(|at| path[at..].starts_with(&part.to_ascii_lowercase())))
+        };
+        let present = self.objects.values().flat_map(|object| {
+            object.findings.iter().filter(|finding| filter.gone || !object.listed.gone.contains(&finding.file))
+        });
+        let mut selected: Vec<_> = present.filter(matches).collect();
+        selected.sort_by_cached_key(|finding| (finding.first_found, finding.id(), finding.segment));
+        selected.reverse();
+        selected
+    }
+}
+
+/// Follows the cursors, through their text form, and checks the total of every page.
+fn all_pages<T>(total: usize, page: impl Fn(Option<Cursor>) -> Page<T>) -> Vec<T> {
+    let (mut items, mut cursor) = (Vec::new(), None);
+    loop {
+        let page = page(cursor);
+        assert_eq!(page.total, total as u64);
+        assert!(!page.items.is_empty() || total == 0);
+        items.extend(page.items);
+        let Some(next) = page.next else { return items };
+        cursor = Some(next.to_string().parse().unwrap());
+    }
+}
+
+fn check_pages(snapshot: &Snapshot, triage: &Triage, model: &Model, Query(filter, prefix): &Query) {
+    let expected = model.select(filter, prefix.as_deref());
+    let hits = all_pages(expected.len(), |cursor| snapshot.page(filter, triage, cursor, 7).unwrap());
+    assert_eq!(hits.len(), expected.len());
+    for (hit, finding) in hits.iter().zip(expected) {
+        let entry = snapshot.entry(hit).unwrap();
+        let object = model.objects.values().find(|object| object.listed == *entry.object).unwrap();
+        assert_eq!(entry.select(object.findings.clone()).as_ref(), Some(finding));
+        assert_eq!((&entry.member, entry.sha256, entry.size), (&finding.member, finding.sha256, finding.size));
+        assert_eq!((entry.first_found, &entry.rule.tags), (finding.first_found, &finding.tags));
+        assert_eq!(entry.gone, object.listed.gone.contains(&finding.file));
+    }
+    if let Some(hit) = hits.first() {
+        assert_eq!(snapshot.find(hit.id()).unwrap().unwrap().id, hit.id());
+    }
+}
+
+fn check_groups(snapshot: &Snapshot, triage: &Triage, model: &Model, Query(filter, prefix): &Query) {
+    let selected = model.select(filter, prefix.as_deref());
+    for by in [GroupBy::Rule, GroupBy::File] {
+        let key = |it: &Finding| match by {
+            GroupBy::Rule => format!("{} {}", it.ruleset, it.rule),
+            GroupBy::File => it.sha256.to_string(),
+        };
+        let mut seen = BTreeSet::new();
+        let latest = selected.iter().filter(|finding| seen.insert(key(finding)));
+        let expected = latest.map(|latest| {
+            let count = |state| selected.iter().filter(|it| key(it) == key(latest) && model.state(it) == state).count();
+            (latest.id(), TriageState::ALL.map(|state| count(state) as u64))
+        });
+        let expected: Vec<_> = expected.collect();
+        let groups = all_pages(expected.len(), |cursor| snapshot.groups(by, filter, triage, cursor, 3).unwrap());
+        let groups = groups.iter().map(|it| (it.latest.id(), TriageState::ALL.map(|state| it.states.get(state))));
+        assert_eq!(groups.collect::<Vec<_>>(), expected);
+    }
+}
+
+fn check_facets(snapshot: &Snapshot, triage: &Triage, model: &Model, Query(filter, prefix): &Query) {
+    let without = |clear: fn(&mut Filter)| {
+        let mut filter = filter.clone();
+        clear(&mut filter);
+        model.select(&filter, prefix.as_deref())
+    };
+    let count = |findings: Vec<&Finding>, values: fn(&Finding) -> Vec<String>| {
+        let mut counts = BTreeMap::new();
+        for value in findings.into_iter().flat_map(|finding| BTreeSet::from_iter(values(finding))) {
+            *counts.entry(value).or_default() += 1;
+        }
+        let mut counts: Counts = counts.into_iter().collect();
+        counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+        counts
+    };
+    let facets = snapshot.facets(filter, triage).unwrap();
+    assert_eq!(facets.rules, count(without(|it| it.rules.clear()), |it| vec![it.rule.clone()]));
+    assert_eq!(facets.severities, count(without(|it| it.severities.clear()), |it| vec![severity(it)]));
+    assert_eq!(facets.tags, count(without(|it| it.tags.clear()), |it| it.tags.clone()));
+    assert_eq!(facets.rulesets, count(without(|it| it.rulesets.clear()), |it| vec![it.ruleset.clone()]));
+    assert_eq!(facets.corpora, count(without(|it| it.corpora.clear()), |it| vec![it.corpus.clone()]));
+    let any_state = without(|it| it.states.clear());
+    for state in TriageState::ALL {
+        assert_eq!(facets.states.get(state), any_state.iter().filter(|it| model.state(it) == state).count() as u64);
+    }
+
+    let selected = without(|_| ());
+    let width = u64::try_from(facets.times.width().as_millis()).unwrap();
+    let buckets: Vec<_> = facets.times.buckets().collect();
+    assert!(buckets.len() <= 60);
+    assert_eq!(facets.total, selected.len() as u64);
+    assert_eq!(buckets.iter().map(|(_, count)| count).sum::<u64>() + facets.times.undated(), facets.total);
+    for (start, count) in buckets {
+        let times = selected.iter().filter_map(|finding| finding.first_found);
+        assert_eq!(times.filter(|time| (start.0..start.0 + width).contains(&time.0)).count() as u64, count);
+    }
+}
+
+fn check(steps: Vec<Step>, queries: &[Query]) {
+    let root = tempfile::tempdir().unwrap();
+    let (mut model, mut triage) = (Model::default(), Triage::default());
+    let mut index = open(root.path(), []);
+    for (lease, step) in (0..).zip(steps) {
+        match step {
+            Step::Put(slot, findings) => {
+                let object = Object::new(slot.0, slot.1, slot.2, lease, findings);
+                object.add_to(&index);
+                model.objects.insert(slot, object);
+            }
+            Step::Remove(slot) => _ = model.objects.remove(&slot),
+            Step::SetGone(slot, files) => _ = model.objects.entry(slot).and_modify(|it| it.listed.gone = files),
+            Step::Triage(nth, state) => {
+                let all = model.objects.values().flat_map(|object| &object.findings);
+                let ids: Vec<_> = all.step_by(nth).map(Finding::id).collect();
+                model.states.extend(ids.iter().map(|id| (*id, state)));
+                let decision = Decision { state, note: String::new(), user: "analyst".to_owned(), at: Timestamp(1) };
+                triage.apply(TriageChanges { cursor: String::new(), is_full: false, decisions: vec![(decision, ids)] });
+            }
+            Step::Compact => index.compact().unwrap(),
+            Step::Reopen => {
+                drop(index);
+                index = open(root.path(), model.objects.values());
+            }
+        }
+        index.set_listing(listing(model.objects.values()));
+    }
+    let snapshot = index.snapshot();
+    assert_eq!(snapshot.coverage().pending, 0);
+    for query in queries {
+        check_pages(&snapshot, &triage, &model, query);
+        check_groups(&snapshot, &triage, &model, query);
+        check_facets(&snapshot, &triage, &model, query);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 64,
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn queries_agree_with_a_naive_model(steps in vec(any_step(), 0..30), queries in vec(any_query(), 6)) {
+        check(steps, &queries);
+    }
+}
+
+#[test]
+fn cursor_skips_and_repeats_nothing_while_findings_arrive() {
+    let root = tempfile::tempdir().unwrap();
+    let mut objects = vec![Object::with_files(5, 20)];
+    let index = open(root.path(), &objects);
+    objects[0].add_to(&index);
+    let (mut sizes, mut cursor) = (Vec::new(), None);
+    for segment in 6.. {
+        let snapshot = index.snapshot();
+        let page = snapshot.page(&Filter::default(), &Triage::default(), cursor, 3).unwrap();
+        sizes.extend(page.items.iter().map(|hit| snapshot.entry(hit).unwrap().size));
+        cursor = page.next;
+        if cursor.is_none() {
+            break;
+        }
+        let newer = Object::with_files(segment, 20);
+        newer.add_to(&index);
+        objects.push(newer);
+        index.set_listing(listing(&objects));
+        index.compact().unwrap();
+    }
+    assert_eq!(sizes, (5000..5020).rev().collect::<Vec<_>>());
+}

@@ -1,0 +1,106 @@
+// The sidebar: the tenant, the sections that the role allows, and the user.
+
+import { Keyboard, LogOut, Monitor, Moon, Sun } from "lucide-react";
+import { useState } from "react";
+import { useLocation } from "wouter";
+
+import type { Schemas } from "../api/client";
+import { useHotkeys } from "../lib/hotkeys";
+import { useGo } from "../lib/url";
+import { logOut } from "../session/session";
+import type { TenantAccess } from "../session/tenant";
+import { IconButton, Link, Text, toast } from "../ui";
+import { ACCESS_SECTIONS, type Section, SECTIONS, WORK_SECTIONS } from "./navigation";
+import { ShortcutHelp } from "./ShortcutHelp";
+import { TenantSwitcher } from "./TenantSwitcher";
+import { applyTheme, savedTheme } from "./theme";
+
+const THEMES = [
+  { value: "system", label: "System theme", icon: Monitor },
+  { value: "light", label: "Light theme", icon: Sun },
+  { value: "dark", label: "Dark theme", icon: Moon },
+] as const;
+
+interface SidebarProps {
+  session: Schemas["Session"];
+  tenant: string;
+  access: TenantAccess | undefined;
+}
+
+export function Sidebar({ session, tenant, access }: SidebarProps) {
+  const go = useGo();
+  const [help, setHelp] = useState(false);
+  const allowed = ({ permission }: Section) => access && (!permission || access.can(permission));
+  useHotkeys({
+    "?": () => setHelp(true),
+    ...Object.fromEntries(SECTIONS.filter(allowed).map(({ key, path }) => [`g ${key}`, () => go(path)])),
+  });
+
+  return (
+    <aside className="sidebar" aria-label="Sidebar">
+      <TenantSwitcher session={session} tenant={tenant} />
+      <nav className="stack spacer" aria-label="Main">
+        <SectionList sections={WORK_SECTIONS.filter(allowed)} />
+        <SectionList sections={ACCESS_SECTIONS.filter(allowed)} />
+      </nav>
+      <div className="sidebar-tools">
+        <ThemeButtons />
+        <span className="spacer" />
+        <IconButton icon={Keyboard} label="Keyboard shortcuts" onClick={() => setHelp(true)} />
+      </div>
+      <div className="sidebar-user" role="group" aria-label="Current user">
+        <span className="sidebar-avatar sidebar-label" aria-hidden>
+          {[...session.user][0]}
+        </span>
+        <span className="sidebar-label spacer">
+          <Text value={session.user} truncate />
+          <span className="sidebar-role muted small">{access?.role ?? "No role"}</span>
+        </span>
+        <IconButton
+          icon={LogOut}
+          label="Log out"
+          onClick={() => logOut().catch((error: Error) => toast(error.message))}
+        />
+      </div>
+      {help && <ShortcutHelp onClose={() => setHelp(false)} />}
+    </aside>
+  );
+}
+
+function SectionList({ sections }: { sections: Section[] }) {
+  const [location] = useLocation();
+  const current = location.startsWith("/files/") ? "/findings" : `/${location.split("/")[1]}`;
+  return (
+    <ul className="sidebar-sections">
+      {sections.map(({ label, path, icon: Icon }) => (
+        <li key={path}>
+          <Link
+            to={path}
+            className="sidebar-link"
+            aria-label={label}
+            aria-current={path === current ? "page" : undefined}
+          >
+            <Icon />
+            <span className="sidebar-label">{label}</span>
+          </Link>
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+function ThemeButtons() {
+  const [theme, setTheme] = useState(savedTheme);
+  return THEMES.map(({ value, label, icon }) => (
+    <IconButton
+      key={value}
+      icon={icon}
+      label={label}
+      aria-pressed={value === theme}
+      onClick={() => {
+        applyTheme(value);
+        setTheme(value);
+      }}
+    />
+  ));
+}

@@ -1,0 +1,28 @@
+// The sections in the sidebar.
+
+import { Braces, Inbox, KeyRound, LayoutDashboard, type LucideIcon, Radar, ScanSearch, ScrollText } from "lucide-react";
+
+export interface Section {
+  label: string;
+  path: string;
+  icon: LucideIcon;
+  /** The key that opens the section after `g`. */
+  key: string;
+  /** The permission without which the section is hidden. */
+  permission?: string;
+}
+
+export const WORK_SECTIONS: Section[] = [
+  { label: "Overview", path: "/", icon: LayoutDashboard, key: "o" },
+  { label: "Findings", path: "/findings", icon: Inbox, key: "f", permission: "Scan/ListFindings" },
+  { label: "Rules", path: "/rules", icon: Braces, key: "r" },
+  { label: "Hunts", path: "/hunts", icon: Radar, key: "h" },
+  { label: "Scan", path: "/scan", icon: ScanSearch, key: "s", permission: "OnDemand/ScanFile" },
+];
+
+export const ACCESS_SECTIONS: Section[] = [
+  { label: "API tokens", path: "/tokens", icon: KeyRound, key: "t" },
+  { label: "Audit log", path: "/audit", icon: ScrollText, key: "a", permission: "Scan/ListAudit" },
+];
+
+export const SECTIONS = [...WORK_SECTIONS, ...ACCESS_SECTIONS];

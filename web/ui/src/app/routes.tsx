@@ -1,0 +1,74 @@
+// Maps paths to pages.
+
+import { Lock, SearchX } from "lucide-react";
+import type { ReactNode } from "react";
+import { Route, Switch } from "wouter";
+
+import { AuditPage } from "../audit/AuditPage";
+import { FilePage } from "../files/FilePage";
+import { FindingsPage } from "../findings/FindingsPage";
+import { HuntPage } from "../hunts/HuntPage";
+import { HuntsPage } from "../hunts/HuntsPage";
+import { OverviewPage } from "../overview/OverviewPage";
+import { RulesetPage } from "../rules/RulesetPage";
+import { RulesetsPage } from "../rules/RulesetsPage";
+import { ScanPage } from "../scan/ScanPage";
+import { useTenant } from "../session/tenant";
+import { TokensPage } from "../tokens/TokensPage";
+import { EmptyState, LinkButton, Page } from "../ui";
+
+export function Routes() {
+  return (
+    <Switch>
+      <Route path="/" component={OverviewPage} />
+      <Route path="/findings">
+        <Require permission="Scan/ListFindings">
+          <FindingsPage />
+        </Require>
+      </Route>
+      <Route path="/files/:sha256">
+        {({ sha256 }) => (
+          <Require permission="Scan/ListFindings">
+            <FilePage sha256={sha256} />
+          </Require>
+        )}
+      </Route>
+      <Route path="/rules" component={RulesetsPage} />
+      <Route path="/rules/:name">{({ name }) => <RulesetPage name={name} />}</Route>
+      <Route path="/hunts" component={HuntsPage} />
+      <Route path="/hunts/:ruleset/:corpus">{(hunt) => <HuntPage ruleset={hunt.ruleset} corpus={hunt.corpus} />}</Route>
+      <Route path="/audit">
+        <Require permission="Scan/ListAudit">
+          <AuditPage />
+        </Require>
+      </Route>
+      <Route path="/scan">
+        <Require permission="OnDemand/ScanFile">
+          <ScanPage />
+        </Require>
+      </Route>
+      <Route path="/tokens" component={TokensPage} />
+      <Route>
+        <Page title="Not found">
+          <EmptyState
+            icon={SearchX}
+            title="This page does not exist"
+            action={<LinkButton to="/">Go to the overview</LinkButton>}
+          />
+        </Page>
+      </Route>
+    </Switch>
+  );
+}
+
+function Require({ permission, children }: { permission: string; children: ReactNode }) {
+  const { can, role } = useTenant();
+  if (can(permission)) return children;
+  return (
+    <Page title="Access denied">
+      <EmptyState icon={Lock} title="Your role cannot open this page">
+        You have the {role} role in this tenant. Ask an administrator for a higher one.
+      </EmptyState>
+    </Page>
+  );
+}

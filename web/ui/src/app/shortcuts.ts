@@ -1,0 +1,48 @@
+// The keyboard shortcuts that the help dialog lists.
+
+import { SECTIONS } from "./navigation";
+
+/** Each shortcut is its keys, separated by spaces, and its action. */
+export const SHORTCUTS: { title: string; shortcuts: [string, string][] }[] = [
+  {
+    title: "Findings",
+    shortcuts: [
+      ["j", "Next row"],
+      ["k", "Previous row"],
+      ["Enter", "Open the row"],
+      ["o", "Open the file"],
+      ["x", "Select the row"],
+      ["a", "Select the page"],
+      ["Esc", "Close, or clear the selection"],
+    ],
+  },
+  { title: "Go to", shortcuts: SECTIONS.map(({ key, label }) => [`g ${key}`, label]) },
+  {
+    title: "Triage",
+    shortcuts: [
+      ["1", "New"],
+      ["2", "In progress"],
+      ["3", "Resolved"],
+      ["4", "False positive"],
+      ["n", "Triage with a note"],
+    ],
+  },
+  {
+    title: "Rules",
+    shortcuts: [
+      ["n", "New ruleset"],
+      ["Ctrl Enter", "Test the draft"],
+      ["Ctrl S", "Deploy the draft"],
+      ["F8", "Next problem"],
+      ["Esc Tab", "Leave the editor"],
+    ],
+  },
+  {
+    title: "General",
+    shortcuts: [
+      ["/", "Search"],
+      ["?", "Show this list"],
+      ["Ctrl Enter", "Submit a dialog or a note"],
+    ],
+  },
+];

@@ -1,0 +1,75 @@
+// Arranges the bytes around matches into the rows of a hex dump, or into blocks of text.
+
+import type { Schemas } from "../api/client";
+
+type Window = Schemas["MatchWindow"];
+
+export const ROW_BYTES = 16;
+
+/** Consecutive bytes of a file. */
+export interface Block {
+  offset: number;
+  bytes: number[];
+}
+
+/** Consecutive bytes that are all inside or all outside a match. */
+export interface Run {
+  matched: boolean;
+  bytes: number[];
+}
+
+/** Joins the windows that overlap or touch, so that every byte is shown once. */
+export function mergeWindows(windows: readonly Window[]): Block[] {
+  const blocks: Block[] = [];
+  for (const { offset, data_hex } of windows.toSorted((a, b) => a.offset - b.offset)) {
+    const bytes = parseHex(data_hex);
+    const last = blocks.at(-1);
+    const overlap = last ? last.offset + last.bytes.length - offset : -1;
+    if (last && overlap >= 0) last.bytes.push(...bytes.slice(overlap));
+    else blocks.push({ offset, bytes });
+  }
+  return blocks;
+}
+
+export function splitRows({ offset, bytes }: Block): Block[] {
+  return Array.from({ length: Math.ceil(bytes.length / ROW_BYTES) }, (_, row) => ({
+    offset: offset + row * ROW_BYTES,
+    bytes: bytes.slice(row * ROW_BYTES, (row + 1) * ROW_BYTES),
+  }));
+}
+
+export function splitRuns({ offset, bytes }: Block, windows: readonly Window[]): Run[] {
+  const runs: Run[] = [];
+  bytes.forEach((byte, index) => {
+    const at = offset + index;
+    const matched = windows.some(
+      ({ match_offset, match_length }) => at >= match_offset && at < match_offset + match_length,
+    );
+    const last = runs.at(-1);
+    if (last?.matched === matched) last.bytes.push(byte);
+    else runs.push({ matched, bytes: [byte] });
+  });
+  return runs;
+}
+
+/** Names the patterns whose matches start in a block. */
+export function patternsIn({ offset, bytes }: Block, windows: readonly Window[]): string {
+  const names = windows
+    .filter(({ match_offset }) => match_offset >= offset && match_offset < offset + bytes.length)
+    .map(({ pattern, xor_key }) => (xor_key === null ? pattern : `${pattern} (xor 0x${hex(xor_key)})`));
+  return [...new Set(names)].join(" ");
+}
+
+export function parseHex(text: string): number[] {
+  return (text.match(/../g) ?? []).map((pair) => parseInt(pair, 16));
+}
+
+export function hex(value: number, digits = 2): string {
+  return value.toString(16).padStart(digits, "0");
+}
+
+/** Returns printable ASCII as it is, and a dot for any other byte. With `lines`, line breaks and tabs are kept. */
+export function ascii(bytes: number[], lines = false): string {
+  const printable = (byte: number) => (byte >= 0x20 && byte < 0x7f) || (lines && (byte === 0x0a || byte === 0x09));
+  return bytes.map((byte) => (printable(byte) ? String.fromCharCode(byte) : "·")).join("");
+}

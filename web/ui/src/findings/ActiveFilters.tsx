@@ -1,0 +1,46 @@
+// Lists the filters in effect, each with a button that removes it.
+
+import { X } from "lucide-react";
+
+import { formatSecond } from "../lib/format";
+import { visible } from "../lib/text";
+import { useUrlParams } from "../lib/url";
+import { Button, Text } from "../ui";
+import { FACETS, NO_FILTER, toggled } from "./filter";
+import { isState, STATES } from "./TriageState";
+
+const LABELS = { ...FACETS, since: "From", until: "Until", sha256: "SHA-256", path: "Path", gone: "Deleted files" };
+
+function describe(name: string, value: string): string {
+  if (name === "state" && isState(value)) return STATES[value].label;
+  if (name === "gone") return "included";
+  const isTime = (name === "since" || name === "until") && !Number.isNaN(Date.parse(value));
+  return isTime ? formatSecond(new Date(value)) : value;
+}
+
+export function ActiveFilters() {
+  const [params, update] = useUrlParams();
+  const filters = Object.entries(LABELS).flatMap(([name, label]) =>
+    [...new Set(params.getAll(name))].map((value) => ({ name, label, value, text: describe(name, value) })),
+  );
+  if (filters.length === 0) return null;
+  return (
+    <div className="findings-chips row wrap" role="group" aria-label="Active filters">
+      {filters.map(({ name, label, value, text }) => (
+        <button
+          key={`${name} ${value}`}
+          type="button"
+          className="findings-chip"
+          aria-label={`Remove filter ${label} ${visible(text)}`}
+          onClick={() => update({ [name]: toggled(params.getAll(name), value) })}
+        >
+          <span className="muted">{label}</span> <Text value={text} truncate />
+          <X />
+        </button>
+      ))}
+      <Button variant="ghost" size="small" onClick={() => update(NO_FILTER)}>
+        Clear
+      </Button>
+    </div>
+  );
+}

@@ -1,0 +1,73 @@
+// Explains why findings may be missing from a list, and why a list is empty.
+
+import { Inbox, SearchX } from "lucide-react";
+
+import type { Schemas } from "../api/client";
+import { formatCount, plural } from "../lib/format";
+import { useUrlParams } from "../lib/url";
+import { Button, EmptyState, LinkButton, Notice, Progress, Text } from "../ui";
+import { isFiltered, NO_FILTER } from "./filter";
+
+type Props = { coverage: Schemas["FindingsCoverage"] };
+
+export function Coverage({ coverage: { indexed, pending, warnings } }: Props) {
+  if (pending === 0 && warnings.length === 0) return null;
+  return (
+    <div className="findings-notices">
+      {pending > 0 && (
+        <Notice tone="accent">
+          Indexed {formatCount(indexed)} of {plural(indexed + pending, "finding")}. The list is incomplete until
+          indexing ends.
+          <Progress label="Indexing" value={indexed / (indexed + pending)} />
+        </Notice>
+      )}
+      {warnings.length > 0 && (
+        <Notice tone="warning">
+          <details>
+            <summary>Some findings may be missing ({plural(warnings.length, "reason")})</summary>
+            {warnings.map((warning, index) => (
+              <p key={index}>
+                <Text value={warning} />
+              </p>
+            ))}
+          </details>
+        </Notice>
+      )}
+    </div>
+  );
+}
+
+export function NoFindings({ coverage }: Props) {
+  const [params, update] = useUrlParams();
+  const partial = coverage.pending > 0 || coverage.warnings.length > 0;
+  if (isFiltered(params)) {
+    return (
+      <EmptyState
+        icon={SearchX}
+        title="No findings match these filters"
+        action={<Button onClick={() => update(NO_FILTER)}>Clear filters</Button>}
+      >
+        {partial && "The results are incomplete, as the notice above explains."}
+      </EmptyState>
+    );
+  }
+  return (
+    <EmptyState
+      icon={Inbox}
+      title="No findings yet"
+      action={
+        partial ? (
+          <LinkButton to="/hunts">View hunts</LinkButton>
+        ) : (
+          <LinkButton to="/rules" variant="primary">
+            Go to rules
+          </LinkButton>
+        )
+      }
+    >
+      {partial
+        ? "The results are incomplete, as the notice above explains."
+        : "A finding appears here when a rule matches a file in one of your corpora."}
+    </EmptyState>
+  );
+}

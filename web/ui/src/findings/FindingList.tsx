@@ -1,0 +1,150 @@
+// The list of findings, with selection, keyboard navigation and triage.
+
+import { useRef, useState } from "react";
+
+import { useHotkeys } from "../lib/hotkeys";
+import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
+import { useTenant } from "../session/tenant";
+import { ErrorNotice, Query } from "../ui";
+import { Coverage, NoFindings } from "./Coverage";
+import { fileLink } from "./FilePath";
+import type { Filter } from "./filter";
+import { FindingRow } from "./FindingRow";
+import { focusRow, Pager, stepRow, useKeyedState } from "./paging";
+import { useFindings, useTriage } from "./queries";
+import { useSelection } from "./selection";
+import { SelectionBar } from "./SelectionBar";
+import { TriageDialog } from "./TriageDialog";
+import { type State, STATE_NAMES } from "./TriageState";
+
+export function FindingList({ filter }: { filter: Filter }) {
+  const canTriage = useTenant().can("Triage/SetTriage");
+  const go = useGo();
+  const [params, update] = useUrlParams();
+  const table = useRef<HTMLTableElement>(null);
+  const [dialog, setDialog] = useState<{ state: State; ids: string[] | "all" }>();
+  const [cursors, setCursors] = useKeyedState<string[]>(JSON.stringify(filter), []);
+  const query = useFindings(filter, cursors.at(-1), !dialog);
+  const triage = useTriage();
+  const items = query.data?.items ?? [];
+  const pageKey = JSON.stringify([filter, cursors]);
+  const selection = useSelection(
+    pageKey,
+    items.map(({ id }) => id),
+  );
+
+  // The current row is the open finding, or else the row that last had the focus.
+  const [focusedId, setFocusedId] = useState<string>();
+  const openId = params.get("finding");
+  const index = items.findIndex(({ id }) => id === (openId ?? focusedId));
+  const current = items[index];
+  const currentId = openId ?? current?.id;
+  const targets = selection.all ? "all" : selection.ids.length > 0 ? selection.ids : currentId && [currentId];
+
+  function moveTo(next: number) {
+    focusRow(table.current, next);
+    if (openId && items[next]) update({ finding: items[next].id }, { replace: true });
+  }
+
+  function mark(state: State) {
+    // While another filter's results load, the rows and the count on the screen are not those of `filter`.
+    if (!targets || query.isPlaceholderData) return;
+    if (targets === "all") return setDialog({ state, ids: targets });
+    triage.mutate({ ids: targets, state }, { onSuccess: () => selection.ids.length > 0 && selection.clear() });
+    const leavesList = filter.state?.length && !filter.state.includes(state);
+    if (leavesList && selection.ids.length === 0 && current) moveTo(index + 1 < items.length ? index + 1 : index - 1);
+  }
+
+  function markWithNote() {
+    if (targets && !query.isPlaceholderData) setDialog({ state: current?.triage.state ?? "in_progress", ids: targets });
+  }
+
+  useHotkeys({
+    j: () => moveTo(stepRow(index, 1, items.length)),
+    k: () => moveTo(stepRow(index, -1, items.length)),
+    x: () => current && selection.toggle(current.id),
+    a: selection.togglePage,
+    o: () => current && go(fileLink(current)),
+    Enter: () => current && update({ finding: current.id }),
+    Escape: () => {
+      if (!openId) return selection.clear();
+      update({ finding: null });
+      focusRow(table.current, index);
+    },
+    n: canTriage && markWithNote,
+    ...Object.fromEntries(STATE_NAMES.map((state, number) => [number + 1, canTriage && (() => mark(state))])),
+  });
+
+  return (
+    <Query query={query}>
+      {(page) => (
+        <>
+          <Coverage coverage={page.coverage} />
+          <ErrorNotice error={triage.error} />
+          <div key={pageKey} className="findings-scroll" aria-busy={query.isPlaceholderData}>
+            {items.length === 0 ? (
+              <NoFindings coverage={page.coverage} />
+            ) : (
+              <table ref={table} className="table findings-table" aria-label="Findings">
+                <FindingHeader selected={selection.ids.length} rows={items.length} onToggle={selection.togglePage} />
+                <tbody>
+                  {items.map((finding) => (
+                    <FindingRow
+                      key={finding.id}
+                      finding={finding}
+                      to={joinUrl("/findings", withParams(params, { finding: finding.id }))}
+                      current={finding === current}
+                      selected={selection.ids.includes(finding.id)}
+                      onSelect={(range) => selection.toggle(finding.id, range)}
+                      onFocus={() => setFocusedId(finding.id)}
+                      onOpen={() => update({ finding: finding.id })}
+                    />
+                  ))}
+                </tbody>
+              </table>
+            )}
+          </div>
+          {selection.ids.length > 0 && canTriage && (
+            <SelectionBar selection={selection} total={page.total} onMark={mark} onNote={markWithNote} />
+          )}
+          <Pager cursors={cursors} onChange={setCursors} page={page} loading={query.isPlaceholderData} />
+          {dialog && (
+            <TriageDialog
+              target={dialog.ids === "all" ? { filter, expected: page.total } : { ids: dialog.ids }}
+              initialState={dialog.state}
+              onClose={() => setDialog(undefined)}
+              onDone={selection.clear}
+            />
+          )}
+        </>
+      )}
+    </Query>
+  );
+}
+
+function FindingHeader({ selected, rows, onToggle }: { selected: number; rows: number; onToggle: () => void }) {
+  return (
+    <thead>
+      <tr>
+        <td className="findings-select">
+          <label className="findings-check">
+            <input
+              ref={(input) => void (input && (input.indeterminate = selected > 0 && selected < rows))}
+              type="checkbox"
+              aria-label="Select this page"
+              checked={selected === rows}
+              onChange={onToggle}
+            />
+          </label>
+        </td>
+        <th className="findings-severity">
+          <span className="text">Severity</span>
+        </th>
+        <th className="findings-rule">Rule</th>
+        <th>File</th>
+        <th className="findings-corpus">Corpus</th>
+        <th className="findings-time num">First seen</th>
+      </tr>
+    </thead>
+  );
+}

@@ -1,0 +1,69 @@
+// One row of the findings list.
+
+import { MessageSquareText } from "lucide-react";
+
+import type { Schemas } from "../api/client";
+import { visible } from "../lib/text";
+import { Badge, Link, Severity, Text, Time } from "../ui";
+import { FilePath, fullPath } from "./FilePath";
+import { TriageState } from "./TriageState";
+
+interface FindingRowProps {
+  finding: Schemas["FindingSummary"];
+  /** The URL that opens the finding. */
+  to: string;
+  current: boolean;
+  selected: boolean;
+  /** `range` is set if Shift was held. */
+  onSelect: (range: boolean) => void;
+  onFocus: () => void;
+  onOpen: () => void;
+}
+
+export function FindingRow({ finding, to, current, selected, onSelect, onFocus, onOpen }: FindingRowProps) {
+  const { rule, path, member, triage } = finding;
+  return (
+    <tr
+      aria-current={current || undefined}
+      data-selected={selected || undefined}
+      data-state={triage.state}
+      onFocus={onFocus}
+      onClick={({ target }) => (target as Element).closest("a, label") || onOpen()}
+    >
+      <td>
+        <label className="findings-check">
+          <input
+            type="checkbox"
+            aria-label={`Select ${rule} in ${visible(fullPath(path, member?.path))}`}
+            checked={selected}
+            onChange={({ nativeEvent }) => onSelect((nativeEvent as MouseEvent).shiftKey)}
+          />
+        </label>
+      </td>
+      <td className="findings-severity">
+        <Severity value={finding.severity} />
+      </td>
+      <td>
+        <div className="row">
+          <TriageState state={triage.state} iconOnly />
+          <Link className="row-link truncate" to={to} title={rule}>
+            {rule}
+          </Link>
+          {triage.note && <MessageSquareText className="muted" role="img" aria-label="Has a note" />}
+        </div>
+      </td>
+      <td>
+        <div className="row">
+          <FilePath path={path} member={member?.path} />
+          {finding.gone && <Badge>Deleted</Badge>}
+        </div>
+      </td>
+      <td className="findings-corpus muted">
+        <Text value={finding.corpus} truncate />
+      </td>
+      <td className="muted num">
+        <Time value={finding.first_found} />
+      </td>
+    </tr>
+  );
+}

@@ -1,0 +1,102 @@
+// The findings inbox. The URL holds the filter, the grouping and the open finding.
+
+import "./findings.css";
+import "./details.css";
+
+import { Download, ListFilter } from "lucide-react";
+import { useState } from "react";
+
+import { download } from "../api/download";
+import { tenantUrl } from "../api/client";
+import { formatCount } from "../lib/format";
+import { useUrlParams } from "../lib/url";
+import { useTenant } from "../session/tenant";
+import { Badge, IconButton, Menu, Page, SearchInput, Segmented } from "../ui";
+import { ActiveFilters } from "./ActiveFilters";
+import { Facets } from "./Facets";
+import { filterParams, parseFilter, parseSearch, searchText } from "./filter";
+import { FindingList } from "./FindingList";
+import { FindingPane } from "./FindingPane";
+import { GroupList } from "./GroupList";
+import { Histogram } from "./Histogram";
+import { useFacets } from "./queries";
+import { TimeFilter } from "./TimeFilter";
+
+const VIEWS = [
+  { value: "", label: "List" },
+  { value: "rule", label: "By rule" },
+  { value: "file", label: "By file" },
+] as const;
+
+export function FindingsPage() {
+  const [params, update] = useUrlParams();
+  const [facetsChoice, setFacetsChoice] = useState<boolean>();
+  const filter = parseFilter(params);
+  const facets = useFacets(filter);
+  const group = VIEWS.find(({ value }) => value === params.get("group"))?.value ?? "";
+  const openId = group ? null : params.get("finding");
+  const showFacets = facetsChoice ?? innerWidth >= (openId ? 1400 : 900);
+
+  return (
+    <Page
+      title="Findings"
+      flush
+      meta={facets.data && <Badge>{formatCount(facets.data.total)}</Badge>}
+      actions={
+        <>
+          <Segmented
+            label="View"
+            value={group}
+            options={VIEWS}
+            onChange={(group) => update({ group, finding: null })}
+          />
+          <ExportMenu />
+        </>
+      }
+    >
+      <div className="findings">
+        {showFacets && <Facets facets={facets.data} loading={facets.isPending} />}
+        <div className="findings-main">
+          <div className="findings-toolbar row">
+            <IconButton
+              icon={ListFilter}
+              label="Show filters"
+              aria-pressed={showFacets}
+              onClick={() => setFacetsChoice(!showFacets)}
+            />
+            <SearchInput
+              label="Search by path or SHA-256"
+              value={searchText(filter)}
+              onChange={(text) => update(parseSearch(text), { replace: true })}
+            />
+            <TimeFilter />
+          </div>
+          <ActiveFilters />
+          {facets.data && <Histogram time={facets.data.time} />}
+          {group ? <GroupList key={group} filter={filter} by={group} /> : <FindingList filter={filter} />}
+        </div>
+        {openId && <FindingPane id={openId} onClose={() => update({ finding: null })} />}
+      </div>
+    </Page>
+  );
+}
+
+function ExportMenu() {
+  const { tenant } = useTenant();
+  const [params] = useUrlParams();
+  const items = ["csv", "json"].map((format) => ({
+    label: `Export as ${format.toUpperCase()}`,
+    onSelect: () => download(tenantUrl(tenant, "/findings/export", { ...filterParams(params), format })),
+  }));
+  return (
+    <Menu
+      label="Export"
+      items={items}
+      trigger={
+        <>
+          <Download /> Export
+        </>
+      }
+    />
+  );
+}

@@ -1,0 +1,114 @@
+// Findings grouped by rule or by file. Opening a group lists its findings.
+
+import { useRef, useState } from "react";
+
+import type { Schemas } from "../api/client";
+import { formatCount } from "../lib/format";
+import { useHotkeys } from "../lib/hotkeys";
+import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
+import { Link, Query, Severity, Time } from "../ui";
+import { Coverage, NoFindings } from "./Coverage";
+import { FilePath } from "./FilePath";
+import type { Filter } from "./filter";
+import { focusRow, Pager, stepRow, useKeyedState } from "./paging";
+import { useGroups } from "./queries";
+import { STATE_NAMES, STATES } from "./TriageState";
+
+export function GroupList({ filter, by }: { filter: Filter; by: Schemas["GroupBy"] }) {
+  const go = useGo();
+  const [params] = useUrlParams();
+  const table = useRef<HTMLTableElement>(null);
+  const [cursors, setCursors] = useKeyedState<string[]>(JSON.stringify(filter), []);
+  const [index, setIndex] = useState(-1);
+  const query = useGroups(filter, by, cursors.at(-1));
+  const rows = query.data?.items.length ?? 0;
+  useHotkeys({
+    j: () => focusRow(table.current, stepRow(index, 1, rows)),
+    k: () => focusRow(table.current, stepRow(index, -1, rows)),
+  });
+
+  function link({ rule, ruleset, sha256 }: Schemas["FindingSummary"]) {
+    return joinUrl(
+      "/findings",
+      withParams(params, { group: null, ...(by === "rule" ? { rule, ruleset } : { sha256 }) }),
+    );
+  }
+
+  return (
+    <Query query={query}>
+      {(page) => (
+        <>
+          <Coverage coverage={page.coverage} />
+          <div key={cursors.length} className="findings-scroll" aria-busy={query.isPlaceholderData}>
+            {rows === 0 ? (
+              <NoFindings coverage={page.coverage} />
+            ) : (
+              <table ref={table} className="table findings-table" aria-label={`Findings by ${by}`}>
+                <thead>
+                  <tr>
+                    {by === "rule" && (
+                      <th className="findings-severity">
+                        <span className="text">Severity</span>
+                      </th>
+                    )}
+                    <th>{by === "rule" ? "Rule" : "File"}</th>
+                    <th className="findings-corpus">{by === "rule" ? "Ruleset" : "SHA-256"}</th>
+                    <th className="findings-count num">Findings</th>
+                    <th className="findings-count num">New</th>
+                    <th className="findings-triage">Triage</th>
+                    <th className="findings-time num">Latest</th>
+                  </tr>
+                </thead>
+                <tbody>
+                  {page.items.map(({ latest, count, states }, row) => (
+                    <tr
+                      key={latest.id}
+                      aria-current={row === index || undefined}
+                      onFocus={() => setIndex(row)}
+                      onClick={({ target }) => (target as Element).closest("a") || go(link(latest))}
+                    >
+                      {by === "rule" && (
+                        <td className="findings-severity">
+                          <Severity value={latest.severity} />
+                        </td>
+                      )}
+                      <td>
+                        <Link className="row-link truncate" to={link(latest)}>
+                          {by === "rule" ? latest.rule : <FilePath path={latest.path} />}
+                        </Link>
+                      </td>
+                      <td className="findings-corpus muted truncate">
+                        {by === "rule" ? latest.ruleset : <span className="mono">{latest.sha256.slice(0, 12)}</span>}
+                      </td>
+                      <td className="num">{formatCount(count)}</td>
+                      <td className="num muted">{formatCount(states.new)}</td>
+                      <td>
+                        <StateBar states={states} />
+                      </td>
+                      <td className="num muted">
+                        <Time value={latest.first_found} />
+                      </td>
+                    </tr>
+                  ))}
+                </tbody>
+              </table>
+            )}
+          </div>
+          <Pager cursors={cursors} onChange={setCursors} page={page} loading={query.isPlaceholderData} />
+        </>
+      )}
+    </Query>
+  );
+}
+
+function StateBar({ states }: { states: Schemas["TriageCounts"] }) {
+  const present = STATE_NAMES.filter((state) => states[state] > 0);
+  const label = present.map((state) => `${formatCount(states[state])} ${STATES[state].label.toLowerCase()}`).join(", ");
+  return (
+    <div className="state-bar" role="img" aria-label={label} title={label}>
+      {present.map((state) => (
+        <span key={state} className={`triage-${state}`} style={{ flexGrow: states[state] }} />
+      ))}
+    </div>
+  );
+}

@@ -1,0 +1,43 @@
+// The actions on the selected findings.
+
+import { MessageSquareText, X } from "lucide-react";
+
+import { formatCount } from "../lib/format";
+import { Button, IconButton } from "../ui";
+import type { Selection } from "./selection";
+import { type State, STATE_NAMES, TriageState } from "./TriageState";
+
+interface SelectionBarProps {
+  selection: Selection;
+  /** The number of findings that match the filter. */
+  total: number;
+  onMark: (state: State) => void;
+  onNote: () => void;
+}
+
+export function SelectionBar({ selection, total, onMark, onNote }: SelectionBarProps) {
+  const count = selection.all ? total : selection.ids.length;
+  return (
+    <div className="selection-bar row wrap" role="group" aria-label="Selection">
+      <div className="row">
+        <IconButton icon={X} label="Clear the selection" onClick={selection.clear} />
+        <strong className="num">{formatCount(count)} selected</strong>
+        {count < total && (
+          <button type="button" className="link" onClick={selection.selectAll}>
+            Select all {formatCount(total)} that match
+          </button>
+        )}
+      </div>
+      <div className="row wrap">
+        {STATE_NAMES.map((state, index) => (
+          <Button key={state} size="small" title={`Shortcut: ${index + 1}`} onClick={() => onMark(state)}>
+            <TriageState state={state} />
+          </Button>
+        ))}
+        <Button size="small" icon={MessageSquareText} title="Shortcut: n" onClick={onNote}>
+          Note…
+        </Button>
+      </div>
+    </div>
+  );
+}

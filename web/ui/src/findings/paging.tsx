@@ -1,0 +1,59 @@
+// Moves through a list: by page with cursors, and by row with the keyboard.
+
+import { ChevronLeft, ChevronRight } from "lucide-react";
+import { useState } from "react";
+
+import { formatCount } from "../lib/format";
+import { IconButton } from "../ui";
+import { PAGE_SIZE } from "./queries";
+
+/** Like `useState`, but the state returns to `initial` when `key` changes. */
+export function useKeyedState<T>(key: string, initial: T) {
+  const [state, setState] = useState({ key, value: initial });
+  if (state.key !== key) setState({ key, value: initial });
+  return [state.key === key ? state.value : initial, (value: T) => setState({ key, value })] as const;
+}
+
+interface PagerProps {
+  /** The cursors of the pages after the first, up to the current one. */
+  cursors: string[];
+  onChange: (cursors: string[]) => void;
+  page: { items: unknown[]; total: number; next_cursor: string | null };
+  /** Whether `page` is still the previous page. */
+  loading: boolean;
+}
+
+export function Pager({ cursors, onChange, page: { items, total, next_cursor }, loading }: PagerProps) {
+  const skipped = cursors.length * PAGE_SIZE;
+  if (items.length === 0 && skipped === 0) return null;
+  return (
+    <nav className="findings-pager row" aria-label="Pages">
+      <span className="muted small num spacer">
+        {items.length > 0 &&
+          `${formatCount(skipped + 1)}–${formatCount(skipped + items.length)} of ${formatCount(total)}`}
+      </span>
+      <IconButton
+        icon={ChevronLeft}
+        label="Previous page"
+        disabled={skipped === 0}
+        onClick={() => onChange(cursors.slice(0, -1))}
+      />
+      <IconButton
+        icon={ChevronRight}
+        label="Next page"
+        disabled={!next_cursor}
+        onClick={() => next_cursor && !loading && onChange([...cursors, next_cursor])}
+      />
+    </nav>
+  );
+}
+
+/** Focuses the link of a row of a table, which also scrolls to it. */
+export function focusRow(table: HTMLElement | null, index: number) {
+  table?.querySelectorAll<HTMLElement>(".row-link")[index]?.focus();
+}
+
+/** Returns the index that is `step` rows from `index`, which is -1 if no row is current. */
+export function stepRow(index: number, step: number, rows: number): number {
+  return Math.min(Math.max(index + step, 0), rows - 1);
+}

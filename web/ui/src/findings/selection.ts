@@ -1,0 +1,33 @@
+// Tracks the selected rows of a page of findings.
+
+import { toggled } from "./filter";
+import { useKeyedState } from "./paging";
+
+interface SelectionState {
+  ids: string[];
+  /** Whether every finding that matches the filter is selected, on all pages. */
+  all?: boolean;
+  /** The row at which a range starts. */
+  anchor?: string;
+}
+
+export type Selection = ReturnType<typeof useSelection>;
+
+/** Returns the selection among `rows`. It is cleared when `key` changes, and rows that leave the page leave it too. */
+export function useSelection(key: string, rows: string[]) {
+  const [state, setState] = useKeyedState<SelectionState>(key, { ids: [] });
+  const ids = state.all ? rows : state.ids.filter((id) => rows.includes(id));
+  return {
+    ids,
+    all: state.all ?? false,
+    selectAll: () => setState({ ids: [], all: true }),
+    clear: () => setState({ ids: [] }),
+    togglePage: () => setState({ ids: ids.length === rows.length ? [] : rows }),
+    /** Toggles one row, or with `range` selects every row from the previous one to it. */
+    toggle(id: string, range = false) {
+      const [from, to] = [rows.indexOf(state.anchor ?? id), rows.indexOf(id)];
+      const between = rows.slice(Math.min(from, to), Math.max(from, to) + 1);
+      setState({ ids: range && from >= 0 ? [...new Set([...ids, ...between])] : toggled(ids, id), anchor: id });
+    },
+  };
+}

@@ -1,0 +1,31 @@
+// Reads and writes JSON in the browser's storage, which may be disabled or full.
+
+type Area = "localStorage" | "sessionStorage";
+
+export function load<T>(area: Area, key: string): T | undefined {
+  try {
+    const text = window[area].getItem(`dragnet.${key}`);
+    return text === null ? undefined : (JSON.parse(text) as T);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Stores a value, or removes it if it is undefined. Returns false if the browser refused. */
+export function save(area: Area, key: string, value: unknown): boolean {
+  try {
+    if (value === undefined) window[area].removeItem(`dragnet.${key}`);
+    else window[area].setItem(`dragnet.${key}`, JSON.stringify(value));
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+export function clear(area: Area) {
+  try {
+    window[area].clear();
+  } catch {
+    // Storage that is disabled holds nothing.
+  }
+}

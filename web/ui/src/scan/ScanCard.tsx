@@ -1,0 +1,109 @@
+// The progress and the result of scanning one file.
+
+import { LoaderCircle } from "lucide-react";
+
+import type { Schemas } from "../api/client";
+import { MatchView } from "../files/MatchView";
+import { formatBytes, plural } from "../lib/format";
+import { Badge, Button, Card, ErrorNotice, Facts, Hash, Link, Notice, Severity, severityLevel, Text } from "../ui";
+import type { Scan } from "./scans";
+
+/** Findings start expanded if a file has at most this many. */
+const MAX_EXPANDED = 3;
+
+export function ScanCard({ scan, onRetry }: { scan: Scan; onRetry: () => void }) {
+  const { file, result, corpus, error } = scan;
+  const status = result ? (
+    <Verdict result={result} />
+  ) : error ? (
+    <Button size="small" onClick={onRetry}>
+      Try again
+    </Button>
+  ) : (
+    <LoaderCircle className="spin muted" />
+  );
+  return (
+    <Card
+      title={<Text value={file.name} truncate />}
+      actions={
+        <span className="row" role="status">
+          {status}
+        </span>
+      }
+    >
+      {result ? (
+        <Result result={result} corpus={corpus} />
+      ) : error ? (
+        <ErrorNotice error={error} />
+      ) : (
+        <p className="muted">Scanning {formatBytes(file.size)}…</p>
+      )}
+    </Card>
+  );
+}
+
+function Verdict({ result: { verdict, findings } }: { result: Schemas["ScanResult"] }) {
+  if (verdict === "matched")
+    return (
+      <Badge tone="danger" dot>
+        {plural(findings.length, "finding")}
+      </Badge>
+    );
+  return verdict === "clean" ? (
+    <Badge tone="success" dot>
+      No rule matched
+    </Badge>
+  ) : (
+    <Badge tone="warning" dot>
+      Incomplete
+    </Badge>
+  );
+}
+
+function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: string }) {
+  const findings = result.findings.toSorted((a, b) => severityLevel(b.severity) - severityLevel(a.severity));
+  return (
+    <>
+      <Facts
+        items={[
+          ["SHA-256", <Hash value={result.sha256} full />],
+          [
+            "Size",
+            formatBytes(result.size) + (result.members > 0 ? `, ${plural(result.members, "archive member")}` : ""),
+          ],
+          ["Rulesets", result.rulesets.map(({ name, version }) => `${name} (version ${version})`).join(", ") || "None"],
+        ]}
+      />
+      {corpus && (
+        <Notice tone="success">
+          Stored in the corpus {corpus}.{" "}
+          {findings.length > 0 && (
+            <Link className="link" to={`/findings?sha256=${result.sha256}`}>
+              View its findings
+            </Link>
+          )}
+        </Notice>
+      )}
+      {result.problems.map((problem, index) => (
+        <Notice key={index} tone="warning">
+          <Text value={problem} />
+        </Notice>
+      ))}
+      {findings.map(({ rule, ruleset, severity, member, matches }, index) => (
+        <details key={index} className="scan-finding" open={findings.length <= MAX_EXPANDED}>
+          <summary className="row">
+            <Severity value={severity} />
+            <strong className="truncate">{rule}</strong>
+            <span className="muted spacer truncate">{member && <Text value={member.path.join(" › ")} truncate />}</span>
+            <span className="muted">{ruleset}</span>
+          </summary>
+          {matches.length > 0 ? (
+            <MatchView windows={matches} format="hex" />
+          ) : (
+            <p className="file-note muted">The rule's condition matched without a pattern.</p>
+          )}
+        </details>
+      ))}
+    </>
+  );
+}

@@ -1,0 +1,20 @@
+// The shared components.
+
+import "./controls.css";
+import "./display.css";
+import "./layout.css";
+import "./list.css";
+
+export { Badge, Kbd, Progress, type Tone } from "./Badge";
+export { Button, IconButton, Link, LinkButton } from "./Button";
+export { ConfirmDialog } from "./ConfirmDialog";
+export { Code, CopyButton, Hash } from "./Copy";
+export { Dialog } from "./Dialog";
+export { Field, SearchInput, Segmented } from "./Field";
+export { Menu } from "./Menu";
+export { Card, Facts, Page, Stat } from "./Page";
+export { Severity, severityLevel } from "./Severity";
+export { EmptyState, ErrorNotice, ErrorState, Loading, Notice, Query } from "./States";
+export { Text } from "./Text";
+export { Time } from "./Time";
+export { toast, Toasts } from "./Toasts";

@@ -1,0 +1,38 @@
+import { CONTENT, HOSTILE_NAMES } from "./support/samples";
+import { expect, test } from "./support/test";
+
+test("scans chosen and dropped files, and stores only on request", async ({
+  page,
+  cluster,
+  signIn,
+  checkAccessibility,
+}) => {
+  const tenant = "uploads";
+  cluster.pushRules(tenant, "intrusions");
+  await signIn({ role: "curator", tenant, path: "/scan" });
+
+  const chooser = page.waitForEvent("filechooser");
+  await page.getByRole("button", { name: "Choose files" }).click();
+  await (
+    await chooser
+  ).setFiles([
+    { name: HOSTILE_NAMES.markup, mimeType: "text/html", buffer: Buffer.from(CONTENT.note("chosen")) },
+    { name: HOSTILE_NAMES.bidi, mimeType: "text/plain", buffer: Buffer.from(CONTENT.clean("chosen")) },
+  ]);
+  const matched = page.getByRole("region", { name: HOSTILE_NAMES.markup });
+  await expect(matched).toContainText("Ransom_Note");
+  await expect(page.getByRole("region", { name: "invoice" })).toContainText("invoice\\u{202e}fdp.exeNo rule matched");
+  await checkAccessibility();
+
+  await page.getByRole("button", { name: "Scan and store" }).click();
+  const dataTransfer = await page.evaluateHandle((content) => {
+    const transfer = new DataTransfer();
+    transfer.items.add(new File([content], "config.json"));
+    return transfer;
+  }, CONTENT.miner("dropped"));
+  await page.getByText("Drop files here").dispatchEvent("drop", { dataTransfer });
+  await page.getByRole("link", { name: "View its findings" }).click();
+  await expect(page.getByRole("link", { name: "Miner_Pool_Config" })).toBeVisible();
+  await page.goto("/findings");
+  await expect(page.getByRole("navigation", { name: "Pages" })).toContainText("1–1 of 1");
+});

@@ -1,0 +1,68 @@
+// Takes the README's picture of the findings inbox.
+
+import { statSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+
+import { CONTENT, IMPLANT, series, writeFiles } from "./support/samples";
+import { expect, test } from "./support/test";
+
+const OUTPUT = fileURLToPath(new URL("../../../docs/images/findings.png", import.meta.url));
+const MAX_BYTES = 250_000;
+
+const TENANT = "security";
+const KINDS = [
+  ["mail", "inbox/account-notice-#.html", CONTENT.form],
+  ["endpoints", "laptop-#/Temp/update.ps1", CONTENT.script],
+  ["web-servers", "shop-#/.env.bak", CONTENT.env],
+  ["mail", "inbox/purchase-order-#.vba", CONTENT.macro],
+  ["web-servers", "shop-#/uploads/thumb.php", CONTENT.php],
+  ["endpoints", "build-#/.cache/config.json", CONTENT.miner],
+  ["web-servers", "portal-#/health.jsp", CONTENT.jsp],
+] as const;
+/** The number of files that arrive in each wave. Waves give the histogram a shape. */
+const WAVES = [3, 5, 4, 9, 14, 22, 17, 11, 8, 6, 7, 4, 5, 9, 13, 10, 6, 4, 5, 3, 4, 6, 5, 4, 3, 5, 4, 3];
+
+test("findings inbox", async ({ page, cluster, signIn }) => {
+  test.slow();
+  const add = (name: string, ...flags: string[]) => cluster.addCorpus(TENANT, name, {}, "--list-every", "1s", ...flags);
+  const directories = {
+    mail: add("mail"),
+    "web-servers": add("web-servers"),
+    endpoints: add("endpoints", "--dataset", "inventory"),
+  };
+  for (const ruleset of ["intrusions", "phishing", "webshells"] as const) cluster.pushRules(TENANT, ruleset);
+  await signIn({ role: "analyst", tenant: TENANT, path: "/tokens" });
+
+  const findings = `/api/v1/tenants/${TENANT}/findings`;
+  const total = async () => (await (await page.request.get(findings)).json()).total;
+  let written = 0;
+  for (const wave of WAVES) {
+    for (const end = written + wave; written < end; written++) {
+      const [corpus, pattern, content] = KINDS[(written + Math.floor(written / 11)) % KINDS.length] ?? KINDS[0];
+      writeFiles(directories[corpus], series(1, pattern, content, written + 1));
+    }
+    await expect.poll(total, { intervals: [200] }).toBe(written);
+  }
+  writeFiles(directories.endpoints, { "laptop-07/AppData/sync-helper.exe": IMPLANT });
+  await expect.poll(total).toBe(written + 1);
+  cluster.waitForHunts(TENANT);
+
+  for (const data of [
+    { filter: { rule: ["Exposed_*"] }, state: "resolved" },
+    { filter: { rule: ["Webshell_JSP_*"] }, state: "false_positive", note: "Our own health check." },
+    { filter: { rule: ["Webshell_PHP_*"] }, state: "in_progress" },
+    { filter: { rule: ["Beacon_*"] }, state: "in_progress", note: "Laptop isolated. Waiting for the memory image." },
+  ]) {
+    await expect(
+      await page.request.post(`${findings}/triage`, { data, headers: { "X-Requested-With": "dragnet" } }),
+    ).toBeOK();
+  }
+
+  await page.goto("/findings");
+  await page.getByRole("link", { name: "Beacon_XOR_Config" }).click();
+  await expect(page.getByText("Triaged by")).toBeVisible();
+  await expect(page.getByRole("figure", { name: "Findings over time" })).toBeVisible();
+  await expect(page.getByText("Some findings may be missing")).toBeHidden();
+  await page.screenshot({ path: OUTPUT });
+  expect(statSync(OUTPUT).size).toBeLessThan(MAX_BYTES);
+});

@@ -7,14 +7,17 @@ use types::{
     Timestamp,
 };
 
-use crate::{APPROVALS_FORMAT, ApprovalCommand, CELLS_FORMAT, CellCommand, Priority, Reasons, RulesetState, Share};
+use crate::{
+    APPROVALS_FORMAT, ApprovalCommand, CELLS_FORMAT, CellCommand, Priority, Reasons, RulesetState, SetTriage, Share,
+    TRIAGE_FORMAT, TokenCommand,
+};
 
 /// Maximum number of grants per command. The limit keeps the ID slots that are used within one log entry from
 /// colliding.
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 8;
+pub const NEWEST_FORMAT: u32 = 9;
 
 /// The log format that introduced corpora with archives on, their results and their rescans.
 pub const ARCHIVES_FORMAT: u32 = 7;
@@ -142,6 +145,12 @@ pub enum Command {
     },
     /// Changes which tenants the cluster serves, or where their corpora may be. Format 8.
     Cell(CellCommand),
+    /// Sets the state and the note of findings. Format 9.
+    SetTriage(SetTriage),
+    /// Creates or revokes an API token. Format 9.
+    Tokens(TokenCommand),
+    /// Only records that every member reads format 9, so that a tenant with triage or tokens can be imported.
+    EnableTriage,
 }
 
 /// The scope of a rescan.
@@ -177,6 +186,7 @@ impl Command {
     /// support its format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::SetTriage(_) | Self::Tokens(_) | Self::EnableTriage => TRIAGE_FORMAT,
             Self::Cell(_) => CELLS_FORMAT,
             Self::RescanArchives { .. } => ARCHIVES_FORMAT,
             Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
@@ -238,6 +248,9 @@ impl Command {
             | Self::AllocateNode
             | Self::Approvals(_)
             | Self::Cell(_)
+            | Self::SetTriage(_)
+            | Self::Tokens(_)
+            | Self::EnableTriage
             | Self::Rescan { .. }
             | Self::Repair { .. }
             | Self::RescanArchives { .. }
@@ -267,6 +280,8 @@ impl Command {
             }
             Self::Approvals(command) => BASE_BYTES + command.estimated_size(),
             Self::Cell(command) => BASE_BYTES + command.estimated_size(),
+            Self::SetTriage(command) => BASE_BYTES + command.estimated_size(),
+            Self::Tokens(command) => BASE_BYTES + command.estimated_size(),
             Self::OpenSession { worker } => BASE_BYTES + worker.len(),
             Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,
             Self::GrantLeases { grants } => {
@@ -301,6 +316,7 @@ impl Command {
             | Self::SetRulesetState { .. }
             | Self::DeleteCorpus { .. }
             | Self::SetShare { .. }
+            | Self::EnableTriage
             | Self::AllocateNode => BASE_BYTES,
         }
     }

@@ -3,6 +3,11 @@
 use serde::{Deserialize, Serialize};
 use types::{CorpusId, LeaseId, Name, NodeId, RulesetId, RulesetVersion, SegmentOrdinal, SessionId, Tenant};
 
+use crate::{
+    token::{MAX_TOKENS, MAX_TOKENS_PER_OWNER},
+    triage::{MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS},
+};
+
 /// An effect of applying a command. The leader acts on events, and followers discard them.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
@@ -154,6 +159,16 @@ pub enum Rejection {
          restrict`"
     )]
     OutsideAllowedPrefixes { url: String },
+    #[error(
+        "a tenant can have {MAX_TRIAGED_FINDINGS} triaged findings and {} MiB of notes; make room by setting findings \
+         to new with an empty note",
+        MAX_TRIAGE_TEXT_BYTES >> 20
+    )]
+    TriageFull,
+    #[error("a tenant can have {MAX_TOKENS} tokens, and a user {MAX_TOKENS_PER_OWNER}; revoke one first")]
+    TooManyTokens,
+    #[error("there is no such token")]
+    UnknownToken,
 }
 
 fn whereabouts(moved_to: Option<&Name>) -> String {

@@ -37,7 +37,9 @@ mod recheck;
 mod ruleset;
 mod share;
 mod state;
+mod token;
 mod transfer;
+mod triage;
 mod view;
 
 #[cfg(test)]
@@ -66,8 +68,10 @@ pub use recheck::{DueRechecks, Rechecks};
 pub use ruleset::{Priority, Ruleset, RulesetState, Version};
 pub use share::Share;
 pub use state::{FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, State};
+pub use token::{Token, TokenCommand};
 pub use transfer::{
     Chunk, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_BYTES, MAX_STAGED_BYTES, ScanAttempt, Staging,
     StateManifest, TenantObject, TenantState,
 };
+pub use triage::{Decision, SetTriage, TRIAGE_FORMAT, Triage, TriageState};
 pub use view::{Backlog, HuntState, HuntView, PendingWork, Retries, WorkClass, WorkerShare};

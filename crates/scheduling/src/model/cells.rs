@@ -71,6 +71,8 @@ impl Model {
             Command::SetShare { tenant, .. }
             | Command::Approvals(ApprovalCommand::Approve { tenant, .. } | ApprovalCommand::Revoke { tenant, .. })
             | Command::Cell(CellCommand::SetAllowedPrefixes { tenant, .. }) => fence(tenant),
+            Command::SetTriage(command) => fence(&command.tenant),
+            Command::Tokens(command) => fence(command.tenant()),
             Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } => of_corpus(corpus),
             _ => None,
         };
@@ -154,6 +156,8 @@ impl Model {
             .chain(self.approvals.keys().map(|key| &key.tenant))
             .chain(self.shares.iter().filter(|(_, share)| **share != Default::default()).map(|(tenant, _)| tenant))
             .chain(self.prefixes.keys())
+            .chain(self.triage.tenants.keys())
+            .chain(self.triage.tokens.keys().map(|(tenant, _)| tenant))
             .cloned()
             .collect();
         let serving = Tenancy { phase: Phase::Serving, epoch: 1, ..Tenancy::default() };

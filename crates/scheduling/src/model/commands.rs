@@ -28,6 +28,9 @@ impl Model {
         };
         let events = match command {
             Command::Cell(command) => self.apply_cell(stamp, command),
+            Command::SetTriage(command) => self.set_triage(command),
+            Command::Tokens(command) => self.apply_token(command),
+            Command::EnableTriage => self.enable_triage(),
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec),
             Command::DeleteCorpus { key } => Ok(self.delete_corpus(&key)),
             Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _ } => {

@@ -59,6 +59,7 @@ impl Model {
         self.compare_results(state, &mut differences);
         self.compare_leases(state, &mut differences);
         self.compare_tenancies(state, &mut differences);
+        self.compare_triage(state, &mut differences);
         differences.compare_all("end of hunt", state.ended(), self.ended.iter().map(|(hunt, at)| (*hunt, *at)));
         let key = |hunt: &HuntView| (hunt.corpus_id, hunt.ruleset_id, hunt.version.number);
         let without_names = |hunt: HuntView| HuntView {
@@ -86,6 +87,23 @@ impl Model {
         differences.compare_all("allowed prefixes", prefixes, rows);
         let outside = state.corpora().map(|(id, _)| (id, state.is_outside_prefixes(id)));
         differences.compare_all("outside prefixes", outside, self.corpora.keys().map(|id| (*id, self.is_outside(*id))));
+    }
+
+    fn compare_triage(&self, state: &State, differences: &mut Differences) {
+        let tables = || state.tenants().into_iter().filter_map(|tenant| Some((tenant, state.triage(tenant)?)));
+        let headers = tables().map(|(tenant, it)| (tenant, (it.started_at(), it.revision(), it.oldest_revision())));
+        let rows = self.triage.tenants.iter().map(|(tenant, rows)| (tenant, rows.header()));
+        differences.compare_all("triage", headers, rows);
+        for (tenant, triage) in tables() {
+            differences.compare(format_args!("counts in the triage of {tenant}"), &triage.check(), &Ok(()));
+            let findings = triage.rows().map(|(finding, revision, decision)| (finding, (revision, decision)));
+            let rows = self.triage.tenants.get(tenant).into_iter().flat_map(|rows| &rows.findings);
+            let rows = rows.map(|(finding, (revision, decision))| (*finding, (*revision, &**decision)));
+            differences.compare_all("triage of finding", findings, rows);
+        }
+        let of_tenant = |tenant| state.tokens(tenant).map(move |(digest, token)| ((tenant, digest), token));
+        let rows = self.triage.tokens.iter().map(|((tenant, digest), token)| ((tenant, digest), token));
+        differences.compare_all("token", state.tenants().into_iter().flat_map(of_tenant), rows);
     }
 
     fn compare_corpora(&self, state: &State, differences: &mut Differences) {

@@ -4,7 +4,7 @@ use types::{ArchiveTotals, FileOrdinal, LeaseId, RuleFailures, RulesetVersion, S
 
 use super::{
     CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SessionRow, Totals, Validity, VersionRow,
-    cells::CellRows, hunts::outcomes_of,
+    cells::CellRows, hunts::outcomes_of, triage::TriageTables,
 };
 use crate::{Clearance, Corpus, Coverage, Hunt, ScanDone, State};
 
@@ -70,6 +70,7 @@ impl Model {
             state.tenants().into_iter().filter_map(|it| Some((it.clone(), state.allowed_prefixes(it)?.to_vec())));
         model.prefixes = restricted.collect();
         model.cell = CellRows::from_state(state);
+        model.triage = TriageTables::from_state(state);
         model
     }
 }

@@ -16,6 +16,7 @@ mod hunts;
 mod init;
 mod moves;
 mod slice;
+mod triage;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -148,6 +149,7 @@ pub struct Model {
     /// The allowed prefixes of each restricted tenant.
     prefixes: BTreeMap<Tenant, Vec<String>>,
     cell: cells::CellRows,
+    triage: triage::TriageTables,
     /// Hunts whose caught-up status the current command may have changed.
     changed: BTreeSet<(CorpusId, RulesetId)>,
 }

@@ -7,8 +7,8 @@ use types::{Digest, Tenant};
 
 use super::{Model, commands::malformed};
 use crate::{
-    Chunk, Event, MoveStep, Phase, Redirect, Rejection, Staging, Stamp, State, StateManifest, Tenancy, TenantState,
-    Work, state::conflict,
+    Chunk, Event, ImportError, MoveStep, Phase, Redirect, Rejection, Staging, Stamp, State, StateManifest,
+    TRIAGE_FORMAT, Tenancy, TenantState, Work, state::conflict,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -87,6 +87,9 @@ impl Model {
             return Err(Rejection::TenancyConflict { what });
         };
         match TenantState::assemble(manifest, chunk) {
+            Ok(copy) if copy.0.format == TRIAGE_FORMAT && !self.triage.is_enabled => {
+                Err(malformed(&ImportError::Undecodable.to_string()))
+            }
             Ok(copy) if copy.tenant() == tenant => Ok(copy),
             Ok(copy) => Err(malformed(&format!("the staged copy is of tenant {}", copy.tenant()))),
             Err(error) => Err(malformed(&error.to_string())),
@@ -121,6 +124,8 @@ impl Model {
         self.suspended.extend(new.suspended);
         self.ended.extend(new.ended);
         self.prefixes.extend(new.prefixes);
+        self.triage.tenants.extend(new.triage.tenants);
+        self.triage.tokens.extend(new.triage.tokens);
         Ok(events)
     }
 
@@ -132,6 +137,7 @@ impl Model {
         self.approvals.retain(|key, _| key.tenant != *tenant);
         self.shares.remove(tenant);
         self.prefixes.remove(tenant);
+        self.triage.remove_tenant(tenant);
         events
     }
 }

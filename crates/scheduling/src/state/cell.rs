@@ -41,13 +41,15 @@ impl State {
         self.cell.iter().flat_map(|cell| &cell.tenancies)
     }
 
-    /// Returns the tenants that have a corpus, a ruleset or a setting here.
+    /// Returns the tenants that have a corpus, a ruleset, a setting, triage or a token here.
     pub fn tenants(&self) -> BTreeSet<&Tenant> {
         (self.corpus_ids.keys().map(|key| &key.tenant))
             .chain(self.ruleset_ids.keys().map(|key| &key.tenant))
             .chain(self.approvals().map(|(key, _)| &key.tenant))
             .chain(self.shares.keys())
             .chain(self.prefixes.allowed.keys())
+            .chain(self.triage.keys())
+            .chain(self.tokens.keys())
             .collect()
     }
 

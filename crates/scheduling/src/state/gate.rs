@@ -6,7 +6,7 @@
 use types::{CorpusId, CorpusKey, RulesetId, RulesetKey, Tenant};
 
 use super::State;
-use crate::{ApprovalCommand, CellCommand, Command, Event, Rejection, Tenancy};
+use crate::{ApprovalCommand, CellCommand, Command, Event, Rejection, SetTriage, Tenancy};
 
 impl State {
     /// Checks that reads about a tenant may be answered. A tenant that the cell has never heard of reads as empty.
@@ -63,6 +63,7 @@ impl State {
             | Command::PutRuleset { key: RulesetKey { tenant, .. }, .. }
             | Command::SetRulesetState { key: RulesetKey { tenant, .. }, .. }
             | Command::SetShare { tenant, .. }
+            | Command::SetTriage(SetTriage { tenant, .. })
             | Command::Cell(CellCommand::SetAllowedPrefixes { tenant, .. })
             | Command::Approvals(
                 ApprovalCommand::PutCorpus { key: CorpusKey { tenant, .. }, .. }
@@ -70,6 +71,7 @@ impl State {
                 | ApprovalCommand::Approve { tenant, .. }
                 | ApprovalCommand::Revoke { tenant, .. },
             ) => Some(&*tenant),
+            Command::Tokens(command) => Some(command.tenant()),
             Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } => self.owner_of(*corpus),
             Command::Rescan { hunts, .. } | Command::RecordEnded { hunts } => {
                 self.remove_fenced(hunts, |(corpus, _)| self.owner_of(*corpus), events);
@@ -95,6 +97,7 @@ impl State {
             // These concern no tenant, or are conditional on the tenancy itself.
             Command::OpenSession { .. }
             | Command::AllocateNode
+            | Command::EnableTriage
             | Command::Cell(
                 CellCommand::JoinSite { .. }
                 | CellCommand::ClaimTenant { .. }

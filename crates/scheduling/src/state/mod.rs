@@ -15,7 +15,9 @@ mod rescan;
 mod retention;
 mod settle;
 mod slice;
+mod tokens;
 mod transfer;
+mod triage;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +32,7 @@ use types::{
 
 use crate::{
     AuditArchive, Command, Corpus, Coverage, Event, Lease, Priority, Rejection, Ruleset, RulesetState, Session, Share,
-    Stamp, Work, audit::AuditLog, location::MAX_URL_BYTES,
+    Stamp, Triage, Work, audit::AuditLog, location::MAX_URL_BYTES, token::Tokens,
 };
 pub(crate) use cell::conflict;
 
@@ -85,6 +87,11 @@ pub struct State {
     /// `None` in a standalone cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cell: Option<Arc<cell::Cell>>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    triage: BTreeMap<Tenant, Arc<Triage>>,
+    /// The API tokens of each tenant that has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    tokens: BTreeMap<Tenant, Arc<Tokens>>,
 }
 
 impl State {
@@ -116,6 +123,9 @@ impl State {
             }
             Command::Approvals(command) => self.apply_approval(command, &mut events),
             Command::Cell(command) => self.apply_cell(stamp, command, &mut events),
+            Command::SetTriage(command) => self.set_triage(&command),
+            Command::Tokens(command) => self.apply_token(command),
+            Command::EnableTriage => Ok(()),
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state, &mut events),
             Command::OpenSession { worker } => self.open_session(stamp, worker, &mut events),
             Command::EndSessions { sessions } => self.end_sessions(&sessions, &mut events),

@@ -6,8 +6,9 @@ use types::{Digest, Tenant, Timestamp};
 
 use super::{State, cell::conflict, malformed};
 use crate::{
-    CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, MAX_STAGED_BYTES, MoveStep, Phase,
-    Rejection, Staging, Stamp, StateManifest, Tenancy, TenantState, Work, cell::MAX_LEASE_FLOOR,
+    CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError, MAX_STAGED_BYTES, MoveStep,
+    Phase, Rejection, Staging, Stamp, StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Triage, Work,
+    cell::MAX_LEASE_FLOOR,
 };
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
@@ -15,11 +16,18 @@ const MAX_IMPORTS: usize = 16;
 /// Number of segments and results for which a tenant may stay frozen 1 ms longer. Its state is encoded and validated
 /// behind the fence, so a fixed timeout would abort every move of a large tenant.
 const ROWS_PER_FROZEN_MS: u64 = 50;
+/// The same for the size of its triage.
+const TRIAGE_BYTES_PER_FROZEN_MS: u64 = 4 << 10;
 
 impl State {
     /// Returns the copy of a tenant that is importing or prepared.
     pub fn staging(&self, tenant: &Tenant) -> Option<&Staging> {
         self.cell.as_ref()?.staged.get(tenant).map(AsRef::as_ref)
+    }
+
+    /// Returns whether a tenant's staged copy can be prepared only after [`Command::EnableTriage`].
+    pub fn must_enable_triage(&self, tenant: &Tenant) -> bool {
+        self.format < TRIAGE_FORMAT && self.staging(tenant).and_then(Staging::format) == Some(TRIAGE_FORMAT)
     }
 
     /// Returns whether a tenant is importing or prepared. Storage then holds objects that the state does not refer to
@@ -55,7 +63,10 @@ impl State {
             (Phase::Frozen, false) => {
                 let corpora = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
                 let rows = corpora.map(|(id, corpus)| corpus.segments().len() * (1 + self.coverage_of(id).count()));
-                FREEZE_TIMEOUT_MS + rows.sum::<usize>() as u64 / ROWS_PER_FROZEN_MS
+                let triage_bytes = self.triage(tenant).map_or(0, Triage::estimated_size) as u64;
+                FREEZE_TIMEOUT_MS
+                    + rows.sum::<usize>() as u64 / ROWS_PER_FROZEN_MS
+                    + triage_bytes / TRIAGE_BYTES_PER_FROZEN_MS
             }
             _ => return None,
         };
@@ -175,6 +186,10 @@ impl State {
             what: format!("the staged copy of tenant {tenant} is incomplete, not frozen, or has another digest"),
         })?;
         let copy = staging.assemble().map_err(|error| malformed(error.to_string()))?;
+        // A member of an older release rejects such a copy in this way, so all others must as well.
+        if copy.0.format == TRIAGE_FORMAT && self.format < TRIAGE_FORMAT {
+            return Err(malformed(ImportError::Undecodable.to_string()));
+        }
         if copy.tenant() != tenant {
             return Err(malformed(format!("the staged copy is of tenant {}", copy.tenant())));
         }

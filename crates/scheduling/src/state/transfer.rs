@@ -8,7 +8,7 @@ use types::{CorpusId, RulesetId, Tenant};
 
 use super::{State, approvals::Approvals, malformed, prefixes::Prefixes};
 use crate::{
-    ApprovalKey, CELLS_FORMAT, Corpus, Event, Rejection, Share, TenantState,
+    ApprovalKey, CELLS_FORMAT, Corpus, Event, Rejection, Share, TRIAGE_FORMAT, TenantState,
     transfer::{Contents, TenantCorpus, TenantHunt},
 };
 
@@ -25,6 +25,8 @@ impl State {
             approvals: Approvals { locations, clearances },
             ended,
             prefixes: Prefixes { allowed, outside: _ },
+            triage,
+            tokens,
             // Derived from the fields above.
             corpus_ids: _,
             ruleset_ids: _,
@@ -51,14 +53,17 @@ impl State {
             let corpus = key.corpus.and_then(|id| corpora.get(&id)).map(|corpus| corpus.key.name.clone());
             ((key.url.clone(), corpus), approval.clone())
         });
+        let (triage, tokens) = (triage.get(tenant).cloned(), tokens.get(tenant).cloned());
         TenantState(Contents {
-            format: CELLS_FORMAT,
+            format: if triage.is_some() || tokens.is_some() { TRIAGE_FORMAT } else { CELLS_FORMAT },
             tenant: tenant.clone(),
             share: shares.get(tenant).copied().unwrap_or_default(),
             allowed_prefixes: allowed.get(tenant).cloned(),
             approvals: approvals.collect(),
             rulesets: rulesets.values().filter(|ruleset| ruleset.key.tenant == *tenant).cloned().collect(),
             corpora: corpora.iter().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(export_corpus).collect(),
+            triage,
+            tokens,
         })
     }
 
@@ -81,7 +86,10 @@ impl State {
 
     /// Adds a tenant that has no state here, under new IDs. Requires [`Self::check_free_ids`].
     pub(super) fn insert_tenant(&mut self, TenantState(copy): &TenantState, events: &mut Vec<Event>) {
-        let Contents { format: _, tenant, share, allowed_prefixes, approvals, rulesets, corpora } = copy;
+        let Contents { format: _, tenant, share, allowed_prefixes, approvals, rulesets, corpora, triage, tokens } =
+            copy;
+        self.triage.extend(triage.clone().map(|triage| (tenant.clone(), triage)));
+        self.tokens.extend(tokens.clone().map(|tokens| (tenant.clone(), tokens)));
         let mut ruleset_ids = BTreeMap::new();
         for ruleset in rulesets {
             let id = RulesetId(self.last_ruleset() + 1);
@@ -131,6 +139,8 @@ impl State {
             approvals: Approvals { locations, clearances },
             ended,
             prefixes: Prefixes { allowed, outside },
+            triage,
+            tokens,
             // Owned by the cluster.
             now: _,
             last_node: _,
@@ -157,5 +167,7 @@ impl State {
         Arc::make_mut(locations).retain(|key, _| key.tenant != *tenant);
         shares.remove(tenant);
         allowed.remove(tenant);
+        triage.remove(tenant);
+        tokens.remove(tenant);
     }
 }

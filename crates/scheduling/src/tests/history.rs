@@ -15,7 +15,8 @@ use types::{
 use super::harness::{corpus_key, listed_archive, ruleset_key};
 use crate::{
     ApprovalCommand, AttemptResult, Author, Command, Event, FreeSlots, Grant, ListingResult, Planner, Priority,
-    RescanScope, Reservations, RulesetResult, RulesetState, ScanDone, Share, Stamp, State, Target, Work,
+    RescanScope, Reservations, RulesetResult, RulesetState, ScanDone, SetTriage, Share, Stamp, State, Target,
+    TokenCommand, TriageState, Work,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -37,6 +38,8 @@ pub(super) enum Kind {
     Rescan,
     SetShare,
     Retention,
+    Triage,
+    Tokens,
 }
 
 /// The simulated leader's state between steps: its planner, grants in flight and clock.
@@ -103,6 +106,8 @@ impl Leader {
             Kind::AllocateNode => Command::AllocateNode,
             Kind::Rescan => rescan(state, rng),
             Kind::SetShare => set_share(rng),
+            Kind::Triage => set_triage(rng),
+            Kind::Tokens => token_command(rng),
             Kind::Retention => retention_command(state, self.at, rng),
         }
     }
@@ -286,6 +291,25 @@ fn set_share(rng: &mut Rng) -> Command {
     let weight = rng.pick(&[0, 1, 100, 100, 250, 10_000, 10_001]);
     let max_jobs = rng.pick(&[None, None, Some(0), Some(1), Some(3)]);
     Command::SetShare { tenant, share: Share { weight, max_jobs } }
+}
+
+fn set_triage(rng: &mut Rng) -> Command {
+    let findings = (0..rng.below_u32(10)).map(|_| u128::from(rng.below_u32(14)) << 118).collect();
+    let state = rng.pick(&[TriageState::New, TriageState::New, TriageState::InProgress, TriageState::FalsePositive]);
+    let note = rng.pick(&[None, None, Some(0), Some(1), Some(45)]).map(|length| "n".repeat(length));
+    let (tenant, user) = (rng.pick(&["a", "a", "a", "b"]).parse().unwrap(), rng.pick(&["analyst", "admin"]).to_owned());
+    Command::SetTriage(SetTriage { tenant, findings, state, note, user })
+}
+
+fn token_command(rng: &mut Rng) -> Command {
+    let (tenant, digest) = (rng.pick(&["a", "a", "a", "b"]).parse().unwrap(), Digest::of(&[rng.byte() % 5]));
+    if rng.one_in(4) {
+        return Command::Tokens(TokenCommand::Revoke { tenant, digest });
+    }
+    let (name, owner) = (rng.pick(&["export", "dashboard"]).to_owned(), rng.pick(&["analyst", "admin"]).to_owned());
+    let role = rng.pick(&["viewer", "analyst"]).parse().unwrap();
+    let lifetime_ms = rng.pick(&[5_000, 1 << 30, 1 << 30, 1 << 30, u64::MAX]);
+    Command::Tokens(TokenCommand::Create { tenant, digest, name, owner, role, lifetime_ms })
 }
 
 /// Returns the next retention command, or occasionally an invalid one.

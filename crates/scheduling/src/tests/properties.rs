@@ -46,6 +46,8 @@ fn kind() -> impl Strategy<Value = Kind> {
         4 => Just(Kind::Rescan),
         2 => Just(Kind::SetShare),
         5 => Just(Kind::Retention),
+        5 => Just(Kind::Triage),
+        3 => Just(Kind::Tokens),
     ]
 }
 

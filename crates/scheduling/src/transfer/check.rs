@@ -5,12 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::Name;
 
 use super::{Contents, TenantCorpus};
-use crate::{Ruleset, location};
+use crate::{Ruleset, location, token::MAX_TOKENS};
 
 impl Contents {
     /// Returns a description of the first inconsistency. Takes one pass over the results.
     pub(super) fn check(&self) -> Result<(), String> {
         self.share.check()?;
+        self.triage.iter().try_for_each(|triage| triage.check())?;
+        if self.tokens.as_ref().is_some_and(|tokens| !(1..=MAX_TOKENS).contains(&tokens.len())) {
+            return Err("the number of tokens is out of range".to_owned());
+        }
         if let Some(prefixes) = &self.allowed_prefixes
             && location::normalize_prefixes(prefixes)? != *prefixes
         {

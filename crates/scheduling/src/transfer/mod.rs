@@ -14,7 +14,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 use types::{Digest, Name, Tenant, Timestamp};
 
-use crate::{Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, Share, State};
+use crate::{
+    Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, Share, State, TRIAGE_FORMAT, Triage,
+    token::Tokens,
+};
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
 pub use staging::{MAX_STAGE_BYTES, MAX_STAGED_BYTES, Staging};
@@ -42,6 +45,12 @@ pub(crate) struct Contents {
     pub(crate) rulesets: Vec<Arc<Ruleset>>,
     /// In order of creation.
     pub(crate) corpora: Vec<TenantCorpus>,
+    /// Format 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) triage: Option<Arc<Triage>>,
+    /// Format 9.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) tokens: Option<Arc<Tokens>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -129,6 +138,12 @@ impl Contents {
         let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
         decoder.set_max_depth(MAX_DEPTH);
         let contents = Self::deserialize(&mut decoder).ok()?;
-        (contents.format == CELLS_FORMAT && contents.encode() == bytes).then_some(contents)
+        let format = if contents.triage.is_some() || contents.tokens.is_some() { TRIAGE_FORMAT } else { CELLS_FORMAT };
+        (contents.format == format && contents.encode() == bytes).then_some(contents)
+    }
+
+    /// Reads the format from the first bytes of an encoded state: a map whose first field is a small number.
+    fn peek_format(bytes: &[u8]) -> Option<u32> {
+        bytes.get(1..)?.strip_prefix(b"\xa6format")?.first().copied().map(u32::from)
     }
 }

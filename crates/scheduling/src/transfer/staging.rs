@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use types::Digest;
 
-use super::{Chunk, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest, TenantState};
+use super::{Chunk, Contents, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest, TenantState};
 
 /// Maximum total size of the chunks in one command.
 pub const MAX_STAGE_BYTES: usize = 1 << 20;
@@ -32,6 +32,11 @@ impl Staging {
     /// Decodes and validates the staged state.
     pub fn assemble(&self) -> Result<TenantState, ImportError> {
         TenantState::assemble(self.manifest().ok_or(ImportError::NoManifest)?, |digest| self.chunks.get(digest))
+    }
+
+    /// Returns the log format that the staged state requires, or `None` if its first chunk has not arrived.
+    pub(crate) fn format(&self) -> Option<u32> {
+        Contents::peek_format(self.chunks.get(self.manifest()?.chunks.first()?)?.bytes())
     }
 
     pub(crate) fn chunks(&self) -> impl Iterator<Item = &Chunk> {

@@ -63,6 +63,9 @@ impl Slice {
             | Command::AllocateNode
             | Command::Rescan { .. }
             | Command::SetShare { .. }
+            | Command::SetTriage(_)
+            | Command::Tokens(_)
+            | Command::EnableTriage
             | Command::RecordEnded { .. } => Some(command.clone()),
         }
     }

@@ -42,7 +42,7 @@ pub(super) fn random_restriction(rng: &mut Rng) -> Command {
 
 /// Returns the kind of the next command of a random history.
 pub(super) fn random_kind(rng: &mut Rng) -> Kind {
-    match rng.below_u32(100) {
+    match rng.below_u32(108) {
         0..5 => Kind::PutCorpus,
         5..9 => Kind::Push,
         9..11 => Kind::SetState,
@@ -55,6 +55,8 @@ pub(super) fn random_kind(rng: &mut Rng) -> Kind {
         29..34 => Kind::Retention,
         34..52 => Kind::Plan,
         52..68 => Kind::SettleListing,
+        100..105 => Kind::Triage,
+        105.. => Kind::Tokens,
         _ => Kind::SettleScan,
     }
 }
@@ -94,6 +96,9 @@ impl Scenario {
         let (manifest, chunks) = self.state.export_move(tenant, epoch, 1).unwrap();
         for chunk in chunks {
             target.accept(stage(tenant, epoch, manifest.clone(), vec![chunk]));
+        }
+        if target.state.must_enable_triage(tenant) {
+            target.accept(Command::EnableTriage);
         }
         target.accept(advance(tenant, epoch, MoveStep::Prepare { digest: manifest.digest() }));
         manifest.digest()

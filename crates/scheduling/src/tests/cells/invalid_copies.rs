@@ -5,13 +5,13 @@ use types::{Exception, Tenant};
 
 use super::harness::{advance, name, stage, tenant};
 use crate::{
-    Chunk, Command, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MoveStep, Rejection, RescanScope, StateManifest,
-    TenantState,
+    Chunk, Command, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MoveStep, Rejection, RescanScope, SetTriage,
+    StateManifest, TenantState, TriageState,
     model::Model,
     tests::harness::{Scenario, failed, found},
 };
 
-/// Returns the encoding of a tenant with findings, exceptions, a failed attempt and a superseded version.
+/// Returns the encoding of a tenant with findings, exceptions, a failed attempt, a superseded version and triage.
 fn valid_bytes() -> Vec<u8> {
     let (mut scenario, ..) = Scenario::with_segments(3);
     for units in ["b", "c"] {
@@ -23,7 +23,14 @@ fn valid_bytes() -> Vec<u8> {
     let jobs = scenario.grant_many("a", 2);
     scenario.settle(&jobs[0], &found(1, 1, &[(9, Exception::Crashed)]));
     scenario.settle(&jobs[1], &failed());
+    scenario.accept(triage(vec![1, 2]));
+    scenario.accept(triage(vec![2, 3]));
     scenario.state.export(&Tenant::default()).to_chunks().iter().flat_map(Chunk::bytes).copied().collect()
+}
+
+fn triage(findings: Vec<u128>) -> Command {
+    let (tenant, user) = (Tenant::default(), "analyst".to_owned());
+    Command::SetTriage(SetTriage { tenant, findings, state: TriageState::Resolved, note: None, user })
 }
 
 fn assemble(bytes: &[u8]) -> Result<TenantState, ImportError> {
@@ -34,6 +41,7 @@ fn assemble(bytes: &[u8]) -> Result<TenantState, ImportError> {
 fn importing(tenant: &Tenant) -> Scenario {
     let mut cell = Scenario::cell("west");
     cell.accept(advance(tenant, 2, MoveStep::BeginImport { peer: name("east") }));
+    cell.accept(Command::EnableTriage);
     cell
 }
 
@@ -61,6 +69,7 @@ fn serve(copy: &TenantState) {
     Model::from_state(&scenario.state).differences(&scenario.state); // panics on an impossible state
     let hunts = copy.receipts().iter().map(|hunt| (hunt.corpus_id, hunt.ruleset_id)).collect();
     scenario.accept(Command::Rescan { hunts, scope: RescanScope::Incomplete });
+    scenario.accept(triage(vec![1, 3]));
     for job in scenario.grant_many("a", 5).iter().filter(|job| matches!(job.work, crate::Work::Scan { .. })) {
         scenario.finish(job);
     }

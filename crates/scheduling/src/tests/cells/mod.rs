@@ -2,6 +2,7 @@
 
 mod completeness;
 mod debug_tree;
+mod formats;
 mod harness;
 mod invalid_copies;
 mod prefixes;

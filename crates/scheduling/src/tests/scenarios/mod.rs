@@ -17,4 +17,6 @@ mod rescans;
 mod results;
 mod retention;
 mod tenants;
+mod tokens;
+mod triage;
 mod versions;

@@ -1,0 +1,137 @@
+//! Triage and API tokens in the reference model. It shares the limits and the checks of a command's sizes with the core.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use types::{Digest, Tenant, Timestamp};
+
+use super::{Model, commands::malformed};
+use crate::{
+    Decision, Event, Rejection, SetTriage, State, TRIAGE_FORMAT, Token, TokenCommand, TriageState,
+    token::{MAX_TOKENS, MAX_TOKENS_PER_OWNER},
+    triage::{MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS},
+};
+
+type Result<T> = std::result::Result<T, Rejection>;
+
+/// The tables of log format 9.
+#[derive(Default)]
+pub(super) struct TriageTables {
+    /// Whether a command of that format has been applied.
+    pub(super) is_enabled: bool,
+    pub(super) tenants: BTreeMap<Tenant, TriageRows>,
+    pub(super) tokens: BTreeMap<(Tenant, Digest), Token>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct TriageRows {
+    started_at: Timestamp,
+    revision: u64,
+    purged_at: u64,
+    /// The revision and the decision of each finding.
+    pub(super) findings: BTreeMap<u128, (u64, Arc<Decision>)>,
+}
+
+impl TriageTables {
+    pub(super) fn from_state(state: &State) -> Self {
+        let mut tables = Self { is_enabled: state.format() >= TRIAGE_FORMAT, ..Self::default() };
+        for tenant in state.tenants() {
+            tables.tokens.extend(state.tokens(tenant).map(|(digest, it)| ((tenant.clone(), *digest), it.clone())));
+            let Some(triage) = state.triage(tenant) else { continue };
+            let mut shared = BTreeMap::new();
+            let findings = triage.rows().map(|(finding, revision, decision)| {
+                (finding, (revision, Arc::clone(shared.entry(revision).or_insert_with(|| Arc::new(decision.clone())))))
+            });
+            let (started_at, revision, purged_at) = (triage.started_at(), triage.revision(), triage.oldest_revision());
+            let rows = TriageRows { started_at, revision, purged_at, findings: findings.collect() };
+            tables.tenants.insert(tenant.clone(), rows);
+        }
+        tables
+    }
+
+    pub(super) fn remove_tenant(&mut self, tenant: &Tenant) {
+        self.tenants.remove(tenant);
+        self.tokens.retain(|(owner, _), _| owner != tenant);
+    }
+}
+
+impl TriageRows {
+    pub(super) fn header(&self) -> (Timestamp, u64, u64) {
+        (self.started_at, self.revision, self.purged_at)
+    }
+
+    fn is_too_large(&self) -> bool {
+        let sizes = self.findings.values().map(|(revision, it)| (revision, it.note.len() + it.user.len()));
+        let sizes: BTreeMap<_, _> = sizes.collect();
+        self.findings.len() > MAX_TRIAGED_FINDINGS || sizes.values().sum::<usize>() > MAX_TRIAGE_TEXT_BYTES
+    }
+}
+
+impl Model {
+    pub(super) fn enable_triage(&mut self) -> Result<Vec<Event>> {
+        self.triage.is_enabled = true;
+        Ok(Vec::new())
+    }
+
+    pub(super) fn set_triage(&mut self, command: SetTriage) -> Result<Vec<Event>> {
+        command.check().map_err(|what| malformed(&what))?;
+        let SetTriage { tenant, findings, state, note, user } = command;
+        let empty = TriageRows { started_at: self.now, ..TriageRows::default() };
+        let mut rows = self.triage.tenants.get(&tenant).cloned().unwrap_or(empty);
+        let mut notes = BTreeSet::new();
+        for finding in findings {
+            let old = rows.findings.get(&finding).map(|(_, decision)| decision.note.clone());
+            let note = note.clone().or(old.clone()).unwrap_or_default();
+            if old.is_some() || state != TriageState::New || !note.is_empty() {
+                notes.insert((note, finding));
+            }
+        }
+        for group in Vec::from_iter(notes).chunk_by(|(first, _), (second, _)| first == second) {
+            rows.revision += 1;
+            let decision = Arc::new(Decision { state, note: group[0].0.clone(), user: user.clone(), at: self.now });
+            rows.findings.extend(group.iter().map(|(_, finding)| (*finding, (rows.revision, Arc::clone(&decision)))));
+        }
+        if rows.is_too_large() {
+            rows.findings.retain(|_, (_, decision)| decision.state != TriageState::New || !decision.note.is_empty());
+            rows.purged_at = rows.revision;
+        }
+        if rows.is_too_large() {
+            return Err(Rejection::TriageFull);
+        }
+        if rows.revision > 0 {
+            self.triage.tenants.insert(tenant, rows);
+        }
+        self.enable_triage()
+    }
+
+    pub(super) fn apply_token(&mut self, command: TokenCommand) -> Result<Vec<Event>> {
+        command.check().map_err(|what| malformed(&what))?;
+        let mut rows = self.triage.tokens.clone();
+        rows.retain(|(tenant, _), token| tenant != command.tenant() || token.expires_at > self.now);
+        match command {
+            TokenCommand::Revoke { tenant, digest } => {
+                rows.remove(&(tenant, digest)).ok_or(Rejection::UnknownToken)?;
+            }
+            TokenCommand::Create { tenant, digest, name, owner, role, lifetime_ms } => {
+                let own: Vec<_> = rows.iter().filter(|(key, _)| key.0 == tenant).map(|(key, it)| (key.1, it)).collect();
+                let owned = own.iter().filter(|(_, token)| token.owner == owner).count();
+                match own.iter().find(|(other, _)| Token::id(other) == Token::id(&digest)) {
+                    Some((other, it))
+                        if *other == digest && it.name == name && it.owner == owner && it.role == role => {}
+                    Some(_) => return Err(malformed("another token has the same ID")),
+                    None if own.len() >= MAX_TOKENS || owned >= MAX_TOKENS_PER_OWNER => {
+                        return Err(Rejection::TooManyTokens);
+                    }
+                    None => {
+                        let (created_at, expires_at) = (self.now, self.now.plus_ms(lifetime_ms));
+                        rows.insert((tenant, digest), Token { name, owner, role, created_at, expires_at });
+                    }
+                }
+            }
+        }
+        self.triage.tokens = rows;
+        self.enable_triage()
+    }
+}

@@ -1,0 +1,25 @@
+//! Applies triage commands, and answers queries about triage.
+
+use std::sync::Arc;
+
+use types::Tenant;
+
+use super::{State, malformed};
+use crate::{Rejection, SetTriage, Triage};
+
+impl State {
+    /// Returns a tenant's triage, or `None` if no finding was ever triaged.
+    pub fn triage(&self, tenant: &Tenant) -> Option<&Triage> {
+        self.triage.get(tenant).map(AsRef::as_ref)
+    }
+
+    pub(super) fn set_triage(&mut self, command: &SetTriage) -> Result<(), Rejection> {
+        command.check().map_err(malformed)?;
+        let triage = self.triage.entry(command.tenant.clone()).or_insert_with(|| Arc::new(Triage::new(self.now)));
+        let result = Arc::make_mut(triage).set(command, self.now);
+        if triage.revision() == 0 {
+            self.triage.remove(&command.tenant);
+        }
+        result
+    }
+}

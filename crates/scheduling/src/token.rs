@@ -1,0 +1,84 @@
+//! API tokens, with which programs use the HTTP API. The state holds only their SHA-256 digests.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use types::{Digest, Name, Tenant, Timestamp};
+
+use crate::triage::check_user;
+
+/// Maximum number of tokens per tenant. It is small in this crate's tests, so that random histories reach it.
+pub(crate) const MAX_TOKENS: usize = if cfg!(test) { 3 } else { 1_000 };
+/// Maximum number of tokens per user and tenant. Also small in tests.
+pub(crate) const MAX_TOKENS_PER_OWNER: usize = if cfg!(test) { 2 } else { 100 };
+const MAX_NAME_CHARS: usize = 100;
+const MAX_LIFETIME_DAYS: u64 = 366;
+
+/// A tenant's tokens by their digests.
+pub(crate) type Tokens = BTreeMap<Digest, Token>;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    pub name: String,
+    pub owner: String,
+    /// The name of a role. The service checks it against the owner's.
+    pub role: Name,
+    pub created_at: Timestamp,
+    pub expires_at: Timestamp,
+}
+
+/// A change to a tenant's tokens. Each also drops the tenant's expired tokens.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TokenCommand {
+    /// Adds a token. Has no effect if the same token exists.
+    Create {
+        tenant: Tenant,
+        digest: Digest,
+        name: String,
+        owner: String,
+        role: Name,
+        lifetime_ms: u64,
+    },
+    Revoke {
+        tenant: Tenant,
+        digest: Digest,
+    },
+}
+
+impl Token {
+    /// Returns the public ID of the token with this digest: its first 16 hex digits.
+    pub fn id(digest: &Digest) -> String {
+        digest.as_bytes()[..8].iter().map(|byte| format!("{byte:02x}")).collect()
+    }
+
+    pub fn is_expired(&self, now: Timestamp) -> bool {
+        self.expires_at <= now
+    }
+}
+
+impl TokenCommand {
+    pub fn tenant(&self) -> &Tenant {
+        let (Self::Create { tenant, .. } | Self::Revoke { tenant, .. }) = self;
+        tenant
+    }
+
+    /// Checks the sizes of the command's parts.
+    pub fn check(&self) -> Result<(), String> {
+        let Self::Create { name, owner, lifetime_ms, .. } = self else { return Ok(()) };
+        if name.trim().is_empty() || name.chars().nth(MAX_NAME_CHARS).is_some() {
+            return Err(format!("a token's name has 1 to {MAX_NAME_CHARS} characters"));
+        }
+        if !(1..=MAX_LIFETIME_DAYS * 24 * 3_600_000).contains(lifetime_ms) {
+            return Err(format!("a token's lifetime must be positive and at most {MAX_LIFETIME_DAYS} days"));
+        }
+        check_user(owner)
+    }
+
+    /// Estimates the size of the variable parts in a log entry, in bytes.
+    pub(crate) fn estimated_size(&self) -> usize {
+        match self {
+            Self::Create { name, owner, .. } => name.len() + owner.len(),
+            Self::Revoke { .. } => 0,
+        }
+    }
+}

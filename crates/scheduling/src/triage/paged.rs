@@ -1,0 +1,93 @@
+//! A sorted map that is cheap to clone, and cheap to change while a clone exists.
+
+use std::{collections::BTreeMap, fmt, sync::Arc};
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeMap as _};
+
+/// A key of a [`PagedMap`].
+pub(super) trait Key: Copy + Ord {
+    /// Returns the smallest key that shares a page with this one.
+    fn page(self) -> Self;
+}
+
+/// Finding IDs are hashes, so their first byte spreads them evenly.
+impl Key for u128 {
+    fn page(self) -> Self {
+        self >> 120 << 120
+    }
+}
+
+/// Revisions are consecutive.
+impl Key for u64 {
+    fn page(self) -> Self {
+        self >> 10 << 10
+    }
+}
+
+/// A map of copy-on-write pages, none of which is empty. It is serialized as a plain map.
+#[derive(Clone, PartialEq)]
+pub(super) struct PagedMap<K, V>(BTreeMap<K, Arc<BTreeMap<K, V>>>);
+
+impl<K: Key, V: Clone> PagedMap<K, V> {
+    pub(super) fn new() -> Self {
+        Self(BTreeMap::new())
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.0.values().map(|page| page.len()).sum()
+    }
+
+    pub(super) fn get(&self, key: K) -> Option<&V> {
+        self.0.get(&key.page())?.get(&key)
+    }
+
+    pub(super) fn get_mut(&mut self, key: K) -> Option<&mut V> {
+        Arc::make_mut(self.0.get_mut(&key.page())?).get_mut(&key)
+    }
+
+    pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
+        Arc::make_mut(self.0.entry(key.page()).or_default()).insert(key, value)
+    }
+
+    pub(super) fn remove(&mut self, key: K) -> Option<V> {
+        let page = Arc::make_mut(self.0.get_mut(&key.page())?);
+        let value = page.remove(&key);
+        if page.is_empty() {
+            self.0.remove(&key.page());
+        }
+        value
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (K, &V)> {
+        self.0.values().flat_map(|page| page.iter()).map(|(key, value)| (*key, value))
+    }
+
+    /// Returns the entries whose keys are at least `first`.
+    pub(super) fn iter_from(&self, first: K) -> impl Iterator<Item = (K, &V)> {
+        self.0.range(first.page()..).flat_map(move |(_, page)| page.range(first..)).map(|(key, value)| (*key, value))
+    }
+}
+
+impl<K: Key + fmt::Debug, V: Clone + fmt::Debug> fmt::Debug for PagedMap<K, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_map().entries(self.iter()).finish()
+    }
+}
+
+impl<K: Key + Serialize, V: Clone + Serialize> Serialize for PagedMap<K, V> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut map = serializer.serialize_map(Some(self.len()))?;
+        self.iter().try_for_each(|(key, value)| map.serialize_entry(&key, value))?;
+        map.end()
+    }
+}
+
+impl<'de, K: Key + Deserialize<'de>, V: Deserialize<'de>> Deserialize<'de> for PagedMap<K, V> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let (mut entries, mut pages) = (BTreeMap::<K, V>::deserialize(deserializer)?, BTreeMap::new());
+        while let Some(page) = entries.last_key_value().map(|(key, _)| key.page()) {
+            pages.insert(page, Arc::new(entries.split_off(&page)));
+        }
+        Ok(Self(pages))
+    }
+}

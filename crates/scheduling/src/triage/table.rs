@@ -1,0 +1,178 @@
+//! The triage of one tenant. A decision is stored once, under a revision number, and each finding refers to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use types::Timestamp;
+
+use super::{Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, SetTriage, paged::PagedMap};
+use crate::Rejection;
+
+/// An upper bound for the revision of an imported table, which leaves room to count on.
+const MAX_IMPORTED_REVISION: u64 = 1 << 62;
+
+/// The current decision about each triaged finding of a tenant.
+///
+/// A finding that is reset to new keeps its entry, so that readers of changes see the reset. Such entries are purged
+/// only when the table is full.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Triage {
+    started_at: Timestamp,
+    /// The revision of the latest decision. The first is 1.
+    revision: u64,
+    /// The revision at the last purge.
+    purged_at: u64,
+    /// The revision of each finding's decision.
+    findings: PagedMap<u128, u64>,
+    decisions: PagedMap<u64, StoredDecision>,
+    /// The sum of [`Decision::text_bytes`].
+    text_bytes: usize,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+struct StoredDecision {
+    decision: Decision,
+    /// The number of findings that refer to the decision. At least 1.
+    findings: usize,
+}
+
+/// Decisions that are about to be stored, each with its findings.
+type Changes = Vec<(Decision, BTreeSet<u128>)>;
+
+impl Triage {
+    pub(crate) fn new(started_at: Timestamp) -> Self {
+        let (findings, decisions) = (PagedMap::new(), PagedMap::new());
+        Self { started_at, revision: 0, purged_at: 0, findings, decisions, text_bytes: 0 }
+    }
+
+    /// Returns the time of the first decision.
+    pub fn started_at(&self) -> Timestamp {
+        self.started_at
+    }
+
+    /// Returns the revision of the latest decision.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    /// Returns the oldest revision after which [`Self::changes_after`] still includes every reset.
+    pub fn oldest_revision(&self) -> u64 {
+        self.purged_at
+    }
+
+    /// Returns the decisions after `revision`, oldest first, each with the sorted findings to which it still applies.
+    ///
+    /// Takes at most one pass over the findings, and none if nothing has changed.
+    pub fn changes_after(&self, revision: u64) -> Vec<(&Decision, Vec<u128>)> {
+        let decisions = || self.decisions.iter_from(revision.saturating_add(1));
+        let count = decisions().map(|(_, stored)| stored.findings).sum();
+        let mut changes: BTreeMap<_, _> = decisions().map(|(at, it)| (at, (&it.decision, Vec::new()))).collect();
+        for (finding, at) in self.findings.iter().filter(|(_, at)| **at > revision).take(count) {
+            changes.entry(*at).and_modify(|(_, findings)| findings.push(finding));
+        }
+        changes.into_values().collect()
+    }
+
+    /// Returns each triaged finding with the revision of its decision and the decision, sorted by finding.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (u128, u64, &Decision)> {
+        self.findings.iter().filter_map(|(finding, at)| Some((finding, *at, &self.decisions.get(*at)?.decision)))
+    }
+
+    /// Estimates the encoded size in bytes.
+    pub(crate) fn estimated_size(&self) -> usize {
+        self.findings.len() * 23 + self.decisions.len() * 80 + self.text_bytes
+    }
+
+    /// Applies a valid command, or changes nothing if the result would exceed a limit.
+    pub(crate) fn set(&mut self, command: &SetTriage, now: Timestamp) -> Result<(), Rejection> {
+        let changes = self.plan(command, now);
+        let text_bytes: usize = changes.iter().map(|(decision, _)| decision.text_bytes()).sum();
+        if fits(self.findings.len() + command.findings.len(), self.text_bytes + text_bytes) {
+            self.store(changes);
+            return Ok(());
+        }
+        // The changes may free as much as they add. Trying them on a clone copies every page that they touch.
+        let mut next = self.clone();
+        next.store(changes);
+        if !next.is_within_limits() {
+            next.purge_resets();
+        }
+        if !next.is_within_limits() {
+            return Err(Rejection::TriageFull);
+        }
+        *self = next;
+        Ok(())
+    }
+
+    /// Returns one decision for each distinct note that the findings will have, sorted by note.
+    fn plan(&self, command: &SetTriage, at: Timestamp) -> Changes {
+        let mut by_note: BTreeMap<&str, BTreeSet<u128>> = BTreeMap::new();
+        for &finding in &command.findings {
+            let kept = || Some(self.decisions.get(*self.findings.get(finding)?)?.decision.note.as_str());
+            by_note.entry(command.note.as_deref().or_else(kept).unwrap_or_default()).or_default().insert(finding);
+        }
+        let changes = by_note.into_iter().map(|(note, mut findings)| {
+            let decision = Decision { state: command.state, note: note.to_owned(), user: command.user.clone(), at };
+            findings.retain(|finding| !decision.is_reset() || self.findings.get(*finding).is_some());
+            (decision, findings)
+        });
+        changes.filter(|(_, findings)| !findings.is_empty()).collect()
+    }
+
+    fn store(&mut self, changes: Changes) {
+        for (decision, findings) in changes {
+            self.revision += 1;
+            self.text_bytes += decision.text_bytes();
+            self.decisions.insert(self.revision, StoredDecision { decision, findings: findings.len() });
+            for finding in findings {
+                if let Some(replaced) = self.findings.insert(finding, self.revision) {
+                    self.release(replaced);
+                }
+            }
+        }
+    }
+
+    /// Removes one reference to a decision, and the decision with the last.
+    fn release(&mut self, revision: u64) {
+        let Some(stored) = self.decisions.get_mut(revision) else { return };
+        stored.findings -= 1;
+        if stored.findings == 0 {
+            self.text_bytes -= stored.decision.text_bytes();
+            self.decisions.remove(revision);
+        }
+    }
+
+    fn purge_resets(&mut self) {
+        let resets = self.decisions.iter().filter(|(_, stored)| stored.decision.is_reset());
+        let resets: BTreeSet<_> = resets.map(|(revision, _)| revision).collect();
+        let purged = self.findings.iter().filter(|(_, revision)| resets.contains(revision));
+        for finding in purged.map(|(finding, _)| finding).collect::<Vec<_>>() {
+            if let Some(revision) = self.findings.remove(finding) {
+                self.release(revision);
+            }
+        }
+        self.purged_at = self.revision;
+    }
+
+    fn is_within_limits(&self) -> bool {
+        fits(self.findings.len(), self.text_bytes)
+    }
+
+    /// Validates a table from another cell.
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        let mut references = BTreeMap::new();
+        self.findings.iter().for_each(|(_, revision)| *references.entry(*revision).or_insert(0) += 1);
+        let text_bytes: usize = self.decisions.iter().map(|(_, stored)| stored.decision.text_bytes()).sum();
+        let is_valid = (1..=MAX_IMPORTED_REVISION).contains(&self.revision)
+            && self.purged_at <= self.revision
+            && references.keys().all(|revision| (1..=self.revision).contains(revision))
+            && self.decisions.iter().map(|(revision, stored)| (revision, stored.findings)).eq(references)
+            && self.text_bytes == text_bytes
+            && self.is_within_limits();
+        if is_valid { Ok(()) } else { Err("the triage decisions do not match their findings") }
+    }
+}
+
+fn fits(findings: usize, text_bytes: usize) -> bool {
+    findings <= MAX_TRIAGED_FINDINGS && text_bytes <= MAX_TRIAGE_TEXT_BYTES
+}

@@ -12,7 +12,10 @@ use std::{
     fs::File,
     io::{Read as _, Seek as _, Write as _, stdin, stdout},
     os::unix::process::{CommandExt as _, ExitStatusExt as _},
-    process::{Command, ExitCode, Stdio},
+    process::{Child, Command, ExitCode, Stdio},
+    sync::mpsc::sync_channel,
+    thread,
+    time::Duration,
 };
 
 use engine::{Message, Variable};
@@ -29,11 +32,14 @@ use crate::{
 /// argument names the operation.
 pub(crate) const SUBCOMMAND: &str = "--compile-rules";
 const CHECK: &str = "check";
+const CHECK_LIMITED: &str = "check-limited";
 const SKIP: &str = "skip";
 const MESSAGES: &str = "messages";
 const STATISTICS: &str = "statistics";
 /// Exit code of a compiler that failed to start. It writes the reason to standard output.
 const EXIT_SETUP_FAILED: u8 = 3;
+/// Memory limit of [`check_each_within`].
+const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
 /// Maximum response size. It fits millions of errors and bounds the output of a compromised compiler.
 const MAX_RESPONSE_BYTES: u64 = 512 << 20;
 
@@ -51,6 +57,8 @@ pub enum Error {
     Refused { reason: String },
     #[error("the rule compiler crashed: {status}")]
     Crashed { status: String },
+    #[error("compiling the rules took more than {} s", .limit.as_secs())]
+    TimedOut { limit: Duration },
 }
 
 /// Sandboxes this process for compiling rules. The process must still be single-threaded.
@@ -63,6 +71,15 @@ pub fn enter_sandbox(memory_limit_bytes: u64) -> Result<(), sandbox::Error> {
 /// Runs [`engine::check_each`] in a sandboxed process.
 pub fn check_each(sources: &[LoadedSource], definitions: &[Definition]) -> Result<Vec<Vec<Problem>>, Error> {
     call_per_source(CHECK, sources, definitions, |_, problem| vec![problem])
+}
+
+/// Like [`check_each`], but for servers: starts a single compiler, limits its memory, and kills it after `time_limit`.
+pub fn check_each_within(
+    sources: &[LoadedSource],
+    definitions: &[Definition],
+    time_limit: Duration,
+) -> Result<Vec<Vec<Problem>>, Error> {
+    call_within(CHECK_LIMITED, &(sources, definitions), Some(time_limit))
 }
 
 /// Runs [`engine::skip_invalid`] in a sandboxed process. A source that crashes the compiler is skipped entirely.
@@ -167,8 +184,16 @@ impl From<Value> for Variable {
     }
 }
 
-/// Starts a compiler and blocks until it responds, so that the thread that spawned the compiler outlives the compiler.
 fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Result<A, Error> {
+    call_within(operation, request, None)
+}
+
+/// Starts a compiler and blocks until it responds, so that the thread that spawned the compiler outlives the compiler.
+fn call_within<Q: Serialize, A: DeserializeOwned>(
+    operation: &str,
+    request: &Q,
+    time_limit: Option<Duration>,
+) -> Result<A, Error> {
     // With a file instead of a pipe, there is no need to write the request while reading the response.
     let file = memfd_create("rules", MemfdFlags::CLOEXEC).map_err(|error| Error::Io(error.into()))?;
     let mut file = File::from(file);
@@ -183,10 +208,9 @@ fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Resu
         .stderr(Stdio::null())
         .spawn()
         .map_err(Error::Start)?;
-    let mut response = Vec::new();
-    let read = child.stdout.take().expect("stdout is piped").take(MAX_RESPONSE_BYTES).read_to_end(&mut response);
+    let response = read_response(&mut child, time_limit);
     let status = child.wait().map_err(Error::Io)?;
-    read.map_err(Error::Io)?;
+    let response = response?;
     match status.code() {
         Some(0) => Ok(rmp_serde::from_slice(&response)?),
         Some(code) if code == i32::from(EXIT_SETUP_FAILED) => {
@@ -198,15 +222,34 @@ fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Resu
     }
 }
 
+/// Reads a compiler's output to its end. Kills the compiler if that takes longer than `time_limit`.
+fn read_response(child: &mut Child, time_limit: Option<Duration>) -> Result<Vec<u8>, Error> {
+    let mut output = child.stdout.take().expect("stdout is piped").take(MAX_RESPONSE_BYTES);
+    let mut read = move || {
+        let mut response = Vec::new();
+        output.read_to_end(&mut response).map(|_| response).map_err(Error::Io)
+    };
+    let Some(limit) = time_limit else { return read() };
+    let (sender, receiver) = sync_channel(1);
+    thread::scope(|scope| {
+        scope.spawn(move || drop(sender.send(read())));
+        receiver.recv_timeout(limit).unwrap_or_else(|_| {
+            let _ = child.kill(); // fails only if it has exited
+            Err(Error::TimedOut { limit })
+        })
+    })
+}
+
 /// Runs this process as a compiler and returns its exit code.
 pub(crate) fn serve(operation: &str) -> ExitCode {
-    if let Err(error) = sandbox::die_with_parent().and_then(|()| enter_sandbox(u64::MAX)) {
+    let memory_limit_bytes = if operation == CHECK_LIMITED { MEMORY_LIMIT_BYTES } else { u64::MAX };
+    if let Err(error) = sandbox::die_with_parent().and_then(|()| enter_sandbox(memory_limit_bytes)) {
         let _ = stdout().write_all(error.to_string().as_bytes());
         return ExitCode::from(EXIT_SETUP_FAILED);
     }
     let mut request = Vec::new();
     let response = stdin().read_to_end(&mut request).ok().and_then(|_| match operation {
-        CHECK => {
+        CHECK | CHECK_LIMITED => {
             let (sources, definitions): (Vec<LoadedSource>, Vec<Definition>) = rmp_serde::from_slice(&request).ok()?;
             rmp_serde::to_vec(&engine::check_each(&sources, &definitions)).ok()
         }

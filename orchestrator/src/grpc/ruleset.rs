@@ -1,4 +1,4 @@
-//! Streams a ruleset and the costs of its units, for clients that diagnose slow rules.
+//! Looks up ruleset versions, and streams them with the costs of their units.
 
 use std::collections::BTreeMap;
 
@@ -15,27 +15,54 @@ use types::{Digest, RulesetKey, RulesetVersion, StoredCost, UnitCost, UnitCosts}
 
 use super::findings;
 
-/// The current version of a ruleset.
-pub(super) struct CurrentVersion {
+/// A version of a ruleset.
+pub(super) struct StoredVersion {
     number: RulesetVersion,
     digest: Digest,
+    /// Empty unless this is the current version.
     units: Vec<Digest>,
 }
 
-impl CurrentVersion {
-    pub(super) fn find(state: &State, key: &RulesetKey) -> Option<Self> {
-        let (_, ruleset) = state.rulesets().find(|(_, ruleset)| ruleset.key == *key)?;
-        let Version { number, digest, .. } = *ruleset.current();
-        Some(Self { number, digest, units: ruleset.units().to_vec() })
+impl StoredVersion {
+    /// Finds the version with this number, or the current one.
+    pub(super) fn find(state: &State, key: &RulesetKey, number: Option<RulesetVersion>) -> Result<Self, Status> {
+        let ruleset = state.ruleset_id(key).and_then(|id| state.ruleset(id));
+        let ruleset = ruleset.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
+        let current = ruleset.current().number;
+        let number = number.unwrap_or(current);
+        let Some(&Version { digest, .. }) = ruleset.version(number) else {
+            return Err(Status::not_found(if (1..current.0).contains(&number.0) {
+                format!("version {number} of ruleset {key} was garbage collected")
+            } else {
+                format!("ruleset {key} has no version {number}; the current version is {current}")
+            }));
+        };
+        Ok(Self { number, digest, units: if number == current { ruleset.units().to_vec() } else { Vec::new() } })
     }
+}
+
+/// Checks that saving the sources with this `digest` overwrites no version other than `base`. The sources may also be
+/// the current ones, so that a save can be retried.
+pub(super) fn check_base_version(state: &State, key: &RulesetKey, base: u32, digest: Digest) -> Result<(), Status> {
+    let current = state.ruleset_id(key).and_then(|id| state.ruleset(id)).map(|ruleset| ruleset.current());
+    let name = &key.name;
+    Err(Status::failed_precondition(match current {
+        None if base == 0 => return Ok(()),
+        Some(current) if current.number.0 == base || current.digest == digest => return Ok(()),
+        None => format!("there is no ruleset {name}; use base version 0 to create it"),
+        Some(_) if base == 0 => format!("a ruleset {name} already exists; edit it, or choose another name"),
+        Some(Version { number, .. }) => {
+            format!("ruleset {name} is now at version {number}, not {base}; merge your changes into that version")
+        }
+    }))
 }
 
 /// Streams the version and its costs, followed by the artifact in chunks.
 pub(super) async fn read(
     store: &Store,
-    current: CurrentVersion,
+    version: StoredVersion,
 ) -> Result<BoxStream<'static, Result<v1::ReadRulesetResponse, Status>>, Status> {
-    let CurrentVersion { number, digest, units } = current;
+    let StoredVersion { number, digest, units } = version;
     let costs = findings::with_timeout(keys::UNIT_COSTS, store.get_optional(keys::UNIT_COSTS)).await?;
     let first = v1::ReadRulesetResponse {
         version: Some(v1::VersionRef { number: number.0, digest: digest.as_bytes().to_vec() }),

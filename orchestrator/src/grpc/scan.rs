@@ -12,10 +12,16 @@ use protocol::{
 use scheduling::{Command, Event, Priority, RescanScope, RulesetState, location};
 use tokio::time::sleep;
 use tonic::{Request, Response, Status};
-use types::{CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, Timestamp};
+use types::{CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, RulesetVersion, Timestamp};
 
 use super::{archive_setting, findings, gate, ruleset, segments, views};
-use crate::{audit, auth::admit, maintenance::rescan, node::Node, storage::artifacts};
+use crate::{
+    audit,
+    auth::{Caller, admit},
+    maintenance::rescan,
+    node::Node,
+    storage::artifacts,
+};
 
 /// Default size limit of a corpus. Larger files get the outcome `too_large`.
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
@@ -145,46 +151,7 @@ impl scan_server::Scan for Service {
         request: Request<v1::PutRulesetRequest>,
     ) -> Result<Response<v1::PutRulesetResponse>, Status> {
         let (caller, request) = admit(request)?;
-        let priority = priority(request.priority());
-        if priority == Priority::Urgent && caller.role().is_some_and(|role| role != Role::Admin) {
-            return Err(Status::permission_denied(
-                "urgent priority requires the admin role, because it delays all other hunts",
-            ));
-        }
-        let v1::PutRulesetRequest { key, artifact, corpora, priority: _ } = request;
-        let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
-        let corpora = selection(corpora)?;
-        self.0.replica.ensure_leader().await?;
-        self.0.replica.view.read(|state| gate::check_write(state, &key.tenant))?;
-        let sent = artifacts::parse_and_recompute(Bytes::from(artifact)).await?;
-        let digest = sent.digest();
-        // Store the sources before the log references them.
-        let artifact = self.0.artifacts.store(sent).await?;
-        let source_bytes = artifact.source_bytes() as u64;
-        let units = artifact.unit_digests();
-        let action = caller.audit_action("Scan/PutRuleset").about(&key.tenant, &key.name).with_digest(digest);
-        let tenant = key.tenant.clone();
-        let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority };
-        let events = self.0.proposer.propose(command, Some(action)).await?;
-        let put = events.iter().find_map(|event| match event {
-            Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),
-            _ => None,
-        });
-        let (id, number, created) =
-            put.ok_or_else(|| Status::internal("the command did not create or update the ruleset"))?;
-        // If the tenant has left since the commit, a retry at its new cell finds the same version.
-        let version = self.0.replica.view.read(|state| {
-            let version = || state.ruleset(id)?.version(number).cloned();
-            gate::check_read(state, tenant.0.as_str()).map(|()| version())
-        })?;
-        let version = version.ok_or_else(|| Status::internal("the new ruleset version is missing from the state"))?;
-        Ok(Response::new(v1::PutRulesetResponse {
-            id: id.0,
-            version: views::version(&version).version,
-            created,
-            units_new: version.units_new,
-            units_carried: version.units_carried,
-        }))
+        self.put(&caller, request, None).await
     }
 
     async fn list_rulesets(
@@ -257,14 +224,14 @@ impl scan_server::Scan for Service {
         &self,
         request: Request<v1::ReadRulesetRequest>,
     ) -> Result<Response<Self::ReadRulesetStream>, Status> {
-        let (_, v1::ReadRulesetRequest { key }) = admit(request)?;
+        let (_, v1::ReadRulesetRequest { key, version }) = admit(request)?;
         self.0.replica.ensure_leader().await?;
         let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
-        let current = self.0.replica.view.read(|state| {
-            gate::check_read(state, key.tenant.0.as_str()).map(|()| ruleset::CurrentVersion::find(state, &key))
+        let version = self.0.replica.view.read(|state| {
+            gate::check_read(state, key.tenant.0.as_str())?;
+            ruleset::StoredVersion::find(state, &key, version.map(RulesetVersion))
         })?;
-        let current = current.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
-        let messages = ruleset::read(&self.0.storage.store, current).await?;
+        let messages = ruleset::read(&self.0.storage.store, version).await?;
         Ok(Response::new(messages.take_until(self.0.stop.clone().cancelled_owned()).boxed()))
     }
 
@@ -363,6 +330,69 @@ impl scan_server::Scan for Service {
         let (index, state) = self.0.replica.view.freeze();
         let records = audit::read(self.0.storage.store.clone(), (index, &state), tenant, after_index).map(Ok);
         Ok(Response::new(audit::until_stopped(records, self.0.stop.clone()).boxed()))
+    }
+}
+
+impl Service {
+    /// Pushes a ruleset. With `base_version`, does so only if the ruleset has not changed since that version.
+    pub(super) async fn put(
+        &self,
+        caller: &Caller,
+        request: v1::PutRulesetRequest,
+        base_version: Option<u32>,
+    ) -> Result<Response<v1::PutRulesetResponse>, Status> {
+        let priority = priority(request.priority());
+        if priority == Priority::Urgent && caller.role().is_some_and(|role| role != Role::Admin) {
+            return Err(Status::permission_denied(
+                "urgent priority requires the admin role, because it delays all other hunts",
+            ));
+        }
+        let v1::PutRulesetRequest { key, artifact, corpora, priority: _ } = request;
+        let key = RulesetKey::try_from(key.ok_or_else(ConvertError::missing("key"))?)?;
+        let corpora = selection(corpora)?;
+        self.0.replica.ensure_leader().await?;
+        self.0.replica.view.read(|state| gate::check_write(state, &key.tenant))?;
+        let sent = artifacts::parse_and_recompute(Bytes::from(artifact)).await?;
+        let digest = sent.digest();
+        // Store the sources before the log references them.
+        let artifact = self.0.artifacts.store(sent).await?;
+        let source_bytes = artifact.source_bytes() as u64;
+        let units = artifact.unit_digests();
+        let call = if base_version.is_some() { "Rules/Save" } else { "Scan/PutRuleset" };
+        let action = caller.audit_action(call).about(&key.tenant, &key.name).with_digest(digest);
+        let _save_guard = match base_version {
+            Some(base_version) => {
+                let guard = self.0.ruleset_saves.lock().await;
+                self.0.replica.view.read(|state| {
+                    gate::check_write(state, &key.tenant)?;
+                    ruleset::check_base_version(state, &key, base_version, digest)
+                })?;
+                Some(guard)
+            }
+            None => None,
+        };
+        let tenant = key.tenant.clone();
+        let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority };
+        let events = self.0.proposer.propose(command, Some(action)).await?;
+        let put = events.iter().find_map(|event| match event {
+            Event::RulesetPut { ruleset, version, created } => Some((*ruleset, *version, *created)),
+            _ => None,
+        });
+        let (id, number, created) =
+            put.ok_or_else(|| Status::internal("the command did not create or update the ruleset"))?;
+        // If the tenant has left since the commit, a retry at its new cell finds the same version.
+        let version = self.0.replica.view.read(|state| {
+            let version = || state.ruleset(id)?.version(number).cloned();
+            gate::check_read(state, tenant.0.as_str()).map(|()| version())
+        })?;
+        let version = version.ok_or_else(|| Status::internal("the new ruleset version is missing from the state"))?;
+        Ok(Response::new(v1::PutRulesetResponse {
+            id: id.0,
+            version: views::version(&version).version,
+            created,
+            units_new: version.units_new,
+            units_carried: version.units_carried,
+        }))
     }
 }
 

@@ -23,6 +23,7 @@ mod output;
 mod prepare;
 mod reasons;
 mod request;
+mod rule_test;
 mod scan;
 mod stolen;
 pub mod variables;

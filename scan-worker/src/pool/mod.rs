@@ -13,6 +13,7 @@
 
 mod archives;
 mod costs;
+mod draft_costs;
 mod files;
 mod findings_budget;
 mod meter;
@@ -24,6 +25,7 @@ mod task;
 
 pub use archives::ScannedArchive;
 pub use costs::Costs;
+pub use draft_costs::DraftCosts;
 pub use files::SegmentFiles;
 pub use findings_budget::FindingsBudget;
 pub use meter::Meter;

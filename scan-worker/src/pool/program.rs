@@ -8,6 +8,8 @@ use std::{
 use rules::Units;
 use types::{Digest, RulesetSource};
 
+use super::DraftCosts;
+
 /// The units needed to update one ruleset's results from one version to another, ready to be compiled with other parts.
 #[derive(Debug)]
 pub struct Part {
@@ -23,6 +25,8 @@ pub struct Part {
     pub failure: OnceLock<String>,
     /// Whether the rules may use enrichment variables.
     pub uses_enrichment: bool,
+    /// Set for the rules of a test. Their costs go here instead of into the stored statistics.
+    pub draft_costs: Option<DraftCosts>,
 }
 
 impl Part {
@@ -38,6 +42,7 @@ impl Part {
             reused_units,
             failure: OnceLock::new(),
             uses_enrichment,
+            draft_costs: None,
         }
     }
 
@@ -107,6 +112,11 @@ pub struct Program {
 impl Program {
     pub fn key(&self) -> ProgramKey {
         self.parts.iter().map(|part| (part.from, part.to, part.units.false_negative_count())).collect()
+    }
+
+    /// Returns the collector of costs if these are the rules of a test, which always run alone.
+    pub fn draft_costs(&self) -> Option<&DraftCosts> {
+        self.parts.first()?.draft_costs.as_ref()
     }
 
     /// Returns the total size of the sources to compile.

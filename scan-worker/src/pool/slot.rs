@@ -232,6 +232,23 @@ impl Slot {
                 Event::Exited(exit) => self.on_exit(exit),
             }
         }
+        self.abort_cancelled_test();
+    }
+
+    /// Kills the scanner if it is still busy with a rule test that has ended. A slow draft could otherwise block the
+    /// scanner until each file in flight has timed out.
+    fn abort_cancelled_test(&mut self) {
+        let scanning = self.scanner.driver.in_flight().next();
+        if !scanning.is_some_and(|file| file.program.draft_costs().is_some() && file.task.is_done()) {
+            return;
+        }
+        let replacement = Scanner::new(self.scanner.tenant.clone(), self.limits);
+        let aborted = mem::replace(&mut self.scanner, replacement);
+        for InFlight { task, pass, file, .. } in aborted.driver.in_flight() {
+            task.requeue(*pass, vec![*file]);
+            self.queue.task_changed(task);
+        }
+        aborted.driver.abort();
     }
 
     fn on_loaded(&mut self, program: ProgramId, failures: &[wire::CompileFailure]) {
@@ -254,7 +271,10 @@ impl Slot {
         self.batch_weight = weights.fold(0, u64::saturating_add).saturating_mul(TARGET_BATCH_US) / engine_us.max(1);
         // Costs are recorded only with the prefilter. Without it, every rule runs on every file.
         if let (Some(first), true) = (files.first(), self.launcher.prefilter) {
-            self.costs.record(&first.context.program, files.len(), costs);
+            match first.context.program.draft_costs() {
+                Some(draft_costs) => draft_costs.record(costs),
+                None => self.costs.record(&first.context.program, files.len(), costs),
+            }
         }
     }
 

@@ -1,0 +1,74 @@
+//! Requests for editing rules: reading a version, testing a draft, and saving it.
+
+use std::time::Duration;
+
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    client::Error as CallError,
+    v1::{self, rules_client::RulesClient},
+};
+use tonic::Response;
+use types::Name;
+
+use crate::{
+    Cluster, Error, ErrorKind, Result,
+    cluster::{PUSH_TIMEOUT, REQUEST_TIMEOUT},
+    stream::{ChunkBuffer, next_message},
+};
+
+/// Time that a test may take beyond its limit: waiting for a worker, compiling, and the default limit itself.
+const TEST_SETUP_TIMEOUT: Duration = Duration::from_secs(80);
+
+impl Cluster {
+    /// Returns the response header and the artifact of a ruleset's version, or of the current one if `version` is
+    /// `None`. The header identifies the version, and for the current version holds the measured cost of its units.
+    pub async fn read_ruleset(&self, name: &Name, version: Option<u32>) -> Result<(v1::ReadRulesetResponse, Vec<u8>)> {
+        let request = v1::ReadRulesetRequest { key: Some(self.key(name)), version };
+        let (time_limit, operation) = (self.dialer().timeout(REQUEST_TIMEOUT), format!("read ruleset {name}"));
+        let mut messages = self
+            .call_leader_with_timeout(time_limit, &operation, request, async |mut client, request| {
+                client.read_ruleset(request).await
+            })
+            .await?;
+        let first = next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
+        // Older releases always send the current version.
+        if version.is_some() && version != first.version.as_ref().map(|sent| sent.number) {
+            return Err(Error::Unsupported { operation: format!("read an earlier version of ruleset {name}") });
+        }
+        let mut object = ChunkBuffer::default();
+        while let Some(message) = next_message(&mut messages).await? {
+            object.add(message.chunk, message.object_bytes);
+        }
+        Ok((first, object.finish()?))
+    }
+
+    /// Runs draft rules on a sample of the tenant's corpora.
+    pub async fn test_rules(&self, request: v1::TestRulesRequest) -> Result<v1::TestRulesResponse> {
+        let time_limit = Duration::from_secs(request.time_limit_seconds.into()) + TEST_SETUP_TIMEOUT;
+        let response = self.call(time_limit, |channel| {
+            let mut client = RulesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            let request = request.clone();
+            async move { client.test(request).await }
+        });
+        message("test the rules", response.await)
+    }
+
+    /// Pushes a ruleset, unless it has changed since the version that was edited.
+    pub async fn save_ruleset(&self, request: v1::SaveRulesetRequest) -> Result<v1::PutRulesetResponse> {
+        let response = self.call(PUSH_TIMEOUT, |channel| {
+            let (mut client, request) = (RulesClient::new(channel), request.clone());
+            async move { client.save(request).await }
+        });
+        message("save the ruleset", response.await)
+    }
+}
+
+/// Returns the message of a response to a call that older releases lack.
+fn message<T>(operation: &str, response: Result<Response<T>, CallError>) -> Result<T> {
+    match response.map_err(Error::request(operation)) {
+        Err(error) if error.kind() == ErrorKind::Unsupported => {
+            Err(Error::Unsupported { operation: operation.to_owned() })
+        }
+        response => Ok(response?.into_inner()),
+    }
+}

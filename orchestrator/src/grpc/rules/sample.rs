@@ -1,0 +1,121 @@
+//! Draws a random sample of a corpus's files from its segment list, without reading any manifest.
+//!
+//! A worker must read the manifest of every sampled segment, so sampling has two stages. The first selects segments
+//! with probability proportional to their number of files. The second selects files in them with the inverse
+//! probability, so that every file of the corpus is equally likely. Both stages are systematic: they take items at
+//! regular intervals from a random start, which spreads the sample over the whole corpus.
+
+use protocol::v1;
+use scheduling::Corpus;
+use types::{Digest, FileOrdinal, SegmentOrdinal};
+
+/// Limits on the expected size of a sample.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SampleSize {
+    pub(super) files: f64,
+    /// Segments that contribute only some of their files.
+    pub(super) large_segments: f64,
+    /// Segments that contribute all of their files.
+    pub(super) small_segments: f64,
+}
+
+/// Returns a sample of the files that are not gone, and their totals. Runs in O(segments + gone files + sampled
+/// segments × their files).
+pub(super) fn of(corpus: &Corpus, size: SampleSize, seed: u32) -> v1::CorpusSample {
+    let mut present: Vec<u32> = corpus.segments().iter().map(|segment| segment.files).collect();
+    for (ordinal, gone) in corpus.gone() {
+        if let Some(files) = present.get_mut(ordinal.0 as usize) {
+            *files = files.saturating_sub(u32::try_from(gone.len()).unwrap_or(u32::MAX));
+        }
+    }
+    let sampled = select(&present, size, seed).into_iter().filter_map(|(ordinal, ranks)| {
+        let segment = corpus.segment(ordinal)?;
+        let files: Vec<_> = (0..segment.files).filter(|file| !corpus.is_gone(ordinal, FileOrdinal(*file))).collect();
+        let files = ranks.into_iter().filter_map(|rank| files.get(rank as usize).copied()).collect();
+        Some(v1::SegmentSample { segment: Some(v1::Segment::new(ordinal, segment)), files })
+    });
+    // The state has no sizes of single files, so gone files are assumed to have their segment's average size.
+    let bytes = corpus
+        .segments()
+        .iter()
+        .zip(&present)
+        .map(|(segment, files)| segment.bytes.saturating_mul(u64::from(*files)) / u64::from(segment.files.max(1)));
+    v1::CorpusSample {
+        files: present.iter().copied().map(u64::from).sum(),
+        bytes: bytes.fold(0, u64::saturating_add),
+        segments: sampled.collect(),
+        ..v1::CorpusSample::default()
+    }
+}
+
+/// Selects files, given the number of files in each segment. Returns their positions within their segments.
+fn select(segments: &[u32], size: SampleSize, seed: u32) -> Vec<(SegmentOrdinal, Vec<u32>)> {
+    let nonempty = || (0..).map(SegmentOrdinal).zip(segments.iter().copied()).filter(|(_, files)| *files > 0);
+    let total: f64 = nonempty().map(|(_, files)| f64::from(files)).sum();
+    let rate = (size.files / total).min(size.small_segments / nonempty().count() as f64).min(1.0);
+    let mut segment_picker = Picker::new(seed, u32::MAX);
+    let pick_files = |(ordinal, files): (SegmentOrdinal, u32)| {
+        let probability = (size.large_segments * f64::from(files) / total).clamp(rate, 1.0);
+        if !segment_picker.pick(probability) {
+            return None;
+        }
+        let mut picker = Picker::new(seed, ordinal.0);
+        let picked: Vec<_> = (0..files).filter(|_| picker.pick(rate / probability)).collect();
+        (!picked.is_empty()).then_some((ordinal, picked))
+    };
+    nonempty().filter_map(pick_files).collect()
+}
+
+/// Systematic sampling: picks an item whenever the sum of the probabilities passes an integer.
+struct Picker(f64);
+
+impl Picker {
+    fn new(seed: u32, stream: u32) -> Self {
+        let [a, b, c, d, ..] = *Digest::of(&[seed.to_le_bytes(), stream.to_le_bytes()].concat()).as_bytes();
+        Self(f64::from(u32::from_le_bytes([a, b, c, d])) / (f64::from(u32::MAX) + 1.0))
+    }
+
+    fn pick(&mut self, probability: f64) -> bool {
+        self.0 += probability;
+        let is_picked = self.0 >= 1.0;
+        self.0 = self.0.fract();
+        is_picked
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SIZE: SampleSize = SampleSize { files: 100.0, large_segments: 4.0, small_segments: 50.0 };
+
+    #[test]
+    fn small_corpus_is_selected_completely() {
+        let expected = [(SegmentOrdinal(0), vec![0, 1, 2]), (SegmentOrdinal(2), vec![0])];
+        assert_eq!(select(&[3, 0, 1], SIZE, 7), expected);
+        assert_eq!(select(&[0], SIZE, 7), []);
+    }
+
+    #[test]
+    fn every_file_is_equally_likely_whatever_the_size_of_its_segment() {
+        let segments = [vec![80; 10], vec![1; 100], vec![10; 10]].concat();
+        let mut picks: Vec<Vec<u32>> = segments.iter().map(|files| vec![0; *files as usize]).collect();
+        for seed in 0..2000 {
+            for (ordinal, files) in select(&segments, SIZE, seed) {
+                files.into_iter().for_each(|file| picks[ordinal.0 as usize][file as usize] += 1);
+            }
+        }
+        // 100 of 1,000 files give 200 picks each, with a standard deviation of 13.
+        let (least, most) = (picks.iter().flatten().min().unwrap(), picks.iter().flatten().max().unwrap());
+        assert!(*least > 140 && *most < 260, "files were picked {least} to {most} times");
+    }
+
+    #[test]
+    fn sample_of_a_large_corpus_is_bounded_and_spread_out() {
+        let sample = select(&[4096; 10_000], SIZE, 1);
+        let quarters: Vec<_> = sample.iter().map(|(ordinal, _)| ordinal.0 / 2500).collect();
+        assert_eq!(quarters, [0, 1, 2, 3]);
+        assert!(sample.iter().all(|(_, files)| (24..=26).contains(&files.len())), "{sample:?}");
+        assert!((49..=51).contains(&select(&[1; 100_000], SampleSize { files: 1e4, ..SIZE }, 1).len()));
+    }
+}

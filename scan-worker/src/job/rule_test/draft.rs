@@ -1,0 +1,71 @@
+//! Prepares the rules of a test for the pool.
+
+use std::sync::Arc;
+
+use protocol::v1;
+use types::{Digest, RulesetArtifact, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, Tenant};
+
+use crate::{
+    job::{Target, merge::Prior, prepare::PreparedTarget, request::Version},
+    pool::{DraftCosts, Part, TargetParts},
+};
+
+const NAME: &str = "draft";
+
+/// Rules that belong to no ruleset.
+pub(super) struct Draft {
+    target: Target,
+    part: Arc<Part>,
+}
+
+impl Draft {
+    /// Analyzes an untrusted artifact, which can take seconds. Compiling is left to the scanner.
+    pub(super) fn new(tenant: Tenant, artifact: &[u8]) -> Result<Self, String> {
+        let invalid = |error: &dyn std::error::Error| format!("the rules are invalid: {error}");
+        // Scanners cache programs by this digest. It differs from that of a pushed version with the same sources.
+        let digest = Digest::of(artifact);
+        let artifact: RulesetArtifact = serde_json::from_slice(artifact).map_err(|error| invalid(&error))?;
+        artifact.validate().map_err(|error| invalid(&error))?;
+        let artifact = rules::recompute_units(artifact);
+        artifact.validate().map_err(|error| invalid(&error))?;
+        let part = Part::new(NAME.to_owned(), None, digest, rules::program(&artifact, None));
+        let target = Target {
+            id: RulesetId(0),
+            key: RulesetKey { tenant, name: NAME.parse().expect("the name is valid") },
+            from: None,
+            to: Version { number: RulesetVersion(1), digest },
+            prior: None,
+            prior_has_rule_failures: false,
+            excepted: [].into(),
+            kept: [].into(),
+            archives: SegmentArchives::default(),
+        };
+        Ok(Self { target, part: Arc::new(Part { draft_costs: Some(DraftCosts::default()), ..part }) })
+    }
+
+    pub(super) fn tenant(&self) -> &Tenant {
+        &self.target.key.tenant
+    }
+
+    pub(super) fn prepare(&self) -> PreparedTarget {
+        let parts = TargetParts { delta: Arc::clone(&self.part), full: Some(Arc::clone(&self.part)) };
+        PreparedTarget { index: 0, target: self.target.clone(), parts, prior: Prior::default() }
+    }
+
+    /// Returns the cost of each rule that has run since the last call.
+    pub(super) fn costs(&self) -> Vec<v1::RuleCost> {
+        let costs = self.part.draft_costs.as_ref().map(DraftCosts::take).unwrap_or_default();
+        let units = self.part.units.snapshot();
+        let ran = units.iter().enumerate().filter_map(|(index, unit)| Some((unit, costs.get(&index)?)));
+        let per_rule = ran.flat_map(|(unit, cost)| {
+            let (namespace, time_ns) = (units.namespace(unit), cost.time_ns / unit.rules.len().max(1) as u64);
+            unit.rules.iter().map(move |rule| v1::RuleCost {
+                namespace: namespace.to_owned(),
+                rule: rule.clone(),
+                ran: cost.ran,
+                time_ns,
+            })
+        });
+        per_rule.collect()
+    }
+}

@@ -1,0 +1,67 @@
+//! Looks up the sampled files in their manifests, and shuffles them.
+
+use std::sync::Arc;
+
+use corpus::{FileEntry, Hashes, Manifest};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use protocol::v1;
+use store::{Store, keys};
+use tokio::task::spawn_blocking;
+use types::{Digest, FileOrdinal};
+
+use super::{Failure, environment};
+use crate::{
+    job::{Corpus, Runner},
+    origin::{Origin, unmounted},
+};
+
+/// Number of concurrent segment reads, which hides the bucket's latency.
+const CONCURRENT_READS: usize = 32;
+
+pub(super) struct SampledFile {
+    pub(super) entry: FileEntry,
+    /// The hash from an earlier scan. A hunt would not compute it again, so neither does the test.
+    pub(super) sha256: Option<Digest>,
+}
+
+impl Runner {
+    /// Opens the corpus and returns the sampled files in an order that depends only on their keys and `seed`.
+    pub(super) async fn open_sample(
+        &self,
+        corpus: &Corpus,
+        segments: Vec<v1::SegmentSample>,
+        seed: u32,
+    ) -> Result<(Origin, Vec<SampledFile>), Failure> {
+        let (url, approved, buckets) = (corpus.url.clone(), corpus.approved_urls.clone(), Arc::clone(&self.buckets));
+        let opened = spawn_blocking(move || buckets.open(&url, &approved)).await.map_err(environment)?;
+        let source = opened.map_err(environment)?;
+        unmounted::check_root(&corpus.mounts, &source).await.map_err(environment)?;
+
+        let store = self.inputs.store();
+        let reads: Vec<_> = segments.into_iter().map(|sample| read_segment(store.clone(), sample)).collect();
+        let mut files: Vec<_> = stream::iter(reads).buffered(CONCURRENT_READS).try_concat().await?;
+        let shuffle = move || {
+            files.sort_by_cached_key(|file| Digest::of_parts([&seed.to_le_bytes()[..], &file.entry.key]));
+            files
+        };
+        Ok((source, spawn_blocking(shuffle).await.map_err(environment)?))
+    }
+}
+
+async fn read_segment(store: Store, sample: v1::SegmentSample) -> Result<Vec<SampledFile>, Failure> {
+    let digest = sample.segment.unwrap_or_default().manifest().map_err(environment)?;
+    let (manifest_key, hashes_key) = (keys::manifest(&digest), keys::hashes(&digest));
+    let (manifest, hashes) =
+        tokio::try_join!(store.get(&manifest_key), store.get_optional(&hashes_key)).map_err(environment)?;
+    let decode = move || {
+        let manifest = Manifest::decode(&digest, &manifest).map_err(environment)?;
+        let hashes = hashes.and_then(|bytes| Hashes::decode(&bytes).ok());
+        let hashes = hashes.filter(|hashes| hashes.0.len() == manifest.files.len());
+        let file = |index: u32| {
+            let sha256 = hashes.as_ref().and_then(|hashes| hashes.get(FileOrdinal(index)));
+            Some(SampledFile { entry: manifest.files.get(index as usize)?.clone(), sha256 })
+        };
+        Ok(sample.files.into_iter().filter_map(file).collect())
+    };
+    spawn_blocking(decode).await.map_err(environment)?
+}

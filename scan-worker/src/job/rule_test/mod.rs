@@ -1,0 +1,170 @@
+//! Tests draft rules on samples of corpora. A test needs no lease and writes nothing to storage.
+//!
+//! Each sample is scanned in random order and in short rounds, so the files that fit into the budget are a random
+//! sample too.
+
+mod budget;
+mod draft;
+mod files;
+mod tally;
+
+use std::{sync::Arc, time::Duration};
+
+use corpus::{FileEntry, Hashes, Manifest};
+use protocol::v1::{self, ruleset_result::Verdict};
+use telemetry::chain;
+use tokio::time::{Instant, timeout_at};
+use tokio_util::sync::CancellationToken;
+use tracing::info;
+use types::{Name, SegmentOrdinal, Tenant};
+
+use self::{
+    budget::{Allowance, Budget, RoundSize},
+    draft::Draft,
+    files::SampledFile,
+    tally::Tally,
+};
+use super::{Corpus, Runner, merge::Merged, scan::ScanError};
+use crate::{
+    origin::{Origin, Upload},
+    pool::{Meter, SegmentFiles, TaskOwner},
+};
+
+/// The reason why a test, or its part for one corpus, ended early.
+enum Failure {
+    /// The rules cannot run on any corpus.
+    Rules(String),
+    /// A corpus, the storage or the scanner failed.
+    Environment(String),
+}
+
+impl Runner {
+    /// Runs a rule test. An error means that the environment failed, not the rules or a corpus.
+    pub async fn test_rules(&self, order: v1::TestRulesOrder) -> Result<v1::TestRulesResponse, String> {
+        let started = Instant::now();
+        match self.run_test(order).await {
+            Ok(response) => {
+                let elapsed = started.elapsed();
+                info!(corpora = response.samples.len(), ?elapsed, "rule test finished");
+                Ok(v1::TestRulesResponse { elapsed_ms: elapsed.as_millis().try_into().unwrap_or(u64::MAX), ..response })
+            }
+            Err(Failure::Rules(rules_error)) => Ok(v1::TestRulesResponse { rules_error, ..Default::default() }),
+            Err(Failure::Environment(reason)) => Err(reason),
+        }
+    }
+
+    async fn run_test(&self, order: v1::TestRulesOrder) -> Result<v1::TestRulesResponse, Failure> {
+        let v1::TestRulesOrder { tenant, artifact, mut samples, time_limit_ms, max_bytes, seed, .. } = order;
+        let tenant: Tenant = tenant.parse().map_err(environment)?;
+        let draft = tokio::task::spawn_blocking(move || Draft::new(tenant, &artifact)).await.map_err(environment)?;
+        let draft = draft.map_err(Failure::Rules)?;
+        self.compile(&draft).await?;
+
+        let mut budget = Budget::new(Duration::from_millis(time_limit_ms), max_bytes, &mut samples);
+        let (mut tally, mut results) = (Tally::default(), Vec::new());
+        for sample in samples {
+            let v1::CorpusSample { corpus, known_good, files, bytes, segments } = sample;
+            let corpus = Corpus::from_wire(corpus.unwrap_or_default()).map_err(environment)?;
+            tally.start(&corpus.key.name, known_good, files, bytes);
+            let allowance = budget.allot(known_good);
+            let error = match self.scan_sample(&draft, &corpus, segments, seed, allowance, &mut tally).await {
+                Ok(()) => String::new(),
+                Err(Failure::Environment(reason)) => reason,
+                Err(failure @ Failure::Rules(_)) => return Err(failure),
+            };
+            let result = tally.finish(error);
+            budget.spend(result.scanned_bytes);
+            results.push(result);
+        }
+        let (matches, exceptions) = tally.into_listed();
+        Ok(v1::TestRulesResponse { samples: results, matches, exceptions, costs: draft.costs(), ..Default::default() })
+    }
+
+    /// Starts the scanner and compiles the rules by scanning an empty file, so that neither counts as scan time.
+    async fn compile(&self, draft: &Draft) -> Result<(), Failure> {
+        let source = Origin::Uploaded(Upload::new(0).map_err(environment)?.finish());
+        let entry = FileEntry { key: b"empty".to_vec(), size: 0, etag: String::new() };
+        let manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });
+        self.scan_round(draft, SegmentFiles::new(source, manifest, None, 1), &[], &Meter::default()).await?;
+        draft.costs();
+        Ok(())
+    }
+
+    async fn scan_sample(
+        &self,
+        draft: &Draft,
+        corpus: &Corpus,
+        segments: Vec<v1::SegmentSample>,
+        seed: u32,
+        allowance: Allowance,
+        tally: &mut Tally,
+    ) -> Result<(), Failure> {
+        if segments.is_empty() {
+            return Ok(());
+        }
+        let timed_out = |what: String| Failure::Environment(format!("the test timed out {what}"));
+        let opened = timeout_at(allowance.abort_at, self.open_sample(corpus, segments, seed)).await;
+        let (source, sample) = opened.map_err(|_| timed_out("before it reached this corpus".to_owned()))??;
+        let (mut rest, mut size) = (sample.as_slice(), RoundSize::default());
+        while !rest.is_empty() {
+            let round;
+            (round, rest) = size.split(rest, corpus.max_file_bytes);
+            let mut files = segment_files(&source, round, corpus.max_file_bytes);
+            self.enable_archives(&mut files, corpus.archives).await;
+            let (meter, started) = (Meter::default(), Instant::now());
+            let scanned = timeout_at(allowance.abort_at, self.scan_round(draft, files, &corpus.datasets, &meter)).await;
+            let Ok(merged) = scanned else {
+                tally.add_time(started.elapsed());
+                return Err(timed_out(format!("while scanning {}; a rule may be slow", describe(&source, round))));
+            };
+            tally.add(&source, round, merged?);
+            tally.add_time(meter.cost(started.elapsed()));
+            size.adapt(started.elapsed());
+            if allowance.is_spent(tally.scanned_bytes()) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    async fn scan_round(
+        &self,
+        draft: &Draft,
+        files: SegmentFiles,
+        datasets: &[Name],
+        meter: &Meter,
+    ) -> Result<Merged, Failure> {
+        let owner = TaskOwner { tenant: draft.tenant().clone(), meter: meter.clone(), lease: None };
+        let prepared = vec![draft.prepare()];
+        let never_cancelled = CancellationToken::new(); // callers cancel by dropping the future
+        let scanned = match self.scan_files(owner, files, &prepared, datasets, &never_cancelled).await {
+            Ok(scanned) => scanned,
+            Err(ScanError::Cancelled) => return Err(Failure::Environment("the scan was cancelled".to_owned())),
+            Err(ScanError::Transient(reason)) => return Err(Failure::Environment(reason)),
+        };
+        match scanned.merge("", SegmentOrdinal(0), prepared).pop() {
+            Some((_, Ok(merged))) => Ok(merged),
+            Some((_, Err(Verdict::Failed(reason)))) => Err(Failure::Rules(reason)),
+            Some((_, Err(Verdict::Hindered(reason)))) => Err(Failure::Environment(reason)),
+            Some((_, Err(Verdict::Done(_)))) | None => Err(Failure::Environment("the scan has no result".to_owned())),
+        }
+    }
+}
+
+fn environment(error: impl std::error::Error + 'static) -> Failure {
+    Failure::Environment(chain(&error))
+}
+
+/// Presents sampled files to the pool as if they were a segment.
+fn segment_files(source: &Origin, round: &[SampledFile], max_file_bytes: u64) -> SegmentFiles {
+    let manifest = Manifest { files: round.iter().map(|file| file.entry.clone()).collect(), discriminator: 0 };
+    let hashes = Hashes(round.iter().map(|file| file.sha256).collect());
+    SegmentFiles::new(source.clone(), Arc::new(manifest), Some(hashes), max_file_bytes)
+}
+
+/// Names the largest file of a round.
+fn describe(source: &Origin, round: &[SampledFile]) -> String {
+    let largest = round.iter().map(|file| &file.entry).max_by_key(|entry| entry.size);
+    let path = corpus::display_key(&largest.map(|entry| source.path_of(entry)).unwrap_or_default());
+    if round.len() > 1 { format!("{} files, the largest being {path}", round.len()) } else { path }
+}

@@ -1,0 +1,131 @@
+//! Counts the results of a test, and keeps a bounded selection of its matches and exceptions.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
+
+use findings::{Finding, Match};
+use protocol::v1;
+use types::{MEMBER_SEPARATOR, Name};
+
+use super::files::SampledFile;
+use crate::{job::merge::Merged, origin::Origin};
+
+const MAX_LISTED: usize = 200;
+const MAX_PATTERNS: usize = 5;
+const MAX_PATTERN_BYTES: usize = 64;
+
+/// A namespace and a rule name.
+type RuleId = (String, String);
+
+#[derive(Default)]
+pub(super) struct Tally {
+    /// The result of the corpus that is being scanned, and its findings by rule.
+    current: v1::SampleResult,
+    findings: BTreeMap<RuleId, u64>,
+    matches: Listed,
+    false_positives: Listed,
+    exceptions: Vec<v1::SampleException>,
+}
+
+/// The listed matches, keyed by their position among their rule's matches in their corpus and then by arrival. Dropping
+/// the last entry therefore never lets a noisy rule or an early corpus hide the others.
+type Listed = BTreeMap<(u64, u64), v1::SampleMatch>;
+
+impl Tally {
+    /// Starts counting for a corpus.
+    pub(super) fn start(&mut self, corpus: &Name, known_good: bool, files: u64, bytes: u64) {
+        self.current = v1::SampleResult { corpus: corpus.to_string(), known_good, files, bytes, ..Default::default() };
+    }
+
+    /// Returns the result of the corpus that was started last.
+    pub(super) fn finish(&mut self, error: String) -> v1::SampleResult {
+        let findings = mem::take(&mut self.findings).into_iter();
+        let findings = findings.map(|((namespace, rule), findings)| v1::RuleFindings { namespace, rule, findings });
+        v1::SampleResult { findings: findings.collect(), error, ..mem::take(&mut self.current) }
+    }
+
+    pub(super) fn scanned_bytes(&self) -> u64 {
+        self.current.scanned_bytes
+    }
+
+    pub(super) fn add_time(&mut self, time: Duration) {
+        self.current.scanner_time_us += u64::try_from(time.as_micros()).unwrap_or_default();
+    }
+
+    /// Adds the result of a round.
+    pub(super) fn add(&mut self, source: &Origin, files: &[SampledFile], merged: Merged) {
+        let incomplete = incomplete_files(&merged);
+        let current = &mut self.current;
+        current.sampled_files += files.len() as u64;
+        current.sampled_bytes =
+            files.iter().map(|file| file.entry.size).fold(current.sampled_bytes, u64::saturating_add);
+        current.scanned_bytes += merged.done.scanned_bytes;
+        current.matched_files += u64::from(merged.done.matched);
+        current.unscanned_files += incomplete.len() as u64;
+        let exceptions = incomplete.into_iter().filter_map(|(file, exception)| {
+            let path = source.path_of(&files.get(file as usize)?.entry);
+            Some(v1::SampleException { corpus: current.corpus.clone(), path, ..exception })
+        });
+        self.exceptions.extend(exceptions.take(MAX_LISTED - self.exceptions.len()));
+        merged.rows.into_iter().for_each(|finding| self.add_finding(finding));
+    }
+
+    fn add_finding(&mut self, finding: Finding) {
+        let count = self.findings.entry((finding.namespace.clone(), finding.rule.clone())).or_default();
+        *count += 1;
+        let listed = if self.current.known_good { &mut self.false_positives } else { &mut self.matches };
+        let last_of_rank = listed.range((*count, 0)..=(*count, u64::MAX)).next_back();
+        let key = (*count, last_of_rank.map_or(0, |((_, arrival), _)| arrival + 1));
+        listed.insert(key, sample_match(&self.current.corpus, finding));
+        if listed.len() > MAX_LISTED {
+            listed.pop_last();
+        }
+    }
+
+    pub(super) fn into_listed(self) -> (Vec<v1::SampleMatch>, Vec<v1::SampleException>) {
+        (self.matches.into_values().chain(self.false_positives.into_values()).collect(), self.exceptions)
+    }
+}
+
+/// Returns the exception and reason of each file that has no result or a partial one.
+fn incomplete_files(merged: &Merged) -> BTreeMap<u32, v1::SampleException> {
+    let Merged { rows: _, rule_failures, done } = merged;
+    let mut files: BTreeMap<u32, v1::SampleException> = BTreeMap::new();
+    for excepted in &done.excepted {
+        files.entry(excepted.file).or_default().exception = excepted.exception;
+    }
+    for v1::FileReason { reason, files: affected } in &done.reasons {
+        affected.iter().for_each(|file| files.entry(*file).or_default().reason.clone_from(reason));
+    }
+    for failure in rule_failures {
+        files.entry(failure.file).or_default().reason = format!("{}: {}", failure.rule, failure.reason);
+    }
+    let archives = done.archives.clone().and_then(|archives| types::SegmentArchives::try_from(archives).ok());
+    for (file, archive) in archives.iter().flat_map(types::SegmentArchives::incomplete) {
+        let problems: BTreeSet<_> = archive.problems.iter().map(ToString::to_string).collect();
+        let problems = problems.into_iter().collect::<Vec<_>>().join(", ");
+        files.entry(file.0).or_default().reason = format!("archive not fully scanned: {problems}");
+    }
+    files
+}
+
+fn sample_match(corpus: &str, finding: Finding) -> v1::SampleMatch {
+    let pattern = |Match { pattern, offset, length, mut data, xor_key: _ }| {
+        data.truncate(MAX_PATTERN_BYTES);
+        v1::SamplePattern { pattern, offset, length, data }
+    };
+    let member = finding.member.map(|member| member.path.join(MEMBER_SEPARATOR)).unwrap_or_default();
+    v1::SampleMatch {
+        corpus: corpus.to_owned(),
+        path: finding.path,
+        member: corpus::display_key(member.as_bytes()),
+        sha256: finding.sha256.as_bytes().to_vec(),
+        bytes: finding.size,
+        namespace: finding.namespace,
+        rule: finding.rule,
+        patterns: finding.matches.into_iter().take(MAX_PATTERNS).map(pattern).collect(),
+    }
+}

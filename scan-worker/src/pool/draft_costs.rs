@@ -1,0 +1,28 @@
+//! Collects the per-rule costs of a rule test, which are returned to its caller and never stored.
+
+use std::{
+    collections::BTreeMap,
+    mem,
+    sync::{Mutex, PoisonError},
+};
+
+use scanner::wire;
+use types::UnitCost;
+
+/// Costs by the unit's position in its part.
+#[derive(Debug, Default)]
+pub struct DraftCosts(Mutex<BTreeMap<usize, UnitCost>>);
+
+impl DraftCosts {
+    pub(super) fn record(&self, costs: &[wire::UnitCost]) {
+        let mut units = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        for &wire::UnitCost { part: _, unit_index, files, time_ns } in costs {
+            units.entry(unit_index).or_default().add(UnitCost { files: 0, ran: files.into(), time_ns });
+        }
+    }
+
+    /// Returns the costs since the last call.
+    pub fn take(&self) -> BTreeMap<usize, UnitCost> {
+        mem::take(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}

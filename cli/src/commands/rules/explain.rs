@@ -3,12 +3,13 @@
 use std::{cmp::Reverse, collections::HashMap, path::PathBuf, time::Duration};
 
 use anyhow::{Context as _, Result, bail};
+use authoring::weak;
 use protocol::v1;
 use rules::{Precondition, Unit, Units};
 use serde::Serialize;
 use types::{Digest, Name, RulesetArtifact, UnitCost};
 
-use super::{Context, Options, weak};
+use super::{Context, Options};
 use crate::{
     render::{Align, Out, Table, count, elapsed, percent},
     report::UsageError,
@@ -101,7 +102,7 @@ pub(super) async fn run(args: Explain, ctx: &mut Context) -> Result<()> {
 }
 
 async fn fetch(ruleset: &Name, ctx: &Context) -> Result<Explanation> {
-    let (first, artifact) = ctx.cluster.read_ruleset(ruleset).await?;
+    let (first, artifact) = ctx.cluster.read_ruleset(ruleset, None).await?;
     let artifact: RulesetArtifact = serde_json::from_slice(&artifact).context("failed to decode the ruleset")?;
     artifact.validate().context("failed to decode the ruleset")?;
     let cost = |v1::UnitCost { unit, files, ran, time_ns }| {
@@ -236,6 +237,10 @@ fn format_rule_names(unit: &Unit) -> String {
 }
 
 /// Formats a duration, for example as `12 µs`, `3.4 ms` or `1.2 s`.
+pub(super) fn format_duration(time: Duration) -> String {
+    format_nanos(time.as_nanos().try_into().unwrap_or(u64::MAX))
+}
+
 fn format_nanos(nanoseconds: u64) -> String {
     match nanoseconds {
         0 => "-".to_owned(),

@@ -1,24 +1,24 @@
-//! `dragnet rules`: checks, pushes and manages rulesets.
+//! `dragnet rules`: checks, tests, pushes and manages rulesets.
 
 mod compile;
 mod explain;
+mod test;
 mod weak;
 
 use std::{
-    collections::BTreeSet,
     fs,
     io::ErrorKind,
     path::{Path, PathBuf},
 };
 
 use anyhow::{Context as _, Result, anyhow};
+use authoring::{Compiled, push::missing_corpora};
 use clap::{Subcommand, ValueEnum};
 use client::{Cluster, names};
 use protocol::v1;
 use serde::Serialize;
-use types::{Digest, Name, RulesetArtifact, RulesetSource, SkippedSource};
+use types::{Digest, Name, RulesetArtifact, SkippedSource};
 
-use self::compile::Compiled;
 pub use self::compile::Options;
 use super::Context;
 use crate::{
@@ -40,6 +40,8 @@ pub enum Command {
         #[command(flatten)]
         options: Options,
     },
+    /// Run rules on a sample of the corpora, and estimate their hunt, without pushing them
+    Test(test::Test),
     /// Compile rules, push them as a new ruleset version, and start hunting
     Push(Push),
     /// Write the bundled example rules to a directory
@@ -161,6 +163,7 @@ struct VersionRow {
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Check { path, options } => check(&path, &options, ctx),
+        Command::Test(args) => test::run(args, ctx).await,
         Command::Push(args) => push(args, ctx).await,
         Command::Examples { dir } => write_examples(&dir, &mut ctx.out),
         Command::List => list(ctx).await,
@@ -174,12 +177,12 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 
 fn check(path: &Path, options: &Options, ctx: &mut Context) -> Result<()> {
     let started = tokio::time::Instant::now();
-    let Compiled { artifact, program, skipped, unused } = compile::compile(path, options, ctx.out.is_json())?;
+    let compiled = compile::compile(path, options, ctx.out.is_json())?;
+    let (rules, sources) = (compiled.rule_count(), compiled.source_count());
+    let Compiled { artifact, program, skipped, unused, .. } = compiled;
     let quoted_path = shell_quote(&path.to_string_lossy()).unwrap_or_else(|| "PATH".to_owned());
     let explain_command = format!("dragnet rules explain --rules {quoted_path}{}", options.to_shell_args());
     weak::warn(&program.units, path, &explain_command, ctx.out.is_json())?;
-    let rules: usize = artifact.units.iter().map(|unit| unit.rules.len()).sum();
-    let sources = artifact.sources.len() - count_skipped_sources(&artifact);
     warn_unused(&unused);
     if ctx.out.is_json() {
         return ctx.out.object(&serde_json::json!({
@@ -237,19 +240,10 @@ pub(super) fn compile_with_program(
     options: &Options,
     json: bool,
 ) -> Result<(RulesetArtifact, rules::Program)> {
-    let Compiled { artifact, program, skipped, unused } = compile::compile(path, options, json)?;
+    let Compiled { artifact, program, skipped, unused, .. } = compile::compile(path, options, json)?;
     warn_unused(&unused);
     describe_skipped(&skipped).into_iter().for_each(notify);
     Ok((artifact, program))
-}
-
-/// Counts the sources that were skipped entirely. Such a source contains only a comment that records what was skipped.
-fn count_skipped_sources(artifact: &RulesetArtifact) -> usize {
-    let is_placeholder = |source: &&RulesetSource| {
-        !SkippedSource::from_sources(std::slice::from_ref(source)).is_empty()
-            && rules::rule_names(&source.text).is_empty()
-    };
-    artifact.sources.iter().filter(is_placeholder).count()
 }
 
 fn warn_unused(unused: &[String]) {
@@ -278,7 +272,7 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
         Some(name) => name,
         None => default_name(&path)?,
     };
-    let Compiled { artifact, program, skipped, unused } = compile::compile(&path, &options, ctx.out.is_json())?;
+    let Compiled { artifact, program, skipped, unused, .. } = compile::compile(&path, &options, ctx.out.is_json())?;
     warn_unused(&unused);
     let rulesets = ctx.cluster.rulesets().await?;
     let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
@@ -320,16 +314,6 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
         ctx.out.line(format!("hunting; to watch: dragnet hunt watch {name}"))?;
     }
     Ok(())
-}
-
-/// Returns the names in `corpora` for which no corpus exists yet.
-async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> Result<BTreeSet<&'a Name>> {
-    if corpora.is_empty() {
-        return Ok(BTreeSet::new());
-    }
-    let existing = cluster.corpora().await?;
-    let missing = |name: &&Name| !existing.iter().any(|corpus| names::has_name(corpus.key.as_ref(), name.as_str()));
-    Ok(corpora.iter().filter(missing).collect())
 }
 
 /// Describes what a push changed: sources, corpora, priority and state.
@@ -385,7 +369,7 @@ pub async fn put(
 ) -> Result<v1::PutRulesetResponse> {
     let request = v1::PutRulesetRequest {
         key: Some(cluster.key(name)),
-        artifact: serde_json::to_vec(artifact).context("failed to write the ruleset as JSON")?,
+        artifact: authoring::push::encode(artifact),
         corpora: corpora.iter().map(ToString::to_string).collect(),
         priority: v1::RulesetPriority::from(priority).into(),
     };

@@ -1,12 +1,10 @@
-//! Warns about rules that pass the prefilter on nearly every file, because such rules slow down scans and the findings
-//! do not show that.
+//! Prints the warning about rules that pass the prefilter on nearly every file.
 
 use std::path::Path;
 
 use anyhow::{Context as _, Result};
-use rules::{Problem, Severity, Unit, Units};
+use rules::{Problem, Severity, Units};
 use serde::Serialize;
-use types::FileKind;
 
 use crate::{
     render::{eprint_json, plural},
@@ -24,30 +22,10 @@ struct JsonWarning<'u> {
     rules: Vec<&'u str>,
 }
 
-/// Describes the files on which a unit nearly always runs. Returns `None` if its requirements are selective.
-pub(super) fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
-    // Private rules run only with the rules that reference them.
-    if unit.is_private {
-        return None;
-    }
-    use FileKind::{Elf, Other, Pe};
-    match prefilter::weak_kinds(&unit.precondition, units.literals())[..] {
-        [] => None,
-        [Elf] => Some("nearly every ELF file"),
-        [Pe] => Some("nearly every Windows program"),
-        [Elf, Pe] => Some("nearly every program"),
-        [Other] => Some("nearly every file that is not a program"),
-        [Other, Elf] => Some("nearly every file except Windows programs"),
-        [Other, Pe] => Some("nearly every file except ELF files"),
-        _ => Some("nearly every file"),
-    }
-}
-
 /// Prints one warning about all weak rules to standard error. `explain_command` is the command that lists the weak
 /// rules.
 pub(super) fn warn(units: &Units, path: &Path, explain_command: &str, json: bool) -> Result<()> {
-    let weak = units.iter().filter(|unit| runs_on(units, unit).is_some());
-    let rules: Vec<_> = weak.flat_map(|unit| &unit.rules).map(String::as_str).collect();
+    let rules = authoring::weak::names(units);
     if rules.is_empty() {
         return Ok(());
     }

@@ -1,0 +1,170 @@
+//! Checks rules with the sandboxed compiler, and turns them into a ruleset artifact.
+
+use std::time::Duration;
+
+use local_scan::check;
+use rules::{Analyzer, Definition, LoadError, LoadedSource, Problem, Program, RuleLoader, Severity};
+use scanner::compiler;
+use types::{RulesetArtifact, RulesetSource, SkippedSource, VersionError};
+
+/// The way in which rules are checked.
+#[derive(Clone, Copy, Debug)]
+pub enum Mode {
+    /// Every rule must compile.
+    Strict,
+    /// Like `Strict`, with limits on the compiler's memory and time. Servers use it.
+    Limited(Duration),
+    /// Skips files that cannot be loaded, rules that do not compile, and their dependents.
+    SkipInvalid,
+}
+
+/// A successfully compiled ruleset.
+pub struct Compiled {
+    pub artifact: RulesetArtifact,
+    /// The units of `artifact`, prepared for scanning.
+    pub program: Program,
+    /// The sources with the origin of each line, before variables were substituted.
+    pub sources: Vec<LoadedSource>,
+    pub warnings: Vec<Problem>,
+    pub skipped: Vec<SkippedSource>,
+    /// Variables that were defined but that no rule uses.
+    pub unused: Vec<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("the rules do not compile")]
+    Rules(CompileErrors),
+    /// A failure that has no location in a file.
+    #[error(transparent)]
+    Load(#[from] LoadError),
+    #[error(transparent)]
+    Compiler(#[from] compiler::Error),
+    #[error(transparent)]
+    Invalid(#[from] VersionError),
+}
+
+#[derive(Debug)]
+pub struct CompileErrors {
+    /// At least one error, and any warnings.
+    pub problems: Vec<Problem>,
+    /// The number of sources without an error. `None` if [`Mode::SkipInvalid`] would not help.
+    pub valid_sources: Option<usize>,
+}
+
+impl Error {
+    /// Returns `false` if the compiler could not be run at all.
+    pub fn is_caused_by_rules(&self) -> bool {
+        match self {
+            Self::Compiler(error) => {
+                matches!(error, compiler::Error::Crashed { .. } | compiler::Error::TimedOut { .. })
+            }
+            Self::Rules(_) | Self::Load(_) | Self::Invalid(_) => true,
+        }
+    }
+}
+
+impl CompileErrors {
+    /// Returns the problems that are not warnings.
+    pub fn errors(&self) -> impl Iterator<Item = &Problem> {
+        self.problems.iter().filter(|problem| is_error(problem))
+    }
+}
+
+impl Compiled {
+    pub fn rule_count(&self) -> usize {
+        self.artifact.units.iter().map(|unit| unit.rules.len()).sum()
+    }
+
+    /// Counts the sources that were not skipped entirely. A skipped source contains only a comment that records it.
+    pub fn source_count(&self) -> usize {
+        let is_placeholder = |source: &RulesetSource| {
+            !SkippedSource::from_sources(std::slice::from_ref(source)).is_empty()
+                && rules::rule_names(&source.text).is_empty()
+        };
+        self.artifact.sources.iter().filter(|source| !is_placeholder(source)).count()
+    }
+}
+
+/// Loads and compiles rules, and splits them into units. Blocks for up to seconds.
+pub fn compile(
+    analyzer: &Analyzer<'_>,
+    loader: &mut RuleLoader,
+    definitions: &[Definition],
+    mode: Mode,
+) -> Result<Compiled, Error> {
+    let Checked { sources, warnings } = match mode {
+        Mode::Strict => check_all(loader, |sources| check::check_each(analyzer, sources, definitions))?,
+        Mode::Limited(time) => check_all(loader, |sources| compiler::check_each_within(sources, definitions, time))?,
+        Mode::SkipInvalid => check_skipping_invalid(analyzer, loader, definitions)?,
+    };
+    let (artifact, unused) = analyzer.split_loaded(&sources, definitions);
+    let unused = unused.into_iter().map(ToOwned::to_owned).collect();
+    artifact.validate()?;
+    let program = analyzer.program(&artifact, None);
+    Ok(Compiled {
+        program,
+        sources,
+        warnings,
+        skipped: SkippedSource::from_sources(&artifact.sources),
+        artifact,
+        unused,
+    })
+}
+
+struct Checked {
+    sources: Vec<LoadedSource>,
+    warnings: Vec<Problem>,
+}
+
+fn check_all(
+    loader: &mut RuleLoader,
+    check_each: impl FnOnce(&[LoadedSource]) -> Result<Vec<Vec<Problem>>, compiler::Error>,
+) -> Result<Checked, Error> {
+    let sources = loader.sources().map_err(|error| match error.problem() {
+        Some(problem) => Error::Rules(CompileErrors { problems: vec![problem], valid_sources: None }),
+        None => error.into(),
+    })?;
+    let problems = check_each(&sources)?;
+    let valid_sources = problems.iter().filter(|source_problems| !source_problems.iter().any(is_error)).count();
+    let has_other_rules = valid_sources > 0 || sources.iter().flat_map(LoadedSource::rules).nth(1).is_some();
+    let valid_sources = has_other_rules.then_some(valid_sources);
+    match engine::summarize(problems) {
+        Ok(warnings) => Ok(Checked { sources, warnings }),
+        Err(problems) => Err(Error::Rules(CompileErrors { problems, valid_sources })),
+    }
+}
+
+fn check_skipping_invalid(
+    analyzer: &Analyzer<'_>,
+    loader: &mut RuleLoader,
+    definitions: &[Definition],
+) -> Result<Checked, Error> {
+    loader.tolerate_stray_bytes();
+    let mut errors = Vec::new();
+    let loaded = loop {
+        match loader.sources() {
+            Ok(sources) => break sources,
+            Err(LoadError::Empty { .. }) if !errors.is_empty() => break Vec::new(),
+            Err(error) => match error.problem().filter(|problem| loader.exclude(problem)) {
+                Some(problem) => errors.push(problem),
+                None => return Err(error.into()),
+            },
+        }
+    };
+    let (mut sources, mut warnings) = (Vec::new(), Vec::new());
+    for (source, skipped) in loaded.iter().zip(check::skip_invalid(analyzer, &loaded, definitions)?) {
+        sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
+        errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
+        warnings.push(skipped.warnings);
+    }
+    if !errors.is_empty() && sources.iter().all(|source| source.rules().next().is_none()) {
+        errors.truncate(rules::MAX_PROBLEMS);
+        return Err(Error::Rules(CompileErrors { problems: errors, valid_sources: None }));
+    }
+    Ok(Checked { sources, warnings: engine::summarize(warnings).unwrap_or_else(|problems| problems) })
+}
+
+fn is_error(problem: &Problem) -> bool {
+    problem.severity == Severity::Error
+}

@@ -1,0 +1,18 @@
+//! The steps of writing rules that the CLI and the web server share. This crate prints nothing.
+//!
+//! ```text
+//!  directory ──RuleLoader::open──┐                          ┌──► weak: rules that defeat the prefilter
+//!                                ├──compile──► Compiled ────┼──► push: the request that starts a hunt
+//!  editor ──────draft::load──────┘  (sandbox)               └──► test_report: matches, costs and an estimate
+//! ```
+//!
+//! Compiling starts this executable as a sandboxed process, so its `main` must call `scanner::run_if_child`.
+
+mod compile;
+pub mod draft;
+pub mod examples;
+pub mod push;
+pub mod test_report;
+pub mod weak;
+
+pub use compile::{CompileErrors, Compiled, Error, Mode, compile};

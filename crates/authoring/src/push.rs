@@ -1,0 +1,49 @@
+//! Helpers for pushing a compiled ruleset.
+
+use std::collections::BTreeSet;
+
+use client::{Cluster, names};
+use types::{Name, RulesetArtifact, UnitSource};
+
+/// Encodes an artifact for a request.
+pub fn encode(artifact: &RulesetArtifact) -> Vec<u8> {
+    serde_json::to_vec(artifact).expect("an artifact has no map and serializes to JSON")
+}
+
+/// Returns the names in `corpora` for which no corpus exists yet.
+pub async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> client::Result<BTreeSet<&'a Name>> {
+    if corpora.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let existing = cluster.corpora().await?;
+    let missing = |name: &&Name| !existing.iter().any(|corpus| names::has_name(corpus.key.as_ref(), name.as_str()));
+    Ok(corpora.iter().filter(missing).collect())
+}
+
+/// Omits the units from `edited` that `base` omits, as long as they are still exact duplicates.
+///
+/// A rule from a file that several sources include is reported once. Stored sources have their includes expanded, so
+/// without this step an edit would make each copy report its own findings.
+pub fn keep_shared_rules_merged(mut edited: RulesetArtifact, base: &RulesetArtifact) -> RulesetArtifact {
+    let namespace = |artifact: &RulesetArtifact, unit: &UnitSource| {
+        artifact.sources.get(unit.source as usize).map(|source| source.namespace.clone()).unwrap_or_default()
+    };
+    let all = base
+        .sources
+        .iter()
+        .flat_map(|source| rules::rule_names(&source.text).into_iter().map(|rule| (source.namespace.clone(), rule)));
+    let mut omitted: BTreeSet<_> = all.collect();
+    for unit in &base.units {
+        for rule in &unit.rules {
+            omitted.remove(&(namespace(base, unit), rule.clone()));
+        }
+    }
+    if omitted.is_empty() {
+        return edited;
+    }
+    let mut units = std::mem::take(&mut edited.units);
+    units.retain(
+        |unit| !matches!(&unit.rules[..], [rule] if omitted.contains(&(namespace(&edited, unit), rule.clone()))),
+    );
+    rules::recompute_units(RulesetArtifact { units, ..edited })
+}

@@ -1,0 +1,206 @@
+//! Turns the cluster's response to a rule test into a report, and extrapolates it to the full hunt.
+
+mod schema;
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use client::text::escape_bytes;
+use protocol::v1;
+use rules::Units;
+use types::{Exception, FileOrdinal};
+
+pub use self::schema::{
+    RuleTest, RuleTestEstimate, RuleTestMatch, RuleTestPattern, RuleTestRule, RuleTestSample, RuleTestUnscanned,
+};
+use crate::weak;
+
+/// Fixed overhead of a file, as an equivalent number of scanned bytes.
+const FILE_WEIGHT: u64 = 16 << 10;
+
+impl RuleTest {
+    /// Builds the report of a test of `units`.
+    pub fn new(response: v1::TestRulesResponse, units: &Units) -> Self {
+        let (estimate, rules) = (estimate(&response), rules(&response, units));
+        let (known_good, hunted): (Vec<_>, Vec<_>) = response.samples.into_iter().partition(|sample| sample.known_good);
+        let known_good = known_good.into_iter().next().map(sample);
+        let mut matches: Vec<_> = response.matches.into_iter().map(found).collect();
+        matches.sort_by(|a, b| (&a.rule, &a.corpus, &a.path, &a.member).cmp(&(&b.rule, &b.corpus, &b.path, &b.member)));
+        let is_known_good = |found: &RuleTestMatch| known_good.as_ref().is_some_and(|it| it.corpus == found.corpus);
+        let (false_positives, matches) = matches.into_iter().partition(is_known_good);
+        Self {
+            corpora: hunted.into_iter().map(sample).collect(),
+            known_good,
+            matches,
+            false_positives,
+            unscanned: response.exceptions.into_iter().map(unscanned).collect(),
+            rules,
+            estimate,
+            elapsed_seconds: response.elapsed_ms as f64 / 1e3,
+        }
+    }
+}
+
+/// Returns `amount × whole ÷ part`, rounded to the nearest integer, or 0 if `part` is 0.
+fn scale(amount: u64, whole: u64, part: u64) -> u64 {
+    let scaled = (u128::from(amount) * u128::from(whole) + u128::from(part / 2)).checked_div(part.into());
+    scaled.map_or(0, |scaled| scaled.try_into().unwrap_or(u64::MAX))
+}
+
+/// Scales findings by the number of files, and time by their size plus a fixed overhead for each.
+fn estimate(response: &v1::TestRulesResponse) -> Option<RuleTestEstimate> {
+    let hunted = || response.samples.iter().filter(|sample| !sample.known_good);
+    if hunted().next().is_none() || hunted().any(|sample| sample.files > 0 && sample.sampled_files == 0) {
+        return None;
+    }
+    let total = |of: fn(&v1::SampleResult) -> u64| hunted().map(of).fold(0, u64::saturating_add);
+    let scanner_time_us = total(|sample| {
+        let weight = |files: u64, bytes: u64| bytes.saturating_add(files.saturating_mul(FILE_WEIGHT));
+        let sampled = weight(sample.sampled_files, sample.scanned_bytes);
+        scale(sample.scanner_time_us, weight(sample.files, bytes_to_scan(sample)), sampled)
+    });
+    let scanners = (f64::from(response.workers) * f64::from(response.scanners_per_worker)).max(1.0);
+    Some(RuleTestEstimate {
+        files: total(|sample| sample.files),
+        bytes: total(bytes_to_scan),
+        findings: total(|sample| scale(findings(sample), sample.files, sample.sampled_files)),
+        seconds: scanner_time_us as f64 / 1e6 / scanners,
+        workers: response.workers,
+    })
+}
+
+fn bytes_to_scan(sample: &v1::SampleResult) -> u64 {
+    match sample.sampled_bytes {
+        0 => sample.bytes,
+        _ if sample.sampled_files == sample.files => sample.scanned_bytes,
+        sampled_bytes => scale(sample.scanned_bytes, sample.bytes, sampled_bytes),
+    }
+}
+
+fn findings(sample: &v1::SampleResult) -> u64 {
+    sample.findings.iter().map(|rule| rule.findings).fold(0, u64::saturating_add)
+}
+
+fn rules(response: &v1::TestRulesResponse, units: &Units) -> Vec<RuleTestRule> {
+    let mut rules = BTreeMap::new();
+    for unit in units.iter().filter(|unit| !unit.is_private) {
+        let (namespace, slow) = (units.namespace(unit), weak::runs_on(units, unit));
+        for rule in &unit.rules {
+            let (owned_namespace, slow) = (namespace.to_owned(), slow.map(str::to_owned));
+            let row = RuleTestRule { namespace: owned_namespace, rule: rule.clone(), slow, ..RuleTestRule::default() };
+            rules.insert((namespace, rule.as_str()), row);
+        }
+    }
+    for sample in &response.samples {
+        for v1::RuleFindings { namespace, rule, findings } in &sample.findings {
+            let Some(row) = rules.get_mut(&(namespace.as_str(), rule.as_str())) else { continue };
+            if sample.known_good {
+                row.false_positives = *findings;
+            } else {
+                row.findings = row.findings.saturating_add(*findings);
+                let estimated = scale(*findings, sample.files, sample.sampled_files);
+                row.estimated_findings = row.estimated_findings.saturating_add(estimated);
+            }
+        }
+    }
+    for v1::RuleCost { namespace, rule, ran, time_ns } in &response.costs {
+        if let Some(row) = rules.get_mut(&(namespace.as_str(), rule.as_str())) {
+            (row.ran_on_files, row.seconds) = (*ran, *time_ns as f64 / 1e9);
+        }
+    }
+    let mut rules: Vec<_> = rules.into_values().collect();
+    rules.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
+    rules.sort_by_key(|rule| Reverse((rule.false_positives, rule.findings)));
+    rules
+}
+
+fn non_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+fn sample(sample: v1::SampleResult) -> RuleTestSample {
+    RuleTestSample {
+        findings: findings(&sample),
+        corpus: sample.corpus,
+        files: sample.files,
+        bytes: sample.bytes,
+        sampled_files: sample.sampled_files,
+        sampled_bytes: sample.sampled_bytes,
+        matched_files: sample.matched_files,
+        unscanned_files: sample.unscanned_files,
+        error: non_empty(sample.error),
+    }
+}
+
+fn found(found: v1::SampleMatch) -> RuleTestMatch {
+    let v1::SampleMatch { corpus, path, member, sha256, bytes, namespace, rule, patterns } = found;
+    let pattern = |v1::SamplePattern { pattern, offset, length, data }| RuleTestPattern {
+        pattern,
+        offset,
+        length,
+        text: escape_bytes(&data, data.len()),
+    };
+    RuleTestMatch {
+        corpus,
+        path: corpus::display_key(&path),
+        member: non_empty(member),
+        sha256: sha256.iter().map(|byte| format!("{byte:02x}")).collect(),
+        bytes,
+        namespace,
+        rule,
+        patterns: patterns.into_iter().map(pattern).collect(),
+    }
+}
+
+fn unscanned(file: v1::SampleException) -> RuleTestUnscanned {
+    let exception = <(FileOrdinal, Exception)>::try_from(&v1::ExceptedFile { file: 0, exception: file.exception });
+    RuleTestUnscanned {
+        corpus: file.corpus,
+        path: corpus::display_key(&file.path),
+        outcome: exception.map_or("partial", |(_, exception)| exception.as_str()).to_owned(),
+        reason: non_empty(file.reason),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the result of scanning 100 files of 1 MB in 1 s, with 3 findings.
+    fn result(files: u64, known_good: bool) -> v1::SampleResult {
+        v1::SampleResult {
+            known_good,
+            files,
+            bytes: files * 1_000_000,
+            sampled_files: 100,
+            sampled_bytes: 100_000_000,
+            scanned_bytes: 100_000_000,
+            scanner_time_us: 1_000_000,
+            findings: vec![v1::RuleFindings { findings: 3, ..Default::default() }],
+            ..Default::default()
+        }
+    }
+
+    fn estimate_of(samples: Vec<v1::SampleResult>) -> Option<RuleTestEstimate> {
+        estimate(&v1::TestRulesResponse { samples, workers: 2, scanners_per_worker: 5, ..Default::default() })
+    }
+
+    #[test]
+    fn each_corpus_is_scaled_by_its_own_sample_and_the_known_good_one_is_left_out() {
+        let estimate = estimate_of(vec![result(100, false), result(9900, false), result(5000, true)]).unwrap();
+        assert_eq!((estimate.files, estimate.bytes, estimate.findings), (10_000, 10_000_000_000, 300));
+        assert_eq!(estimate.seconds, 10.0);
+    }
+
+    #[test]
+    fn bytes_exclude_files_that_are_too_large() {
+        let estimate = estimate_of(vec![v1::SampleResult { scanned_bytes: 25_000_000, ..result(1000, false) }]);
+        assert_eq!(estimate.unwrap().bytes, 250_000_000);
+    }
+
+    #[test]
+    fn corpus_without_a_sample_prevents_an_estimate_unless_it_is_empty() {
+        let unsampled = |files| v1::SampleResult { files, ..Default::default() };
+        assert!(estimate_of(vec![result(100, false), unsampled(1)]).is_none());
+        assert!(estimate_of(vec![result(100, false), unsampled(0)]).is_some());
+    }
+}

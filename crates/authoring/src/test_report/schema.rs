@@ -1,0 +1,115 @@
+//! The report of a rule test, as `dragnet rules test --json` and the HTTP API return it.
+
+use serde::Serialize;
+use utoipa::ToSchema;
+
+/// The result of running draft rules on a sample of the corpora.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RuleTest {
+    /// The sample of each corpus that the hunt would cover, sorted by name.
+    pub corpora: Vec<RuleTestSample>,
+    /// Null if the request named no known-good corpus.
+    #[schema(required)]
+    pub known_good: Option<RuleTestSample>,
+    /// Up to 200 findings in `corpora`, shared evenly between the rules. `corpora` and `rules` count all of them.
+    pub matches: Vec<RuleTestMatch>,
+    /// Up to 200 findings in the known-good corpus.
+    pub false_positives: Vec<RuleTestMatch>,
+    /// Up to 200 sampled files that have no result, or only a partial one.
+    pub unscanned: Vec<RuleTestUnscanned>,
+    /// Every rule that is not private, those with the most false positives, findings and scan time first.
+    pub rules: Vec<RuleTestRule>,
+    /// The full hunt over `corpora`. Null if one of them has files but none was sampled.
+    #[schema(required)]
+    pub estimate: Option<RuleTestEstimate>,
+    /// The duration of the test on the worker.
+    pub elapsed_seconds: f64,
+}
+
+/// The part of a corpus that a test scanned.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RuleTestSample {
+    pub corpus: String,
+    pub files: u64,
+    pub bytes: u64,
+    /// Equals `files` if the test covered the whole corpus.
+    pub sampled_files: u64,
+    pub sampled_bytes: u64,
+    /// The sampled files with at least one finding.
+    pub matched_files: u64,
+    /// The sampled files that have no result, or only a partial one.
+    pub unscanned_files: u64,
+    pub findings: u64,
+    /// The reason why sampling failed or ended early, other than the test's budget.
+    #[schema(required)]
+    pub error: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RuleTestMatch {
+    pub corpus: String,
+    pub path: String,
+    /// The path within the archive, if a member matched.
+    #[schema(required)]
+    pub member: Option<String>,
+    /// SHA-256 of the stored file.
+    pub sha256: String,
+    /// Size of the stored file.
+    pub bytes: u64,
+    pub namespace: String,
+    pub rule: String,
+    /// The first 5 pattern matches.
+    pub patterns: Vec<RuleTestPattern>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RuleTestPattern {
+    /// The identifier with its `$`.
+    pub pattern: String,
+    pub offset: u64,
+    pub length: u64,
+    /// The first matched bytes, with `\xNN` escapes for those that are not printable ASCII.
+    pub text: String,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RuleTestUnscanned {
+    pub corpus: String,
+    pub path: String,
+    /// `timed_out`, `crashed`, `too_large`, `unreadable`, `gone`, or `partial` for a file that matched although a rule
+    /// failed on it or it is an archive that was not fully scanned.
+    pub outcome: String,
+    #[schema(required)]
+    pub reason: Option<String>,
+}
+
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub struct RuleTestRule {
+    pub namespace: String,
+    pub rule: String,
+    /// Findings in the samples of `corpora`.
+    pub findings: u64,
+    /// Findings in the sample of the known-good corpus.
+    pub false_positives: u64,
+    /// The findings to expect from the full hunt.
+    pub estimated_findings: u64,
+    /// The number of files and archive members on which the rule ran. The prefilter skipped the others.
+    pub ran_on_files: u64,
+    /// The time that the engine spent on the rule.
+    pub seconds: f64,
+    /// The files on which the rule nearly always runs, such as "nearly every ELF file". Null for a selective rule.
+    #[schema(required)]
+    pub slow: Option<String>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub struct RuleTestEstimate {
+    pub files: u64,
+    /// The bytes to scan, which excludes files above a corpus's size limit.
+    pub bytes: u64,
+    pub findings: u64,
+    /// The duration if the workers have no other work.
+    pub seconds: f64,
+    /// The number of connected workers that serve the tenant.
+    pub workers: u32,
+}

@@ -1,0 +1,59 @@
+//! Finds weak rules: those that pass the prefilter on nearly every file. They slow down scans, and the findings do not
+//! show that.
+
+use std::collections::BTreeMap;
+
+use rules::{LoadedSource, Problem, Severity, Unit, Units};
+use types::FileKind;
+
+use crate::Compiled;
+
+const HINT: &str =
+    "require a string or byte sequence that few files contain, so that the prefilter can skip the others";
+
+/// Describes the files on which a unit nearly always runs. Returns `None` if its requirements are selective.
+pub fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
+    // Private rules run only with the rules that reference them.
+    if unit.is_private {
+        return None;
+    }
+    use FileKind::{Elf, Other, Pe};
+    match prefilter::weak_kinds(&unit.precondition, units.literals())[..] {
+        [] => None,
+        [Elf] => Some("nearly every ELF file"),
+        [Pe] => Some("nearly every Windows program"),
+        [Elf, Pe] => Some("nearly every program"),
+        [Other] => Some("nearly every file that is not a program"),
+        [Other, Elf] => Some("nearly every file except Windows programs"),
+        [Other, Pe] => Some("nearly every file except ELF files"),
+        _ => Some("nearly every file"),
+    }
+}
+
+/// Returns the names of the weak rules, in source order.
+pub fn names(units: &Units) -> Vec<&str> {
+    let weak = units.iter().filter(|unit| runs_on(units, unit).is_some());
+    weak.flat_map(|unit| &unit.rules).map(String::as_str).collect()
+}
+
+/// Returns a warning at the header of each weak rule, for at most [`rules::MAX_PROBLEMS`] of them.
+pub fn warnings(compiled: &Compiled) -> Vec<Problem> {
+    let units = &compiled.program.units;
+    let mut weak: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
+    for (unit, files) in units.iter().filter_map(|unit| Some((unit, runs_on(units, unit)?))) {
+        weak.entry(units.namespace(unit)).or_default().extend(unit.rules.iter().map(|rule| (rule.as_str(), files)));
+    }
+    let sources = compiled.sources.iter().filter_map(|source| Some((source, weak.get(source.namespace.as_str())?)));
+    sources.flat_map(|(source, weak)| locate(source, weak)).take(rules::MAX_PROBLEMS).collect()
+}
+
+/// `weak` maps rule names to the files on which they run.
+fn locate(source: &LoadedSource, weak: &BTreeMap<&str, &str>) -> impl Iterator<Item = Problem> {
+    rules::statements(&source.text).into_iter().filter_map(move |statement| {
+        let (rule, files) = weak.get_key_value(statement.rule()?)?;
+        let header = statement.text.split(['{', '\n']).next()?.trim_end();
+        let span = statement.range.start..statement.range.start + header.len();
+        let message = format!("rule {rule} runs on {files}, because its preconditions are not selective");
+        Some(Problem::at(source, Severity::Warning, message, span).with_hint(Some(HINT.to_owned())))
+    })
+}

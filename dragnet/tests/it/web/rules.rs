@@ -1,0 +1,152 @@
+//! Tests editing, checking and testing rules through the HTTP API.
+
+use std::thread;
+
+use serde_json::{Value, json};
+
+use super::{Client, Web};
+use crate::cluster::wait_for;
+
+const T: &str = "/tenants/default";
+
+fn rule(word: &str) -> String {
+    format!("rule {word} {{ strings: $a = \"{word} in a file\" condition: $a }}\n")
+}
+
+fn sources(text: &str) -> Value {
+    json!([{ "path": "words.yar", "text": text }])
+}
+
+fn check(client: &Client, sources: &Value) -> Value {
+    client.post(&format!("{T}/rules/check"), &json!({ "sources": sources })).ok()
+}
+
+/// Returns the kind and location of each problem.
+fn locations(checked: &Value) -> Value {
+    let location = |it: &Value| json!([it["kind"], it["path"], it["line"], it["column"], it["end_column"]]);
+    checked["problems"].as_array().unwrap().iter().map(location).collect()
+}
+
+#[test]
+fn saving_creates_versions_and_never_overwrites_a_newer_one() {
+    let web = Web::start();
+    let (analyst, viewer) = (web.login("analyst", Some("default")), web.login("viewer", Some("default")));
+    let path = format!("{T}/rulesets/words");
+    let save =
+        |word: &str, base: u32| analyst.put(&path, &json!({ "sources": sources(&rule(word)), "base_version": base }));
+    assert!(analyst.get(&path).error(404).contains("there is no ruleset words"));
+    assert!(save("first", 3).error(409).contains("there is no ruleset words"));
+
+    let create = json!({ "sources": sources(&rule("first")), "base_version": 0, "corpora": ["later"], "priority": "background" });
+    let saved = analyst.put(&path, &create).ok();
+    assert_eq!((&saved["created"], &saved["missing_corpora"]), (&json!(true), &json!(["later"])));
+    assert_eq!(analyst.put(&path, &create).ok()["created"], false, "a retry succeeds");
+    assert!(save("other", 0).error(409).contains("already exists"));
+
+    let statuses = thread::scope(|scope| {
+        let saves = ["a", "b", "c", "d"].map(|word| scope.spawn(move || save(word, 1).status));
+        let mut statuses = saves.map(|save| save.join().unwrap());
+        statuses.sort_unstable();
+        statuses
+    });
+    assert_eq!(statuses, [200, 409, 409, 409]);
+    let broken = json!({ "sources": sources("rule a { condition: nope }"), "base_version": 2 });
+    assert!(analyst.put(&path, &broken).error(400).contains("words.yar:1:21: undefined identifier"));
+    let ruleset = viewer.get(&path).ok();
+    let settings =
+        json!([ruleset["version"], ruleset["corpora"], ruleset["priority"], ruleset["versions"][1]["version"]]);
+    assert_eq!(settings, json!([2, ["later"], "background", 1]));
+    assert_eq!(viewer.get(&format!("{T}/rulesets")).ok()["items"], json!([ruleset]));
+
+    let version = |number: u32| analyst.get(&format!("{path}/versions/{number}"));
+    assert_eq!(version(1).ok()["sources"], sources(&rule("first")));
+    assert!(version(3).error(404).contains("the current version is 2"));
+    wait_for("version 1 is deleted", || {
+        web.cluster.ok(&["cluster", "gc", "--older-than", "1ms"]);
+        version(1).status == 404
+    });
+    assert!(version(1).error(404).contains("garbage collected"));
+
+    for state in ["paused", "active", "retired"] {
+        assert_eq!(analyst.patch(&path, &json!({ "state": state })).ok()["state"], state);
+    }
+    viewer.get(&format!("{path}/versions/2")).error(403);
+    viewer.put(&path, &create).error(403);
+    viewer.patch(&path, &json!({ "state": "active" })).error(403);
+    web.login("analyst", Some("red")).get(&path).error(403);
+}
+
+#[test]
+fn editing_keeps_the_variables_and_shared_includes_of_a_push() {
+    let web = Web::start();
+    let including =
+        |name: &str| format!("include \"shared.yar\"\nrule {name} {{ condition: shared and filesize > limit }}\n");
+    let files = [("shared.yar", rule("shared")), ("a.yar", including("a")), ("b.yar", including("b"))];
+    let dir = web.cluster.write_dir("words", &files.each_ref().map(|(name, text)| (*name, text.as_str())));
+    web.cluster.ok(&["rules", "push", dir.to_str().unwrap(), "--define", "limit=5"]);
+
+    let (admin, path) = (web.admin(), format!("{T}/rulesets/words"));
+    let mut sources = admin.get(&format!("{path}/versions/1")).ok()["sources"].clone();
+    assert_eq!(admin.put(&path, &json!({ "sources": sources, "base_version": 1 })).ok()["created"], false);
+    sources[1]["text"] = json!(format!("{}{}", sources[1]["text"].as_str().unwrap(), rule("added")));
+    let saved = admin.put(&path, &json!({ "sources": sources, "base_version": 1 })).ok();
+    let current = &saved["ruleset"]["versions"][0];
+    assert_eq!((&current["units_new"], &current["units_reused"]), (&json!(1), &json!(3)));
+}
+
+#[test]
+fn drafts_are_checked_and_tested_without_being_saved() {
+    let web = Web::start();
+    let analyst = web.login("analyst", Some("default"));
+    assert_eq!(check(&analyst, &sources(&rule("fine"))), json!({ "ok": true, "rules": 1, "problems": [] }));
+    let included = json!([
+        { "path": "main.yar", "text": "include \"lib/base.yar\"\r\nrule b { condition: a }" },
+        { "path": "lib/base.yar", "text": "// é\nrule a { /* é */ condition: nope }" },
+    ]);
+    assert_eq!(locations(&check(&analyst, &included))[0], json!(["error", "lib/base.yar", 2, 29, 33]));
+    let slow = check(&analyst, &sources("\n  rule any_file : tag {\n condition: filesize > 0 }"));
+    assert_eq!((&slow["ok"], locations(&slow)), (&json!(true), json!([["slow_rule", "words.yar", 2, 3, 22]])));
+    let warned = check(&analyst, &sources("rule a { strings: $a = /a.*b/ condition: $a }"));
+    assert_eq!(warned["problems"][0]["kind"], "warning", "{warned}");
+    assert_eq!(locations(&check(&analyst, &sources(""))), json!([["error", "words.yar", 1, 1, 1]]));
+
+    let on_server = web.cluster.write_dir("private", &[("private.yar", &rule("secret"))]).join("private.yar");
+    let outside = check(&analyst, &sources(&format!("include \"{}\"", on_server.display())));
+    assert!(
+        outside["problems"][0]["message"].as_str().unwrap().contains("not one of the ruleset's files"),
+        "{outside}"
+    );
+    let escaping = json!({ "sources": [{ "path": "../a.yar", "text": "" }] });
+    assert!(analyst.post(&format!("{T}/rules/check"), &escaping).error(400).contains("relative path"));
+
+    let examples = analyst.get("/rules/examples").ok();
+    let example = examples["items"].as_array().unwrap().iter().find(|it| it["name"] == "miners").unwrap();
+    assert_eq!(check(&analyst, &example["sources"])["rules"], example["rules"]);
+    web.anonymous().get("/rules/examples").error(401);
+
+    for name in ["files", "clean"] {
+        let dir = web.cluster.write_dir(name, &[("<b>\n.txt", "a needle in a file"), ("other", "hay")]);
+        web.cluster.ok(&["corpus", "add", name, dir.to_str().unwrap()]);
+    }
+    let request = json!({ "sources": sources(&rule("needle")), "known_good": "clean" });
+    let test = |client: &Client, request: &Value| client.post(&format!("{T}/rules/test"), request);
+    wait_for("both corpora are listed", || {
+        web.cluster.objects(&["corpus", "list"]).iter().all(|corpus| corpus["files"] == 2)
+    });
+    let report = test(&analyst, &request).ok();
+    assert!(report["matches"][0]["path"].as_str().unwrap().ends_with("/files/<b>\\x0a.txt"), "{report}");
+    assert_eq!(
+        (&report["false_positives"][0]["corpus"], &report["estimate"]["findings"]),
+        (&json!("clean"), &json!(1))
+    );
+    let audit = web.cluster.objects(&["audit"]);
+    let record = audit.iter().find(|record| record["call"] == "Rules/Test").unwrap();
+    assert!(record["caller"].as_str().unwrap().contains("analyst"), "{record}");
+    assert_eq!(analyst.get(&format!("{T}/rulesets")).ok()["items"], json!([]));
+
+    test(&analyst, &json!({ "sources": request["sources"], "corpora": ["typo"] })).error(404);
+    test(&analyst, &json!({ "sources": request["sources"], "time_limit_seconds": 21 })).error(400);
+    let viewer = web.login("viewer", Some("default"));
+    test(&viewer, &request).error(403);
+    viewer.post(&format!("{T}/rules/check"), &json!({ "sources": request["sources"] })).error(403);
+}

@@ -1,0 +1,195 @@
+//! Reads, saves, pauses and retires rulesets.
+
+use authoring::{draft, push};
+use client::{Cluster, names};
+use protocol::v1;
+use serde::Deserialize;
+use tokio::task::spawn_blocking;
+use types::{Name, RulesetArtifact, SkippedSource};
+use utoipa::IntoParams;
+
+use super::types::{
+    RuleSource, Ruleset, RulesetPriority, RulesetSources, RulesetState, RulesetVersion, SaveRuleset, SavedRuleset,
+    SkippedRule, UpdateRuleset,
+};
+use crate::{ApiError, Json, Page, Path, Scope, Time};
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(super) struct RulesetPath {
+    /// The name of the ruleset.
+    #[param(value_type = String, example = "webshells")]
+    name: Name,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(super) struct VersionPath {
+    /// The name of the ruleset.
+    #[param(value_type = String, example = "webshells")]
+    name: Name,
+    /// The number of the version, from 1.
+    version: u32,
+}
+
+/// List rulesets
+///
+/// Returns the tenant's rulesets, sorted by name.
+#[utoipa::path(get, path = "/tenants/{tenant}/rulesets", operation_id = "list_rulesets", tag = "rules",
+    responses((status = 200, description = "The rulesets", body = Page<Ruleset>)))]
+pub(super) async fn list(scope: Scope) -> Result<Json<Page<Ruleset>>, ApiError> {
+    let mut rulesets: Vec<_> = scope.cluster().rulesets().await?.into_iter().map(view).collect();
+    rulesets.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(Json(Page::all(rulesets)))
+}
+
+/// Get a ruleset
+#[utoipa::path(get, path = "/tenants/{tenant}/rulesets/{name}", operation_id = "get_ruleset", tag = "rules",
+    params(RulesetPath),
+    responses(
+        (status = 200, description = "The ruleset", body = Ruleset),
+        (status = 404, description = "There is no such ruleset"),
+    ))]
+pub(super) async fn get(
+    scope: Scope,
+    Path(RulesetPath { name }): Path<RulesetPath>,
+) -> Result<Json<Ruleset>, ApiError> {
+    fetch(scope.cluster(), &name).await.map(Json)
+}
+
+/// Get the sources of a version
+#[utoipa::path(get, path = "/tenants/{tenant}/rulesets/{name}/versions/{version}",
+    operation_id = "get_ruleset_version", tag = "rules", params(VersionPath),
+    responses(
+        (status = 200, description = "The version's sources", body = RulesetSources),
+        (status = 404, description = "There is no such ruleset or version, or the version was garbage collected"),
+    ))]
+pub(super) async fn get_version(scope: Scope, Path(path): Path<VersionPath>) -> Result<Json<RulesetSources>, ApiError> {
+    let VersionPath { name, version } = path;
+    let (digest, artifact) = read_version(scope.cluster(), &name, version).await?;
+    let skipped = SkippedSource::from_sources(&artifact.sources).into_iter();
+    let skipped = skipped.map(|it| SkippedRule { path: it.file, line: it.line, rule: it.rule, message: it.message });
+    let source = |types::RulesetSource { namespace, text }| RuleSource { path: draft::path_of(&namespace), text };
+    let mut sources: Vec<_> = artifact.sources.into_iter().map(source).collect();
+    sources.sort_by(|a, b| a.path.cmp(&b.path));
+    Ok(Json(RulesetSources { name: name.to_string(), version, digest, sources, skipped: skipped.collect() }))
+}
+
+/// Save a ruleset
+///
+/// Compiles the sources, stores them as a new version and starts hunting with it. Only new and changed rules run over
+/// files that the previous version scanned.
+#[utoipa::path(put, path = "/tenants/{tenant}/rulesets/{name}", operation_id = "save_ruleset", tag = "rules",
+    params(RulesetPath), request_body = SaveRuleset,
+    responses(
+        (status = 200, description = "The ruleset has these sources", body = SavedRuleset),
+        (status = 409, description = "`base_version` is not the current version; nothing was changed"),
+    ))]
+pub(super) async fn save(
+    scope: Scope,
+    Path(RulesetPath { name }): Path<RulesetPath>,
+    Json(request): Json<SaveRuleset>,
+) -> Result<Json<SavedRuleset>, ApiError> {
+    scope.require("Rules/Save")?;
+    let SaveRuleset { sources, base_version, corpora, priority } = request;
+    let cluster = scope.cluster();
+    let before = find(cluster, &name).await?;
+    let priority = priority.or(before.as_ref().map(|before| before.priority)).unwrap_or(RulesetPriority::Sweep);
+    let corpora = corpora.or_else(|| Some(before.as_ref()?.corpora.clone())).unwrap_or_default();
+    let names = corpora.iter().map(Name::new).collect::<Result<Vec<_>, _>>()?;
+    let base = match before.filter(|before| before.version == base_version) {
+        // Saving is also how a ruleset whose stored sources are lost is repaired.
+        Some(_) => read_version(cluster, &name, base_version).await.ok().map(|(_, artifact)| artifact),
+        None => None,
+    };
+    let artifact = scope.state().features.rule_compiler.compile(sources, |compiled| match base {
+        Some(base) => push::encode(&push::keep_shared_rules_merged(compiled.artifact, &base)),
+        None => push::encode(&compiled.artifact),
+    });
+    let (key, artifact, priority) = (Some(cluster.key(&name)), artifact.await?, wire_priority(priority).into());
+    let saved = cluster.save_ruleset(v1::SaveRulesetRequest { key, artifact, corpora, priority, base_version }).await?;
+    let missing_corpora = push::missing_corpora(cluster, &names).await?.into_iter().map(Name::to_string).collect();
+    Ok(Json(SavedRuleset { ruleset: fetch(cluster, &name).await?, created: saved.created, missing_corpora }))
+}
+
+/// Pause, resume or retire a ruleset
+#[utoipa::path(patch, path = "/tenants/{tenant}/rulesets/{name}", operation_id = "update_ruleset", tag = "rules",
+    params(RulesetPath), request_body = UpdateRuleset,
+    responses(
+        (status = 200, description = "The ruleset after the change", body = Ruleset),
+        (status = 404, description = "There is no such ruleset"),
+        (status = 409, description = "The tenant does not accept changes at the moment"),
+    ))]
+pub(super) async fn update(
+    scope: Scope,
+    Path(RulesetPath { name }): Path<RulesetPath>,
+    Json(request): Json<UpdateRuleset>,
+) -> Result<Json<Ruleset>, ApiError> {
+    let state = match request.state {
+        RulesetState::Active => v1::RulesetState::Active,
+        RulesetState::Paused => v1::RulesetState::Paused,
+        RulesetState::Retired => v1::RulesetState::Retired,
+    };
+    scope.cluster().set_ruleset_state(&name, state).await?;
+    fetch(scope.cluster(), &name).await.map(Json)
+}
+
+async fn find(cluster: &Cluster, name: &Name) -> Result<Option<Ruleset>, ApiError> {
+    let mut rulesets = cluster.rulesets().await?.into_iter();
+    Ok(rulesets.find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str())).map(view))
+}
+
+async fn fetch(cluster: &Cluster, name: &Name) -> Result<Ruleset, ApiError> {
+    find(cluster, name).await?.ok_or_else(|| client::Error::NoSuchRuleset(name.clone()).into())
+}
+
+/// Returns a version's digest and artifact.
+async fn read_version(cluster: &Cluster, name: &Name, version: u32) -> Result<(String, RulesetArtifact), ApiError> {
+    let (header, bytes) = cluster.read_ruleset(name, Some(version)).await?;
+    let artifact = spawn_blocking(move || serde_json::from_slice(&bytes)).await?;
+    let artifact = artifact.map_err(|error| ApiError::internal(&error))?;
+    Ok((hex::encode(header.version.unwrap_or_default().digest), artifact))
+}
+
+fn wire_priority(priority: RulesetPriority) -> v1::RulesetPriority {
+    match priority {
+        RulesetPriority::Urgent => v1::RulesetPriority::Urgent,
+        RulesetPriority::Sweep => v1::RulesetPriority::Sweep,
+        RulesetPriority::Background => v1::RulesetPriority::Background,
+    }
+}
+
+fn view(ruleset: v1::Ruleset) -> Ruleset {
+    let state = match ruleset.state() {
+        v1::RulesetState::Unspecified | v1::RulesetState::Active => RulesetState::Active,
+        v1::RulesetState::Paused => RulesetState::Paused,
+        v1::RulesetState::Retired => RulesetState::Retired,
+    };
+    let priority = match ruleset.priority() {
+        v1::RulesetPriority::Unspecified | v1::RulesetPriority::Sweep => RulesetPriority::Sweep,
+        v1::RulesetPriority::Urgent => RulesetPriority::Urgent,
+        v1::RulesetPriority::Background => RulesetPriority::Background,
+    };
+    let versions: Vec<_> = ruleset.versions.into_iter().rev().map(version_view).collect();
+    Ruleset {
+        name: ruleset.key.unwrap_or_default().name,
+        state,
+        priority,
+        corpora: ruleset.corpora,
+        version: versions.first().map_or(0, |current| current.version),
+        versions,
+    }
+}
+
+fn version_view(version: v1::RulesetVersion) -> RulesetVersion {
+    let v1::RulesetVersion { version, put_at_ms, source_bytes, units_new, units_carried } = version;
+    let v1::VersionRef { number, digest } = version.unwrap_or_default();
+    RulesetVersion {
+        version: number,
+        digest: hex::encode(digest),
+        created_at: Time::from_ms(put_at_ms),
+        source_bytes,
+        units_new,
+        units_reused: units_carried,
+    }
+}

@@ -1,0 +1,180 @@
+//! Requests and responses of the rules API.
+
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::Time;
+
+/// A YARA source file.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct RuleSource {
+    /// A relative path that ends in `.yar` or `.yara`. Without the extension, it is the namespace of the file's rules.
+    #[schema(example = "webshells.yar")]
+    pub(super) path: String,
+    #[schema(example = "rule php_eval { strings: $a = \"eval($_POST\" condition: $a }")]
+    pub(super) text: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RulesetState {
+    Active,
+    Paused,
+    Retired,
+}
+
+/// The scheduling priority relative to the tenant's other rulesets. `urgent` requires the admin role.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RulesetPriority {
+    Urgent,
+    Sweep,
+    Background,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Ruleset {
+    pub(super) name: String,
+    pub(super) state: RulesetState,
+    pub(super) priority: RulesetPriority,
+    /// The corpora in which the ruleset hunts. Empty means all of the tenant's corpora.
+    pub(super) corpora: Vec<String>,
+    /// The number of the current version.
+    pub(super) version: u32,
+    /// The versions that have not been garbage collected, newest first.
+    pub(super) versions: Vec<RulesetVersion>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct RulesetVersion {
+    pub(super) version: u32,
+    /// SHA-256 of the sources.
+    pub(super) digest: String,
+    pub(super) created_at: Time,
+    pub(super) source_bytes: u64,
+    /// The number of units that the previous version did not have. A unit is usually one rule.
+    pub(super) units_new: u32,
+    /// The number of units whose findings are reused from the previous version.
+    pub(super) units_reused: u32,
+}
+
+/// A version with its sources. Includes are already expanded, and variables are replaced by their values.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct RulesetSources {
+    pub(super) name: String,
+    pub(super) version: u32,
+    /// SHA-256 of the sources.
+    pub(super) digest: String,
+    /// Sorted by path.
+    pub(super) sources: Vec<RuleSource>,
+    /// The rules and files that `dragnet rules push --skip-invalid` left out.
+    pub(super) skipped: Vec<SkippedRule>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct SkippedRule {
+    pub(super) path: String,
+    pub(super) line: usize,
+    /// Null if a whole file or another kind of statement was skipped.
+    #[schema(required)]
+    pub(super) rule: Option<String>,
+    pub(super) message: String,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SaveRuleset {
+    /// All files of the new version.
+    pub(super) sources: Vec<RuleSource>,
+    /// The version that was edited, or 0 to create the ruleset. The request fails if it is not the current version.
+    pub(super) base_version: u32,
+    /// The corpora to hunt in; empty means all. If omitted, an existing ruleset keeps its corpora.
+    pub(super) corpora: Option<Vec<String>>,
+    /// If omitted, an existing ruleset keeps its priority, and a new one gets `sweep`.
+    pub(super) priority: Option<RulesetPriority>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct SavedRuleset {
+    /// The ruleset after the change. Saving makes a paused or retired ruleset active.
+    pub(super) ruleset: Ruleset,
+    /// False if the current version already had these sources.
+    pub(super) created: bool,
+    /// The corpora that the ruleset names but that do not exist yet.
+    pub(super) missing_corpora: Vec<String>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UpdateRuleset {
+    pub(super) state: RulesetState,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct CheckRules {
+    pub(super) sources: Vec<RuleSource>,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct RuleCheck {
+    /// True if the rules compile.
+    pub(super) ok: bool,
+    /// The number of rules, or 0 if they do not compile.
+    pub(super) rules: usize,
+    /// At most 100 problems from the compiler, followed by at most 100 slow rules.
+    pub(super) problems: Vec<RuleProblem>,
+}
+
+/// An error or warning. Lines and columns start at 1, and columns count Unicode code points.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct RuleProblem {
+    pub(super) kind: RuleProblemKind,
+    pub(super) message: String,
+    /// Advice on fixing the problem.
+    #[schema(required)]
+    pub(super) hint: Option<String>,
+    /// The path of one of the submitted sources.
+    pub(super) path: String,
+    pub(super) line: usize,
+    pub(super) column: usize,
+    /// The column after the last marked character, in the same line. Equals `column` for a problem of the whole file.
+    pub(super) end_column: usize,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RuleProblemKind {
+    Error,
+    Warning,
+    /// A warning that the prefilter cannot skip the rule on most files.
+    SlowRule,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct TestRules {
+    pub(super) sources: Vec<RuleSource>,
+    /// The corpora to sample. Empty means all of the tenant's corpora except `known_good`.
+    #[serde(default)]
+    pub(super) corpora: Vec<String>,
+    /// A corpus of harmless files. Every match in it is a false positive.
+    pub(super) known_good: Option<String>,
+    /// The time to spend scanning, in seconds. Default: 5.
+    #[schema(minimum = 1, maximum = 20)]
+    pub(super) time_limit_seconds: Option<u32>,
+    /// Selects the sample. Tests with the same seed scan the same files in the same order.
+    #[serde(default)]
+    pub(super) seed: u32,
+}
+
+/// A bundled example ruleset.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct RuleExample {
+    pub(super) name: String,
+    /// The kinds of files that it finds.
+    pub(super) description: String,
+    pub(super) rules: usize,
+    pub(super) sources: Vec<RuleSource>,
+}

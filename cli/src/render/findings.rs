@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use client::text::severity;
 use findings::{Enrichment, Finding, LookupResult, Match, ndjson};
+use serde::Serialize;
 use types::Timestamp;
 
 use crate::render::{Align, Out, Table, count, escape_bytes, file_name, plural, utc};
@@ -63,11 +64,16 @@ fn format_fact(fact: &Enrichment) -> String {
 
 /// Prints one JSON line per file or archive member in the format of `yr`. `rows` must be sorted by file and member.
 pub fn print_ndjson(rows: &[Finding], out: &mut Out) -> Result<()> {
+    print_ndjson_with(rows, out, |_| ())
+}
+
+/// Prints lines like [`print_ndjson`], and appends the fields of the struct that `extra` returns to each rule.
+pub fn print_ndjson_with<T: Serialize>(rows: &[Finding], out: &mut Out, extra: impl Fn(&Finding) -> T) -> Result<()> {
     for file_rows in rows.chunk_by(|a, b| a.is_in_same_file(b) && a.member == b.member) {
         let Some(first) = file_rows.first() else { continue };
         let rows: Vec<_> = file_rows.iter().collect();
         let (path, path_hex) = file_name(&first.path);
-        out.json(&ndjson::line(&path, path_hex, &rows))?;
+        out.json(&ndjson::line_with(&path, path_hex, &rows, &extra))?;
     }
     Ok(())
 }

@@ -1,0 +1,43 @@
+//! Adds IDs and triage decisions to the output of `dragnet findings`.
+
+use client::triage::TriageState;
+use findings::{Finding, FindingId};
+use findings_index::Triage;
+use serde::Serialize;
+
+use crate::render::{one_line, utc};
+
+/// The fields that are added to each rule of a JSON line.
+#[derive(Serialize)]
+pub(super) struct JsonFields<'a> {
+    id: FindingId,
+    triage: JsonTriage<'a>,
+}
+
+#[derive(Serialize)]
+struct JsonTriage<'a> {
+    state: TriageState,
+    note: &'a str,
+    user: Option<&'a str>,
+    at_ms: Option<u64>,
+}
+
+pub(super) fn json_fields<'a>(finding: &Finding, triage: &'a Triage) -> JsonFields<'a> {
+    let id = finding.id();
+    let decision = triage.decision(&id);
+    let triage = JsonTriage {
+        state: triage.state(&id),
+        note: decision.map_or("", |decision| &decision.note),
+        user: decision.map(|decision| decision.user.as_str()),
+        at_ms: decision.map(|decision| decision.at.0),
+    };
+    JsonFields { id, triage }
+}
+
+/// Formats a finding's ID, followed by the latest decision about it if there is one.
+pub(super) fn text_line(finding: &Finding, triage: &Triage) -> String {
+    let id = finding.id();
+    let Some(decision) = triage.decision(&id) else { return format!("    id {id}") };
+    let note = if decision.note.is_empty() { String::new() } else { format!(": {}", one_line(&decision.note)) };
+    format!("    id {id}  {} ({}, {}){note}", decision.state, one_line(&decision.user), utc(decision.at.0))
+}

@@ -1,0 +1,64 @@
+//! Tests the IDs, triage states and rule index of `dragnet findings`.
+
+use std::{fs, path::Path};
+
+use crate::cluster::{Cluster, stderr, stdout};
+
+const RULES: &str = r#"
+rule needle { strings: $a = "needle" condition: $a }
+rule hay { strings: $a = "hay" condition: $a }
+"#;
+
+/// Starts a cluster whose corpus `barn` has findings of `hay`, and whose corpus `box` has findings of both rules.
+fn start() -> Cluster {
+    let cluster = Cluster::start();
+    for (name, text) in [("barn", "hay"), ("box", "a needle in hay")] {
+        cluster.ok(&["corpus", "add", name, cluster.write_dir(name, &[("file", text)]).to_str().unwrap()]);
+    }
+    cluster.ok(&["rules", "push", cluster.write_dir("words", &[("words.yar", RULES)]).to_str().unwrap()]);
+    cluster.ok(&["hunt", "watch", "--until-caught-up"]);
+    cluster
+}
+
+#[test]
+fn findings_show_their_id_and_triage() {
+    let cluster = start();
+    let rule = |args: &[&str]| cluster.objects(&[&["findings"], args].concat())[0]["rules"][0].clone();
+    let needle = rule(&["--rule", "needle", "--no-cache"]);
+    let id = needle["id"].as_str().unwrap();
+    assert_eq!(needle["triage"], serde_json::json!({"state": "new", "note": "", "user": null, "at_ms": null}));
+    assert!(cluster.ok(&["findings"]).contains(&format!("\n    id {id}\n")));
+    assert!(cluster.ok(&["findings", "--state", "resolved"]).contains("no matching findings in state resolved"));
+
+    cluster.ok(&["triage", "set", "resolved", id, "--note", "known\x1b[2J"]);
+    let resolved = rule(&["--state", "in-progress,resolved"]);
+    assert_eq!((resolved["id"].as_str(), resolved["triage"]["note"].as_str()), (Some(id), Some("known\x1b[2J")));
+    let text = cluster.ok(&["findings", "--state", "resolved"]);
+    assert!(
+        text.contains(&format!("id {id}  resolved (")) && text.contains("known") && !text.contains('\x1b'),
+        "{text}"
+    );
+    assert!(cluster.ok(&["findings", "--state", "new"]).contains("2 findings by 1 rule"));
+}
+
+#[test]
+fn rule_index_skips_objects_without_changing_the_output() {
+    let cluster = start();
+    let search = |cache: &Path, flags: &[&str]| {
+        let mut command = cluster.command(&[&["findings", "--rule", "n*"], flags].concat());
+        let output = command.env("XDG_CACHE_HOME", cache).output().unwrap();
+        (output.status.success(), stdout(&output), stderr(&output))
+    };
+    let cache = cluster.dir.path().join("cache");
+    let expected = search(&cache, &["--no-cache"]);
+    assert!(expected.0 && expected.1.contains("1 finding by 1 rule") && !cache.exists(), "{expected:?}");
+    let unwritable = cluster.write_dir("other", &[("file", "")]).join("file");
+    assert_eq!(search(&unwritable, &[]), expected);
+    assert_eq!(search(&cache, &[]), expected);
+
+    // Only a search that reads this object can notice that it is missing.
+    cluster.ok(&["rules", "pause", "words"]);
+    fs::remove_dir_all(cluster.data().join("objects/findings/default/words/v1/barn")).unwrap();
+    assert_eq!(search(&cache, &[]), expected);
+    assert!(!search(&cache, &["--no-cache"]).0);
+}

@@ -1,0 +1,231 @@
+//! Tests listing, counting, triaging and exporting findings through the HTTP API.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+use serde_json::{Value, json};
+use types::Digest;
+
+use super::{Client, Web};
+use crate::cluster::wait_for;
+
+const FINDINGS: &str = "/tenants/red/findings";
+const RULES: &str = r#"
+rule needle : sharp { meta: severity = "High" author = "tests" strings: $a = "needle" condition: $a }
+rule hay { strings: $a = "hay" condition: $a }
+"#;
+const FILES: [(&str, &str); 4] =
+    [("One.txt", "a needle in hay"), ("copy.txt", "a needle in hay"), ("<b>\x1b.txt", "hay"), ("clean.txt", "straw")];
+
+fn run(web: &Web, args: &[&str]) -> Vec<Value> {
+    web.cluster.objects(&[args, &["--tenant", "red"]].concat())
+}
+
+fn push_rules(web: &Web, source: &str) {
+    let dir = web.cluster.write_dir("words", &[("words.yar", source)]);
+    run(web, &["rules", "push", dir.to_str().unwrap()]);
+    run(web, &["hunt", "watch", "--until-caught-up"]);
+}
+
+/// Starts a cluster in which the tenant `red` has 5 findings in 3 files. Returns the corpus's directory too.
+fn start() -> (Web, PathBuf) {
+    let web = Web::start();
+    let files = web.cluster.write_dir("files", &FILES);
+    run(&web, &["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "200ms"]);
+    push_rules(&web, RULES);
+    (web, files)
+}
+
+fn get(client: &Client, suffix: &str) -> Value {
+    client.get(&format!("{FINDINGS}{suffix}")).ok()
+}
+
+fn wait_for_total(client: &Client, query: &str, total: u64) {
+    wait_for(&format!("{total} findings match {query}"), || {
+        let page = get(client, query);
+        page["total"] == total && page["coverage"]["complete"] == true
+    });
+}
+
+fn ids(page: &Value) -> Vec<String> {
+    page["items"].as_array().unwrap().iter().map(|item| item["id"].as_str().unwrap().to_owned()).collect()
+}
+
+fn files_with_extension(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let matching = |path: PathBuf| match path.extension() {
+        Some(found) if found == extension => vec![path],
+        _ => files_with_extension(&path, extension),
+    };
+    paths.flat_map(matching).collect()
+}
+
+#[test]
+fn analyst_searches_triages_and_exports_findings() {
+    let (web, files) = start();
+    let analyst = web.login("analyst", Some("red"));
+    wait_for_total(&analyst, "", 5);
+    check_filters_and_pages(&analyst);
+    check_counts(&analyst);
+    check_invalid_requests(&analyst);
+    let id = check_triage(&analyst);
+    check_exports(&analyst);
+    check_access(&web, &id);
+
+    // The ID and its triage survive a new version of the rule.
+    push_rules(&web, &RULES.replace("High", "Critical"));
+    wait_for_total(&analyst, "?severity=critical", 2);
+    let finding = get(&analyst, &format!("/{id}"));
+    assert_eq!((&finding["version"], &finding["triage"]["state"]), (&json!(2), &json!("in_progress")));
+
+    fs::write(files.join("later.txt"), "more hay").unwrap();
+    wait_for_total(&analyst, "", 6);
+    assert!(get(&analyst, "")["items"][0]["path"].as_str().unwrap().ends_with("later.txt"));
+    fs::remove_file(files.join("later.txt")).unwrap();
+    wait_for_total(&analyst, "", 5);
+    assert_eq!(get(&analyst, "?gone=true")["items"][0]["gone"], true);
+}
+
+fn check_filters_and_pages(client: &Client) {
+    let by_hash = format!("sha256={}", Digest::of(b"hay").short());
+    for (query, total) in [
+        ("rule=n*", 2),
+        ("rule=needle&rule=hay", 5),
+        ("severity=HIGH", 2),
+        ("severity=none", 3),
+        ("tag=sharp&path=one.TXT", 1),
+        ("path=%5Cx1b", 1),
+        ("corpus=files&ruleset=words&state=new", 5),
+        ("corpus=other", 0),
+        ("since=2000-01-01T00:00:00Z", 5),
+        ("until=2000-01-01T00:00:00Z", 0),
+        (&by_hash, 1),
+    ] {
+        assert_eq!(get(client, &format!("?{query}"))["total"], total, "{query}");
+    }
+    let path = get(client, &format!("?{by_hash}"))["items"][0]["path"].clone();
+    assert!(path.as_str().unwrap().ends_with(r"/<b>\x1b.txt"), "{path}");
+
+    let mut page = get(client, "?limit=2");
+    let mut paged = ids(&page);
+    while let Some(cursor) = page["next_cursor"].as_str() {
+        page = get(client, &format!("?limit=2&cursor={cursor}"));
+        paged.extend(ids(&page));
+    }
+    assert_eq!(paged, ids(&get(client, "")));
+}
+
+fn check_counts(client: &Client) {
+    let facets = get(client, "/facets?rule=needle");
+    assert_eq!(facets["total"], 2);
+    assert_eq!(facets["rule"]["values"], json!([{"value": "hay", "count": 3}, {"value": "needle", "count": 2}]));
+    assert_eq!(facets["severity"]["values"], json!([{"value": "high", "count": 2}]));
+    let buckets = facets["time"]["buckets"].as_array().unwrap();
+    assert_eq!(buckets.iter().map(|bucket| bucket["count"].as_u64().unwrap()).sum::<u64>(), 2);
+    for (by, expected) in [("rule", [2, 3]), ("file", [1, 4])] {
+        let groups = get(client, &format!("/groups?by={by}"));
+        let mut counts: Vec<_> = groups["items"].as_array().unwrap().iter().map(|it| it["count"].as_u64()).collect();
+        counts.sort_unstable();
+        assert_eq!(counts, expected.map(Some), "{by}");
+    }
+}
+
+fn check_invalid_requests(client: &Client) {
+    for (suffix, message) in [
+        ("?rul=hay", "unknown field `rul`"),
+        ("?limit=0", "from 1 to 1000"),
+        ("?limit=1&limit=2", "must not be repeated"),
+        ("?cursor=x", "invalid cursor"),
+        ("?state=done", "false_positive"),
+        ("?since=yesterday", "since"),
+        ("?sha256=xyz", "hex digits"),
+        ("/groups", "by is required"),
+        ("/export?format=xml", "csv"),
+        ("/123", "32 hex digits"),
+    ] {
+        let error = client.get(&format!("{FINDINGS}{suffix}")).error(400);
+        assert!(error.contains(message), "{suffix}: {error}");
+    }
+    client.get(&format!("{FINDINGS}/{}", "0".repeat(32))).error(404);
+}
+
+/// Returns the ID of a finding that is now in progress.
+fn check_triage(client: &Client) -> String {
+    let triage = |body: Value| client.post(&format!("{FINDINGS}/triage"), &body);
+    let id = ids(&get(client, "?rule=needle&path=one")).remove(0);
+    triage(json!({"ids": [id, "0".repeat(32)], "state": "resolved"})).error(404);
+    triage(json!({"filter": {"rule": ["hay"]}, "expected": 2, "state": "resolved"})).error(409);
+    triage(json!({"filter": {"rules": ["hay"]}, "state": "resolved"})).error(400);
+    triage(json!({"state": "resolved"})).error(400);
+    assert_eq!(get(client, "?state=new")["total"], 5);
+
+    let by_filter = json!({"filter": {"rule": ["hay"]}, "expected": 3, "state": "false_positive"});
+    assert_eq!(triage(by_filter).ok()["updated"], 3);
+    triage(json!({"ids": [id], "state": "resolved", "note": "=1+1 \"asked\""})).ok();
+    triage(json!({"ids": [id], "state": "in_progress"})).ok();
+    assert_eq!(get(client, "?state=new")["total"], 1);
+
+    let finding = get(client, &format!("/{id}"));
+    assert_eq!(finding["triage"]["note"], "=1+1 \"asked\"");
+    assert_eq!(finding["triage"]["user"], "analyst");
+    assert_eq!((&finding["matches"][0]["offset"], &finding["matches"][0]["text"]), (&json!(2), &json!("needle")));
+    assert_eq!(finding["metadata"][1], json!({"name": "author", "value": "tests"}));
+    id
+}
+
+fn check_exports(client: &Client) {
+    for query in ["", "rule=nothing"] {
+        assert_eq!(get(client, &format!("/export?format=json&{query}")), get(client, &format!("?{query}")));
+    }
+    let reply = client.get(&format!("{FINDINGS}/export?format=csv&state=in_progress"));
+    let csv = reply.text();
+    assert_eq!(csv.lines().count(), 2, "{csv}");
+    assert!(csv.contains(r#""in_progress","'=1+1 ""asked""","analyst""#), "{csv}");
+}
+
+fn check_access(web: &Web, id: &str) {
+    let (viewer, outsider) = (web.login("viewer", Some("red")), web.login("analyst", Some("blue")));
+    for client in [&viewer, &outsider] {
+        for suffix in ["", "/facets", "/groups?by=file", "/export?format=csv", &format!("/{id}")] {
+            client.get(&format!("{FINDINGS}{suffix}")).error(403);
+        }
+        client.post(&format!("{FINDINGS}/triage"), &json!({"ids": [id], "state": "new"})).error(403);
+    }
+    assert_eq!(outsider.get("/tenants/blue/findings").ok()["total"], 0);
+    outsider.get(&format!("/tenants/blue/findings/{id}")).error(404);
+
+    // The answer comes from the index that the analyst filled, and is audited all the same.
+    get(&web.login("curator", Some("red")), "");
+    let records = web.cluster.objects(&["audit"]);
+    let mut reads = records.iter().map(Value::to_string).filter(|record| record.contains("ListFindings"));
+    assert!(reads.any(|record| record.contains("curator")), "{records:?}");
+}
+
+#[test]
+fn unreadable_objects_are_reported_and_a_damaged_index_is_rebuilt() {
+    let (web, _) = start();
+    // A paused hunt repairs nothing, so the damage remains while the test inspects it.
+    run(&web, &["rules", "pause", "words"]);
+    for object in files_with_extension(&web.cluster.data(), "parquet") {
+        fs::write(object, "corrupt").unwrap();
+    }
+    let analyst = web.login("analyst", Some("red"));
+    wait_for("the object is reported", || get(&analyst, "")["coverage"]["unreadable"] == 5);
+    let coverage = &get(&analyst, "/facets")["coverage"];
+    assert_eq!(coverage["complete"], false);
+    assert_eq!(coverage["warnings"][0], "5 findings could not be read from object storage");
+    let export = analyst.get(&format!("{FINDINGS}/export?format=csv"));
+    assert!(format!("{:?}", export.header("content-disposition")).contains("findings-incomplete.csv"));
+
+    run(&web, &["rules", "resume", "words"]);
+    wait_for_total(&analyst, "", 5);
+    let before = get(&analyst, "");
+    let runs = files_with_extension(&web.cluster.data(), "run");
+    assert!(!runs.is_empty());
+    for file in runs {
+        fs::write(file, "corrupt").unwrap();
+    }
+    assert_eq!(get(&analyst, "/export?format=json")["items"], before["items"]);
+}

@@ -1,0 +1,191 @@
+//! Keeps each tenant's index and triage decisions in step with the cluster.
+
+use std::{
+    collections::HashMap,
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use client::{Cluster, findings::incomplete, next_message};
+use findings_index::{Directory, Index, Triage};
+use protocol::v1;
+use tokio::{
+    sync::{Mutex as AsyncMutex, Semaphore},
+    task::{JoinSet, spawn_blocking},
+    time::Instant,
+};
+use types::Tenant;
+
+use super::indexer::Indexer;
+use crate::{ApiError, Scope};
+
+/// Maximum time for which hunts are assumed to be unchanged.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Interval at which objects are listed although no hunt has changed, unreadable ones are retried, and each reader is
+/// reported to the audit log.
+const SLOW_INTERVAL: Duration = Duration::from_secs(60);
+/// Number of open tenants from which the least recently used one is closed. Its files remain.
+const MAX_OPEN_TENANTS: usize = 32;
+/// Maximum number of queries that run at once, which bounds their threads and memory.
+const MAX_QUERIES: usize = 8;
+/// Maximum number of exports that run at once in a tenant.
+pub(super) const MAX_EXPORTS: usize = 8;
+
+/// The indexes of all tenants.
+pub(crate) struct Indexes {
+    directory: Arc<Directory>,
+    /// Each tenant's cache, with the time of its last use.
+    tenants: Mutex<HashMap<Tenant, (Instant, Arc<TenantCache>)>>,
+    pub(super) queries: Arc<Semaphore>,
+}
+
+impl Indexes {
+    pub(crate) fn new(dir: &Path) -> findings_index::Result<Self> {
+        let directory = Arc::new(Directory::lock(dir)?);
+        Ok(Self { directory, tenants: Mutex::default(), queries: Arc::new(Semaphore::new(MAX_QUERIES)) })
+    }
+
+    pub(super) fn tenant(&self, tenant: &Tenant) -> Arc<TenantCache> {
+        let mut tenants = self.tenants.lock().unwrap_or_else(PoisonError::into_inner);
+        if tenants.len() >= MAX_OPEN_TENANTS && !tenants.contains_key(tenant) {
+            let unused = tenants.iter().filter(|(_, (_, cache))| Arc::strong_count(cache) == 1);
+            if let Some(oldest) = unused.min_by_key(|(_, (used, _))| *used).map(|(tenant, _)| tenant.clone()) {
+                tenants.remove(&oldest);
+            }
+        }
+        let new = || (Instant::now(), Arc::new(TenantCache::new(self.directory.clone())));
+        let (used, cache) = tenants.entry(tenant.clone()).or_insert_with(new);
+        *used = Instant::now();
+        cache.clone()
+    }
+}
+
+/// The findings and triage decisions of one tenant.
+pub(super) struct TenantCache {
+    directory: Arc<Directory>,
+    /// The decisions, with the cursor from which to read further changes.
+    triage: AsyncMutex<(Arc<Triage>, String)>,
+    listing: AsyncMutex<Listing>,
+    pub(super) exports: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct Listing {
+    indexer: Option<Arc<Indexer>>,
+    /// The indexer's task, if it has been started and not yet joined.
+    task: JoinSet<()>,
+    /// The cluster's state just before the latest listing.
+    progress: Progress,
+    check: Timer,
+    relist: Timer,
+    retry: Timer,
+    /// The users who were recently named in the audit log.
+    readers: HashMap<String, Timer>,
+}
+
+/// The parts of the cluster's state that change whenever its list of findings objects does.
+#[derive(Default, PartialEq)]
+struct Progress {
+    hunts: Arc<[v1::Hunt]>,
+    gone_files: Vec<u64>,
+}
+
+/// A deadline that is initially due.
+#[derive(Default)]
+struct Timer(Option<Instant>);
+
+impl Timer {
+    fn after(duration: Duration) -> Self {
+        Self(Some(Instant::now() + duration))
+    }
+
+    fn is_due(&self) -> bool {
+        self.0.is_none_or(|deadline| Instant::now() >= deadline)
+    }
+}
+
+impl TenantCache {
+    fn new(directory: Arc<Directory>) -> Self {
+        let exports = Arc::new(Semaphore::new(MAX_EXPORTS));
+        Self { directory, triage: AsyncMutex::default(), listing: AsyncMutex::default(), exports }
+    }
+
+    /// Returns all decisions that were committed before this call.
+    pub(super) async fn triage(&self, cluster: &Cluster) -> Result<Arc<Triage>, ApiError> {
+        let (triage, cursor) = &mut *self.triage.lock().await;
+        let mut changes = cluster.triage_changes(cursor).await?;
+        *cursor = std::mem::take(&mut changes.cursor);
+        if changes.is_full {
+            *triage = Arc::default();
+        }
+        if !changes.decisions.is_empty() {
+            Arc::make_mut(triage).apply(changes);
+        }
+        Ok(triage.clone())
+    }
+
+    /// Updates the listing if it is due, and starts to index new objects. Returns the indexer and the active hunts.
+    pub(super) async fn refresh(&self, scope: &Scope) -> Result<(Arc<Indexer>, Arc<[v1::Hunt]>), ApiError> {
+        let listing = &mut *self.listing.lock().await;
+        let reader = format!("{:?}", scope.identity());
+        let has_listed = listing.check.is_due() && self.check(scope, listing).await?;
+        if listing.readers.get(&reader).is_none_or(Timer::is_due) {
+            // The leader writes the audit record before it responds, so the stream itself is not needed.
+            if !has_listed {
+                scope.cluster().findings(String::new(), String::new()).await?;
+            }
+            listing.readers.retain(|_, timer| !timer.is_due());
+            listing.readers.insert(reader, Timer::after(SLOW_INTERVAL));
+        }
+
+        let indexer = listing.indexer.clone().expect("the first check opens the index");
+        listing.task.try_join_next().transpose()?;
+        if listing.task.is_empty() && (has_listed || !indexer.index.snapshot().pending().is_empty()) {
+            let retries_unreadable = listing.retry.is_due();
+            if retries_unreadable {
+                listing.retry = Timer::after(SLOW_INTERVAL);
+            }
+            listing.task.spawn(indexer.clone().start(scope.clone(), retries_unreadable));
+        }
+        Ok((indexer, listing.progress.hunts.clone()))
+    }
+
+    /// Makes the next request list the objects again.
+    pub(super) async fn invalidate(&self) {
+        let listing = &mut *self.listing.lock().await;
+        (listing.check, listing.relist) = Default::default();
+    }
+
+    /// Lists the objects if they may have changed, and returns whether it did.
+    async fn check(&self, scope: &Scope, listing: &mut Listing) -> Result<bool, ApiError> {
+        let (cluster, started) = (scope.cluster(), Instant::now());
+        let (hunts, corpora) = tokio::try_join!(cluster.hunts(false), cluster.corpora())?;
+        let hunts = incomplete::relevant_hunts(hunts, None, None).into();
+        let progress = Progress { hunts, gone_files: corpora.iter().map(|corpus| corpus.gone_files).collect() };
+        let must_list = listing.relist.is_due() || progress != listing.progress;
+        if must_list {
+            let objects = list_objects(cluster).await?;
+            if let Some(indexer) = listing.indexer.clone() {
+                spawn_blocking(move || indexer.index.set_listing(objects)).await?;
+            } else {
+                let (directory, tenant) = (self.directory.clone(), scope.tenant().clone());
+                let index = spawn_blocking(move || Index::open(directory, tenant, objects)).await?;
+                listing.indexer = Some(Arc::new(Indexer::new(index.map_err(|error| ApiError::internal(&error))?)));
+            }
+            (listing.progress, listing.relist) = (progress, Timer::after(SLOW_INTERVAL));
+        }
+        // Checks take at most about 10% of the time, so nearly every request of a small tenant sees the latest results.
+        listing.check = Timer::after((started.elapsed() * 10).min(MAX_CHECK_INTERVAL));
+        Ok(must_list)
+    }
+}
+
+async fn list_objects(cluster: &Cluster) -> client::Result<Vec<v1::FindingsObject>> {
+    let mut stream = cluster.findings(String::new(), String::new()).await?;
+    let mut objects = Vec::new();
+    while let Some(object) = next_message(&mut stream).await? {
+        objects.push(object);
+    }
+    Ok(objects)
+}

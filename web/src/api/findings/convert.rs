@@ -1,0 +1,134 @@
+//! Converts findings and triage decisions to the API's types.
+
+use client::{text::escape_bytes, triage};
+use corpus::display_key;
+use findings::{Enrichment, Finding, LookupResult, Match};
+use findings_index::{Entry, Hit, StateCounts};
+use serde_json::Value;
+
+use super::{
+    types::{
+        FindingDatasetValue, FindingDetail, FindingMatch, FindingMember, FindingMetadata, FindingSummary,
+        FindingTriage, TriageCounts, TriageState,
+    },
+    view::View,
+};
+use crate::Time;
+
+impl View {
+    pub(super) fn summarize_hit(&self, hit: &Hit) -> findings_index::Result<FindingSummary> {
+        Ok(self.summarize(&self.snapshot.entry(hit)?))
+    }
+
+    pub(super) fn summarize(&self, entry: &Entry) -> FindingSummary {
+        FindingSummary {
+            id: entry.id.to_string(),
+            ruleset: entry.rule.ruleset.clone(),
+            namespace: entry.rule.namespace.clone(),
+            rule: entry.rule.name.clone(),
+            severity: entry.rule.severity.clone(),
+            tags: entry.rule.tags.clone(),
+            corpus: entry.corpus().to_owned(),
+            path: display_key(&entry.path),
+            sha256: entry.sha256.to_string(),
+            size: entry.size,
+            member: entry.member.as_ref().map(|member| FindingMember {
+                path: member.path.iter().map(|name| display_key(name.as_bytes())).collect(),
+                sha256: member.sha256.to_string(),
+                size: member.size,
+            }),
+            first_found: entry.first_found.map(|time| Time::from_ms(time.0)),
+            gone: entry.gone,
+            triage: self.triage.decision(&entry.id).map(Into::into).unwrap_or_default(),
+        }
+    }
+}
+
+impl FindingDetail {
+    pub(super) fn new(summary: FindingSummary, finding: &Finding) -> Self {
+        let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).unwrap_or_default();
+        let metadata = metadata.into_iter().map(|(name, value)| match value {
+            Value::String(value) => FindingMetadata { name, value },
+            other => FindingMetadata { name, value: other.to_string() },
+        });
+        Self {
+            summary,
+            version: finding.version,
+            found_in: finding.found_in,
+            engine: finding.engine.clone(),
+            engine_version: finding.engine_version.clone(),
+            metadata: metadata.collect(),
+            matches: finding.matches.iter().map(Into::into).collect(),
+            matches_truncated: finding.matches_truncated,
+            datasets: dataset_values(finding),
+        }
+    }
+}
+
+pub(crate) fn dataset_values(finding: &Finding) -> Vec<FindingDatasetValue> {
+    finding.enrichment.iter().map(Into::into).collect()
+}
+
+impl From<&Match> for FindingMatch {
+    fn from(Match { pattern, offset, length, data, xor_key }: &Match) -> Self {
+        let (hex, text) = (hex::encode(data), escape_bytes(data, data.len()));
+        Self { pattern: pattern.clone(), offset: *offset, length: *length, hex, text, xor_key: *xor_key }
+    }
+}
+
+impl From<&Enrichment> for FindingDatasetValue {
+    fn from(enrichment: &Enrichment) -> Self {
+        let (value, reason) = match &enrichment.result {
+            LookupResult::Found(value) => (Some(String::from_utf8_lossy(value).into_owned()), None),
+            LookupResult::Missing => (None, None),
+            LookupResult::Unavailable(reason) => (None, Some(reason.clone())),
+        };
+        Self {
+            dataset: enrichment.dataset.clone(),
+            version: enrichment.version.clone(),
+            state: enrichment.result.state().to_owned(),
+            summary: enrichment.summary(),
+            value,
+            reason,
+        }
+    }
+}
+
+impl From<&triage::Decision> for FindingTriage {
+    fn from(triage::Decision { state, note, user, at }: &triage::Decision) -> Self {
+        Self { state: (*state).into(), note: note.clone(), user: Some(user.clone()), time: Some(Time::from_ms(at.0)) }
+    }
+}
+
+impl From<StateCounts> for TriageCounts {
+    fn from(counts: StateCounts) -> Self {
+        Self {
+            new: counts.get(triage::TriageState::New),
+            in_progress: counts.get(triage::TriageState::InProgress),
+            resolved: counts.get(triage::TriageState::Resolved),
+            false_positive: counts.get(triage::TriageState::FalsePositive),
+        }
+    }
+}
+
+impl From<triage::TriageState> for TriageState {
+    fn from(state: triage::TriageState) -> Self {
+        match state {
+            triage::TriageState::New => Self::New,
+            triage::TriageState::InProgress => Self::InProgress,
+            triage::TriageState::Resolved => Self::Resolved,
+            triage::TriageState::FalsePositive => Self::FalsePositive,
+        }
+    }
+}
+
+impl From<TriageState> for triage::TriageState {
+    fn from(state: TriageState) -> Self {
+        match state {
+            TriageState::New => Self::New,
+            TriageState::InProgress => Self::InProgress,
+            TriageState::Resolved => Self::Resolved,
+            TriageState::FalsePositive => Self::FalsePositive,
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Reads findings objects through the leader and adds them to a tenant's index.
+
+use std::{cmp::Reverse, sync::Arc, time::Duration};
+
+use client::findings::{Download, ObjectReader, is_lost_object, report_lost_object};
+use findings_index::{Batch, Index};
+use futures::{StreamExt as _, stream};
+use protocol::v1;
+use tokio::{
+    sync::watch,
+    task::{JoinError, spawn_blocking},
+    time::Instant,
+};
+use tracing::warn;
+
+use crate::Scope;
+
+/// Number of objects that are fetched at once.
+const CONCURRENT_READS: usize = 4;
+/// Maximum time for which findings wait in a batch while more objects are read.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of unreadable objects to report in one pass. The leader finds any others itself.
+const MAX_REPORTED: usize = 10;
+
+/// A tenant's index, and the status of the task that fills it.
+pub(super) struct Indexer {
+    pub(super) index: Index,
+    status: watch::Sender<Status>,
+}
+
+#[derive(Default)]
+struct Status {
+    is_running: bool,
+    /// The reason why the latest pass failed.
+    failure: Option<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Cluster(#[from] client::Error),
+    #[error("the web server cannot write its index; its log has the details")]
+    Index(#[from] findings_index::Error),
+    #[error("internal error; the web server's log has the details")]
+    Panic(#[from] JoinError),
+}
+
+impl Indexer {
+    pub(super) fn new(index: Index) -> Self {
+        Self { index, status: watch::Sender::default() }
+    }
+
+    /// Returns the reason why the latest pass failed, in a form that users may see.
+    pub(super) fn failure(&self) -> Option<String> {
+        self.status.borrow().failure.clone()
+    }
+
+    /// Waits until no pass is running.
+    pub(super) async fn idle(&self) {
+        _ = self.status.subscribe().wait_for(|status| !status.is_running).await;
+    }
+
+    /// Returns a task that indexes all pending objects as the user of `scope`.
+    pub(super) fn start(self: Arc<Self>, scope: Scope, retries_unreadable: bool) -> impl Future<Output = ()> {
+        self.status.send_modify(|status| status.is_running = true);
+        async move {
+            let result = scope.state().stop.run_until_cancelled(self.catch_up(&scope, retries_unreadable)).await;
+            let failure = result.and_then(Result::err).map(|error| {
+                warn!(tenant = %scope.tenant(), error = telemetry::chain(&error), "indexing findings failed");
+                match error {
+                    Error::Cluster(error) => telemetry::chain(&error),
+                    Error::Index(_) | Error::Panic(_) => error.to_string(),
+                }
+            });
+            self.status.send_replace(Status { is_running: false, failure });
+        }
+    }
+
+    async fn catch_up(self: &Arc<Self>, scope: &Scope, retries_unreadable: bool) -> Result<(), Error> {
+        let mut objects = if retries_unreadable { self.index.snapshot().unreadable().to_vec() } else { Vec::new() };
+        objects.extend_from_slice(self.index.snapshot().pending());
+        loop {
+            // Recent objects are the most likely to be on the first page.
+            objects.sort_by_key(|object| Reverse(object.lease.map(|lease| lease.index)));
+            self.add_objects(scope, objects).await?;
+            objects = self.index.snapshot().pending().to_vec();
+            if objects.is_empty() {
+                return Ok(());
+            }
+        }
+    }
+
+    async fn add_objects(self: &Arc<Self>, scope: &Scope, objects: Vec<Arc<v1::FindingsObject>>) -> Result<(), Error> {
+        let owned_scope = scope.clone();
+        let downloads = stream::iter(objects).map(move |object| download(owned_scope.clone(), object));
+        let mut downloads = downloads.buffered(CONCURRENT_READS).boxed();
+        let (mut batch, mut flushed_at, mut unreadable) = (Batch::default(), Instant::now(), 0);
+        while let Some((object, download)) = downloads.next().await {
+            let result;
+            (batch, result) = push(batch, object.clone(), download).await?;
+            match result {
+                Ok(()) => {}
+                // An object of a newer format must not keep the others from being indexed either.
+                Err(error) if is_lost_object(&error) || matches!(error, client::Error::DecodeFindings { .. }) => {
+                    self.index.mark_unreadable(&object);
+                    unreadable += 1;
+                    if unreadable <= MAX_REPORTED {
+                        warn!(tenant = %scope.tenant(), error = telemetry::chain(&error), "findings object skipped");
+                        report_lost_object(scope.cluster(), &object, error).await;
+                    }
+                }
+                Err(error) => return self.flush(batch).await.and(Err(error.into())),
+            }
+            if batch.is_full() || flushed_at.elapsed() >= FLUSH_INTERVAL {
+                self.flush(std::mem::take(&mut batch)).await?;
+                flushed_at = Instant::now();
+            }
+        }
+        self.flush(batch).await
+    }
+
+    async fn flush(self: &Arc<Self>, batch: Batch) -> Result<(), Error> {
+        let this = self.clone();
+        Ok(spawn_blocking(move || this.index.add(batch).and_then(|()| this.index.compact())).await??)
+    }
+}
+
+async fn download(
+    scope: Scope,
+    object: Arc<v1::FindingsObject>,
+) -> (Arc<v1::FindingsObject>, client::Result<Download>) {
+    let download = Download::fetch(&object, &mut ObjectReader::through_leader(scope.cluster())).await;
+    (object, download)
+}
+
+/// Decodes an object into `batch` on a blocking thread.
+async fn push(
+    mut batch: Batch,
+    object: Arc<v1::FindingsObject>,
+    download: client::Result<Download>,
+) -> Result<(Batch, client::Result<()>), JoinError> {
+    spawn_blocking(move || {
+        let result = download.and_then(Download::decode).map(|findings| batch.push(&object, &findings));
+        (batch, result)
+    })
+    .await
+}

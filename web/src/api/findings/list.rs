@@ -1,0 +1,128 @@
+//! Lists, counts and groups findings.
+
+use client::triage::TriageState;
+use findings_index::{Counts, Cursor, Filter};
+use types::Digest;
+
+use super::{
+    params::Params,
+    types::{
+        Facet, FacetValue, FindingFacets, FindingFilter, FindingGroup, FindingGroupPage, FindingPage, GroupBy,
+        PageParams, TimeBucket, TimeHistogram,
+    },
+    view::query,
+};
+use crate::{ApiError, Json, Scope, Time};
+
+const MAX_FACET_VALUES: usize = 100;
+
+/// List findings
+///
+/// Returns the findings that match a filter, newest first. A cursor remains valid while new findings arrive.
+#[utoipa::path(
+    get,
+    path = "/tenants/{tenant}/findings",
+    operation_id = "list_findings",
+    tag = "findings",
+    params(FindingFilter, PageParams),
+    responses((status = 200, description = "One page of findings.", body = FindingPage)),
+)]
+pub(super) async fn list_findings(scope: Scope, mut params: Params) -> Result<Json<FindingPage>, ApiError> {
+    let (cursor, limit) = params.take_page()?;
+    page(&scope, params.into_filter()?, cursor, limit).await.map(Json)
+}
+
+/// Returns the newest findings whose stored file or archive member has a hash, including those in deleted files.
+pub(crate) async fn by_sha256(scope: &Scope, sha256: &Digest, limit: usize) -> Result<FindingPage, ApiError> {
+    page(scope, Filter { sha256: Some((*sha256).into()), gone: true, ..Filter::default() }, None, limit).await
+}
+
+async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usize) -> Result<FindingPage, ApiError> {
+    query(scope, move |view| {
+        let page = view.snapshot.page(&filter, &view.triage, cursor, limit)?;
+        Ok(FindingPage {
+            items: page.items.iter().map(|hit| view.summarize_hit(hit)).collect::<Result<_, _>>()?,
+            next_cursor: page.next.map(|cursor| cursor.to_string()),
+            total: page.total,
+            coverage: view.coverage(&filter),
+        })
+    })
+    .await
+}
+
+/// Count findings
+///
+/// Counts the findings that match a filter by rule, severity, tag, corpus, ruleset, triage state and time.
+#[utoipa::path(
+    get,
+    path = "/tenants/{tenant}/findings/facets",
+    operation_id = "get_finding_facets",
+    tag = "findings",
+    params(FindingFilter),
+    responses((status = 200, description = "The counts.", body = FindingFacets)),
+)]
+pub(super) async fn get_finding_facets(scope: Scope, params: Params) -> Result<Json<FindingFacets>, ApiError> {
+    let filter = params.into_filter()?;
+    let facets = query(&scope, move |view| {
+        let facets = view.snapshot.facets(&filter, &view.triage)?;
+        let states = TriageState::ALL.map(|state| (state.as_str().to_owned(), facets.states.get(state)));
+        let buckets = facets.times.buckets().map(|(start, count)| TimeBucket { start: Time::from_ms(start.0), count });
+        let time = TimeHistogram {
+            bucket_seconds: facets.times.width().as_secs(),
+            buckets: buckets.collect(),
+            undated: facets.times.undated(),
+        };
+        Ok(FindingFacets {
+            total: facets.total,
+            rule: facet(facets.rules),
+            severity: facet(facets.severities),
+            tag: facet(facets.tags),
+            corpus: facet(facets.corpora),
+            ruleset: facet(facets.rulesets),
+            state: facet(states.into()),
+            time,
+            coverage: view.coverage(&filter),
+        })
+    });
+    facets.await.map(Json)
+}
+
+fn facet(counts: Counts) -> Facet {
+    let distinct = counts.len() as u64;
+    let values = counts.into_iter().take(MAX_FACET_VALUES).map(|(value, count)| FacetValue { value, count });
+    Facet { values: values.collect(), distinct }
+}
+
+/// Group findings
+///
+/// Groups the findings that match a filter by rule or by file. Groups are ordered by their newest finding.
+#[utoipa::path(
+    get,
+    path = "/tenants/{tenant}/findings/groups",
+    operation_id = "list_finding_groups",
+    tag = "findings",
+    params(("by" = inline(GroupBy), Query, description = "The field to group by."), FindingFilter, PageParams),
+    responses((status = 200, description = "One page of groups.", body = FindingGroupPage)),
+)]
+pub(super) async fn list_finding_groups(scope: Scope, mut params: Params) -> Result<Json<FindingGroupPage>, ApiError> {
+    let by = match params.take_required("by")? {
+        GroupBy::Rule => findings_index::GroupBy::Rule,
+        GroupBy::File => findings_index::GroupBy::File,
+    };
+    let (cursor, limit) = params.take_page()?;
+    let filter = params.into_filter()?;
+    let groups = query(&scope, move |view| {
+        let page = view.snapshot.groups(by, &filter, &view.triage, cursor, limit)?;
+        let groups = page.items.iter().map(|group| {
+            let latest = view.summarize_hit(&group.latest)?;
+            Ok(FindingGroup { latest, count: group.states.total(), states: group.states.into() })
+        });
+        Ok(FindingGroupPage {
+            items: groups.collect::<findings_index::Result<_>>()?,
+            next_cursor: page.next.map(|cursor| cursor.to_string()),
+            total: page.total,
+            coverage: view.coverage(&filter),
+        })
+    });
+    groups.await.map(Json)
+}

@@ -1,0 +1,30 @@
+//! Findings: lists, counts, groups, details, triage and export.
+//!
+//! Answers come from an index of each tenant's findings in the state directory. Requests keep it up to date, so the
+//! server reads from the cluster only on behalf of a user.
+
+mod cache;
+mod convert;
+mod detail;
+mod export;
+mod indexer;
+mod list;
+mod params;
+mod triage;
+pub(crate) mod types;
+mod view;
+
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+pub(crate) use self::{cache::Indexes, convert::dataset_values, detail::load, list::by_sha256};
+use crate::AppState;
+
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new()
+        .routes(routes!(list::list_findings))
+        .routes(routes!(list::get_finding_facets))
+        .routes(routes!(list::list_finding_groups))
+        .routes(routes!(export::export_findings))
+        .routes(routes!(triage::triage_findings))
+        .routes(routes!(detail::get_finding))
+}

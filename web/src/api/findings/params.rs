@@ -1,0 +1,101 @@
+//! Parses and validates filters and pages.
+//!
+//! A misspelled filter would select more findings than intended, so unknown parameters are rejected.
+
+use axum::{extract::FromRequestParts, http::request::Parts};
+use findings_index::{Cursor, Filter};
+use serde::de::DeserializeOwned;
+use serde_json::{Map, Value};
+use types::Timestamp;
+
+use super::types::{FindingFilter, PageParams};
+use crate::ApiError;
+
+/// The parameters that may be repeated.
+const LISTS: [&str; 6] = ["rule", "severity", "tag", "corpus", "ruleset", "state"];
+const MAX_LIST_VALUES: usize = 100;
+const MAX_VALUE_BYTES: usize = 4096;
+const DEFAULT_LIMIT: u32 = 50;
+const MAX_LIMIT: u32 = 1000;
+
+/// The parameters in a query string, from which a handler takes its own before it parses the rest as a filter.
+pub(super) struct Params(Map<String, Value>);
+
+impl<S: Send + Sync> FromRequestParts<S> for Params {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
+        let mut params = Map::new();
+        for (name, text) in url::form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes()) {
+            let value = match (&*name, text.parse()) {
+                ("gone", Ok(flag)) => Value::Bool(flag),
+                _ => text.into(),
+            };
+            match params.get_mut(&*name) {
+                Some(Value::Array(values)) => values.push(value),
+                Some(_) => return Err(invalid(format!("{name} must not be repeated"))),
+                None if LISTS.contains(&&*name) => _ = params.insert(name.into(), vec![value].into()),
+                None => _ = params.insert(name.into(), value),
+            }
+        }
+        Ok(Self(params))
+    }
+}
+
+impl Params {
+    pub(super) fn take<T: DeserializeOwned>(&mut self, name: &str) -> Result<Option<T>, ApiError> {
+        let value = self.0.remove(name).map(serde_json::from_value).transpose();
+        value.map_err(|error| invalid(format!("{name}: {error}")))
+    }
+
+    pub(super) fn take_required<T: DeserializeOwned>(&mut self, name: &str) -> Result<T, ApiError> {
+        self.take(name)?.ok_or_else(|| invalid(format!("{name} is required")))
+    }
+
+    /// Takes the cursor and the limit.
+    pub(super) fn take_page(&mut self) -> Result<(Option<Cursor>, usize), ApiError> {
+        let limit = self.take::<String>("limit")?.map(|text| text.parse().unwrap_or(0));
+        let PageParams { cursor, limit } = PageParams { cursor: self.take("cursor")?, limit };
+        let limit = limit.unwrap_or(DEFAULT_LIMIT);
+        if !(1..=MAX_LIMIT).contains(&limit) {
+            return Err(invalid(format!("limit must be a number from 1 to {MAX_LIMIT}")));
+        }
+        Ok((cursor.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?, limit as usize))
+    }
+
+    pub(super) fn into_filter(self) -> Result<Filter, ApiError> {
+        serde_path_to_error::deserialize::<_, FindingFilter>(Value::Object(self.0)).map_err(invalid)?.validate()
+    }
+}
+
+impl FindingFilter {
+    pub(super) fn validate(self) -> Result<Filter, ApiError> {
+        let Self { rule, severity, tag, corpus, ruleset, state, since, until, sha256, path, gone } = self;
+        let lists = [&rule, &severity, &tag, &corpus, &ruleset];
+        if lists.iter().any(|list| list.len() > MAX_LIST_VALUES) || state.len() > MAX_LIST_VALUES {
+            return Err(ApiError::invalid(format!("a filter may have at most {MAX_LIST_VALUES} values per field")));
+        }
+        if lists.into_iter().flatten().chain(&path).any(|value| value.len() > MAX_VALUE_BYTES) {
+            return Err(ApiError::invalid(format!("a filter's values may have at most {MAX_VALUE_BYTES} bytes")));
+        }
+        Ok(Filter {
+            rules: rule.iter().flat_map(|rule| rule.parse()).collect(),
+            severities: severity.iter().map(|severity| severity.to_lowercase()).collect(),
+            tags: tag,
+            rulesets: ruleset,
+            corpora: corpus,
+            states: state.into_iter().map(Into::into).collect(),
+            since: since.map(|time| Timestamp(time.as_ms())),
+            until: until.map(|time| Timestamp(time.as_ms())),
+            sha256: sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
+            // Users paste paths as the API shows them.
+            path: path.map(|path| corpus::parse_key(&path)),
+            id: None,
+            gone,
+        })
+    }
+}
+
+fn invalid(reason: impl ToString) -> ApiError {
+    ApiError::invalid(format!("invalid query: {}", reason.to_string().chars().take(500).collect::<String>()))
+}

@@ -1,0 +1,97 @@
+//! Sets the triage state of findings, by ID or by filter.
+
+use std::collections::HashSet;
+
+use client::{
+    text::{count, plural},
+    triage::{MAX_FINDINGS_PER_CALL, MAX_NOTE_CHARS, MAX_TRIAGED_FINDINGS},
+};
+use findings::FindingId;
+use findings_index::Filter;
+
+use super::{
+    detail::not_found,
+    types::{TriageRequest, TriageResponse},
+    view::{View, query, query_complete},
+};
+use crate::{ApiError, Json, Scope};
+
+/// Triage findings
+///
+/// Sets the state and note of the findings with the given IDs, or of all findings that match a filter. Each 10,000
+/// findings are changed atomically, and a request that fails can be repeated.
+#[utoipa::path(
+    post,
+    path = "/tenants/{tenant}/findings/triage",
+    operation_id = "triage_findings",
+    tag = "findings",
+    request_body = TriageRequest,
+    responses(
+        (status = 200, description = "The findings have the state.", body = TriageResponse),
+        (status = 404, description = "An ID is not that of a current finding. Nothing was changed."),
+        (status = 409, description = "The number of findings is not `expected`, or some are still being indexed."),
+    ),
+)]
+pub(super) async fn triage_findings(
+    scope: Scope,
+    Json(request): Json<TriageRequest>,
+) -> Result<Json<TriageResponse>, ApiError> {
+    scope.require("Triage/SetTriage")?;
+    let TriageRequest { ids, filter, expected, state, note } = request;
+    if note.as_ref().is_some_and(|note| note.chars().count() > MAX_NOTE_CHARS) {
+        return Err(ApiError::invalid(format!("a note may have at most {MAX_NOTE_CHARS} characters")));
+    }
+    let mut ids = match (ids, filter) {
+        (Some(ids), None) => existing(&scope, &ids).await?,
+        (None, Some(filter)) => matching(&scope, filter.validate()?).await?,
+        _ => return Err(ApiError::invalid("pass either ids or filter")),
+    };
+    let updated = ids.len() as u64;
+    if let Some(expected) = expected.filter(|expected| *expected != updated) {
+        let (selected, expected) = (plural(updated, "finding"), count(expected));
+        return Err(ApiError::conflict(format!("the request selects {selected}, not {expected}; nothing was changed")));
+    }
+    ids.sort_unstable();
+    ids.dedup();
+    if !ids.is_empty() {
+        scope.cluster().set_triage(&ids, state.into(), note.as_deref()).await?;
+    }
+    Ok(Json(TriageResponse { updated }))
+}
+
+/// Parses IDs, and checks that each belongs to a finding, so that a typo does not look like a success.
+async fn existing(scope: &Scope, ids: &[String]) -> Result<Vec<FindingId>, ApiError> {
+    if !(1..=MAX_FINDINGS_PER_CALL).contains(&ids.len()) {
+        return Err(ApiError::invalid(format!("pass 1 to {MAX_FINDINGS_PER_CALL} IDs, or a filter")));
+    }
+    let ids: Vec<FindingId> = ids.iter().map(|id| id.parse()).collect::<Result<_, _>>().map_err(ApiError::invalid)?;
+    let mut unknown: HashSet<_> = ids.iter().copied().collect();
+    let find_unknown = move |view: &View| {
+        let filter = Filter { gone: true, ..Filter::default() };
+        view.snapshot.for_each_id(&filter, &view.triage, |id| _ = unknown.remove(&id))?;
+        Ok((unknown.into_iter().min(), view.snapshot.coverage()))
+    };
+    let (unknown, coverage) = match query(scope, find_unknown.clone()).await? {
+        (Some(_), coverage) if coverage.pending > 0 => query_complete(scope, find_unknown).await?,
+        answer => answer,
+    };
+    unknown.map_or(Ok(ids), |id| Err(not_found(id, coverage.unreadable)))
+}
+
+async fn matching(scope: &Scope, filter: Filter) -> Result<Vec<FindingId>, ApiError> {
+    let ids = query_complete(scope, move |view| {
+        let mut ids = Vec::new();
+        view.snapshot.for_each_id(&filter, &view.triage, |id| {
+            if ids.len() <= MAX_TRIAGED_FINDINGS {
+                ids.push(id);
+            }
+        })?;
+        Ok(ids)
+    });
+    let ids = ids.await?;
+    if ids.len() > MAX_TRIAGED_FINDINGS {
+        let limit = count(MAX_TRIAGED_FINDINGS as u64);
+        return Err(ApiError::invalid(format!("the filter selects more than {limit} findings; narrow it")));
+    }
+    Ok(ids)
+}

@@ -1,0 +1,340 @@
+//! Request and response types of the findings API.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::Time;
+
+/// The triage state of a finding. A finding that was never triaged is `new`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TriageState {
+    #[default]
+    New,
+    InProgress,
+    Resolved,
+    FalsePositive,
+}
+
+/// Selects findings. A finding must match every field, and any one value of a list. A list has at most 100
+/// values, and a value at most 4,096 bytes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, ToSchema, IntoParams)]
+#[serde(default, deny_unknown_fields)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct FindingFilter {
+    /// Rule names. `*` matches any characters and `?` matches one.
+    #[param(required = false)]
+    pub(crate) rule: Vec<String>,
+    /// Severities as the rules state them, in any case. `none` also selects rules that state no severity.
+    #[param(required = false)]
+    pub(crate) severity: Vec<String>,
+    /// Rule tags.
+    #[param(required = false)]
+    pub(crate) tag: Vec<String>,
+    /// Corpus names.
+    #[param(required = false)]
+    pub(crate) corpus: Vec<String>,
+    /// Ruleset names.
+    #[param(required = false)]
+    pub(crate) ruleset: Vec<String>,
+    /// Triage states.
+    #[param(required = false)]
+    pub(crate) state: Vec<TriageState>,
+    /// Selects findings first seen at or after this time.
+    pub(crate) since: Option<Time>,
+    /// Selects findings first seen before this time.
+    pub(crate) until: Option<Time>,
+    /// The SHA-256 of the stored file or of the archive member, or at least its first 4 digits.
+    #[param(pattern = "^[0-9a-fA-F]{4,64}$")]
+    #[schema(pattern = "^[0-9a-fA-F]{4,64}$")]
+    pub(crate) sha256: Option<String>,
+    /// Text that the path, including member names, must contain. ASCII case is ignored.
+    pub(crate) path: Option<String>,
+    /// Includes findings in files that have since been deleted or changed.
+    #[param(required = false)]
+    pub(crate) gone: bool,
+}
+
+/// Selects one page of a list.
+#[derive(Debug, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PageParams {
+    /// The `next_cursor` of the previous page.
+    pub(crate) cursor: Option<String>,
+    /// Maximum number of items. Default: 50.
+    #[param(minimum = 1, maximum = 1000)]
+    pub(crate) limit: Option<u32>,
+}
+
+/// Names one finding.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct FindingPath {
+    /// The finding's ID.
+    #[param(pattern = "^[0-9a-fA-F]{32}$")]
+    pub(crate) id: String,
+}
+
+/// A finding, without its matches.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingSummary {
+    /// 32 hex digits. The ID stays the same across ruleset versions and rescans.
+    pub(crate) id: String,
+    pub(crate) ruleset: String,
+    pub(crate) namespace: String,
+    pub(crate) rule: String,
+    /// The severity that the rule states, in lowercase: a word such as `high`, or a score such as `75`.
+    #[schema(required)]
+    pub(crate) severity: Option<String>,
+    pub(crate) tags: Vec<String>,
+    pub(crate) corpus: String,
+    /// The path of the stored file. Backslashes, control characters and invalid UTF-8 are escaped.
+    pub(crate) path: String,
+    /// The SHA-256 of the stored file.
+    pub(crate) sha256: String,
+    /// The size of the stored file in bytes.
+    pub(crate) size: u64,
+    /// The archive member that matched, or null if the stored file itself did.
+    #[schema(required)]
+    pub(crate) member: Option<FindingMember>,
+    /// Null if an early release stored the finding without a time.
+    #[schema(required)]
+    pub(crate) first_found: Option<Time>,
+    /// Whether the file has since been deleted or changed.
+    pub(crate) gone: bool,
+    pub(crate) triage: FindingTriage,
+}
+
+/// An archive member in which a rule matched.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingMember {
+    /// The member's name in each nested archive, outermost first, escaped like a path.
+    pub(crate) path: Vec<String>,
+    pub(crate) sha256: String,
+    /// The unpacked size in bytes.
+    pub(crate) size: u64,
+}
+
+/// The latest triage decision about a finding.
+#[derive(Debug, Default, Serialize, ToSchema)]
+pub(crate) struct FindingTriage {
+    pub(crate) state: TriageState,
+    /// Empty if there is no note.
+    pub(crate) note: String,
+    /// Null if the finding was never triaged.
+    #[schema(required)]
+    pub(crate) user: Option<String>,
+    #[schema(required)]
+    pub(crate) time: Option<Time>,
+}
+
+/// Describes the findings that a response could not consider.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingsCoverage {
+    /// True if the response considers every finding that the cluster has recorded.
+    pub(crate) complete: bool,
+    /// Number of findings in the index.
+    pub(crate) indexed: u64,
+    /// Number of findings that are still being indexed. Repeat the request until this is 0.
+    pub(crate) pending: u64,
+    /// Number of findings in objects that are missing or corrupt.
+    pub(crate) unreadable: u64,
+    /// Reasons why findings may be absent, including files that have not been scanned yet.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// One page of findings, newest first.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingPage {
+    pub(crate) items: Vec<FindingSummary>,
+    /// Null on the last page.
+    #[schema(required)]
+    pub(crate) next_cursor: Option<String>,
+    /// Number of findings that match the filter, on all pages.
+    pub(crate) total: u64,
+    pub(crate) coverage: FindingsCoverage,
+}
+
+/// Counts of findings. Each facet ignores the filter on its own field, so that it also counts the alternatives.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingFacets {
+    /// Number of findings that match the whole filter.
+    pub(crate) total: u64,
+    pub(crate) rule: Facet,
+    pub(crate) severity: Facet,
+    pub(crate) tag: Facet,
+    pub(crate) corpus: Facet,
+    pub(crate) ruleset: Facet,
+    /// All 4 states, in the order of the workflow.
+    pub(crate) state: Facet,
+    pub(crate) time: TimeHistogram,
+    pub(crate) coverage: FindingsCoverage,
+}
+
+/// The 100 most frequent values of one field, most frequent first.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Facet {
+    pub(crate) values: Vec<FacetValue>,
+    /// Number of distinct values, including those that are not listed.
+    pub(crate) distinct: u64,
+}
+
+/// The number of findings with one value.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FacetValue {
+    pub(crate) value: String,
+    pub(crate) count: u64,
+}
+
+/// Counts of the findings that match the whole filter, by the time at which they were first seen.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct TimeHistogram {
+    pub(crate) bucket_seconds: u64,
+    /// At most 60 consecutive buckets, oldest first.
+    pub(crate) buckets: Vec<TimeBucket>,
+    /// Number of findings without a time.
+    pub(crate) undated: u64,
+}
+
+/// One interval of a histogram.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct TimeBucket {
+    pub(crate) start: Time,
+    pub(crate) count: u64,
+}
+
+/// The field by which findings are grouped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum GroupBy {
+    /// One group per ruleset and rule name.
+    Rule,
+    /// One group per SHA-256 of a stored file.
+    File,
+}
+
+/// One page of groups, ordered by their newest finding.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingGroupPage {
+    pub(crate) items: Vec<FindingGroup>,
+    #[schema(required)]
+    pub(crate) next_cursor: Option<String>,
+    /// Number of groups on all pages.
+    pub(crate) total: u64,
+    pub(crate) coverage: FindingsCoverage,
+}
+
+/// The findings of one rule or one file. To list them, filter by the `ruleset` and `rule`, or the `sha256`, of
+/// `latest`.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingGroup {
+    /// The group's newest finding.
+    pub(crate) latest: FindingSummary,
+    /// Number of findings in the group.
+    pub(crate) count: u64,
+    pub(crate) states: TriageCounts,
+}
+
+/// The number of findings in each triage state.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct TriageCounts {
+    pub(crate) new: u64,
+    pub(crate) in_progress: u64,
+    pub(crate) resolved: u64,
+    pub(crate) false_positive: u64,
+}
+
+/// A finding with its matches, its rule's metadata and its dataset values.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingDetail {
+    #[serde(flatten)]
+    pub(crate) summary: FindingSummary,
+    /// The ruleset version for which the finding is valid.
+    pub(crate) version: u32,
+    /// The ruleset version whose scan produced the finding.
+    pub(crate) found_in: u32,
+    pub(crate) engine: String,
+    pub(crate) engine_version: String,
+    /// The rule's metadata in source order. Names may repeat.
+    pub(crate) metadata: Vec<FindingMetadata>,
+    pub(crate) matches: Vec<FindingMatch>,
+    /// Whether more matches were found than stored.
+    pub(crate) matches_truncated: bool,
+    pub(crate) datasets: Vec<FindingDatasetValue>,
+}
+
+/// One entry of a rule's `meta` section.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingMetadata {
+    pub(crate) name: String,
+    /// Numbers and Booleans are converted to text.
+    pub(crate) value: String,
+}
+
+/// One match of one pattern.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingMatch {
+    /// The pattern's identifier, with its `$`.
+    pub(crate) pattern: String,
+    /// The offset in the file or unpacked member.
+    pub(crate) offset: u64,
+    /// The length in bytes, which may exceed that of the stored data.
+    pub(crate) length: u64,
+    /// The stored bytes in hex.
+    pub(crate) hex: String,
+    /// The stored bytes, with all but printable ASCII escaped.
+    pub(crate) text: String,
+    /// The key of a pattern with the `xor` modifier.
+    #[schema(required)]
+    pub(crate) xor_key: Option<u8>,
+}
+
+/// The result of looking up the file in one dataset when the finding was created.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct FindingDatasetValue {
+    pub(crate) dataset: String,
+    /// Empty if unknown.
+    pub(crate) version: String,
+    /// `found`, `missing` or `unavailable`.
+    pub(crate) state: String,
+    /// A short form of the value, such as a package and its version.
+    pub(crate) summary: String,
+    /// The whole value as text, if the state is `found`.
+    #[schema(required)]
+    pub(crate) value: Option<String>,
+    /// The reason why the lookup failed, if the state is `unavailable`.
+    #[schema(required)]
+    pub(crate) reason: Option<String>,
+}
+
+/// Sets the triage state of findings. Pass either `ids` or `filter`.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TriageRequest {
+    #[schema(min_items = 1, max_items = 10000)]
+    pub(crate) ids: Option<Vec<String>>,
+    /// Selects the findings to change.
+    pub(crate) filter: Option<FindingFilter>,
+    /// The number of findings that the caller expects to change. If another number is selected, nothing changes and the
+    /// status is 409.
+    pub(crate) expected: Option<u64>,
+    pub(crate) state: TriageState,
+    /// Replaces the previous note. If it is absent, each finding keeps its note.
+    #[schema(max_length = 2000)]
+    pub(crate) note: Option<String>,
+}
+
+/// The result of a triage request.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct TriageResponse {
+    /// Number of findings that were selected and now have the state.
+    pub(crate) updated: u64,
+}
+
+/// The file format of an export.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ExportFormat {
+    Csv,
+    Json,
+}

@@ -1,0 +1,130 @@
+//! Runs queries on an up-to-date view of a tenant's findings.
+
+use std::{sync::Arc, time::Duration};
+
+use client::{findings::incomplete, names::key_name, text::plural};
+use findings_index::{Coverage, Filter, Snapshot, Triage};
+use protocol::v1;
+use tokio::{
+    sync::Semaphore,
+    task::spawn_blocking,
+    time::{Instant, sleep, timeout},
+};
+use tracing::warn;
+
+use super::types::FindingsCoverage;
+use crate::{ApiError, Scope};
+
+/// Number of pending findings up to which a request waits for the indexer. They take about 100 ms.
+const FEW_PENDING: u64 = 20_000;
+const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(1);
+/// Maximum wait of a request that needs every finding.
+const COMPLETE_TIMEOUT: Duration = Duration::from_secs(20);
+const COMPLETE_POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum number of damaged index files that one request discards before it gives up.
+const MAX_ATTEMPTS: usize = 8;
+
+/// A tenant's findings and triage decisions at one time.
+#[derive(Clone)]
+pub(super) struct View {
+    pub(super) snapshot: Arc<Snapshot>,
+    pub(super) triage: Arc<Triage>,
+    hunts: Arc<[v1::Hunt]>,
+    failure: Option<String>,
+    queries: Arc<Semaphore>,
+}
+
+/// Runs `query` on the findings that have been indexed so far.
+pub(super) async fn query<T: Send + 'static>(
+    scope: &Scope,
+    query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
+) -> Result<T, ApiError> {
+    query_with_retries(scope, false, query).await
+}
+
+/// Runs `query` when no findings are pending. Fails if that takes more than 20 s.
+pub(super) async fn query_complete<T: Send + 'static>(
+    scope: &Scope,
+    query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
+) -> Result<T, ApiError> {
+    query_with_retries(scope, true, query).await
+}
+
+async fn query_with_retries<T: Send + 'static>(
+    scope: &Scope,
+    needs_all: bool,
+    query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
+) -> Result<T, ApiError> {
+    for _ in 0..MAX_ATTEMPTS {
+        let view = if needs_all { View::open_complete(scope).await? } else { View::open(scope).await? };
+        match view.run(query.clone()).await? {
+            Ok(answer) => return Ok(answer),
+            Err(error) => warn!(error = telemetry::chain(&error), "rebuilding part of the findings index"),
+        }
+    }
+    Err(ApiError::unavailable("the findings index is damaged and is being rebuilt; try again"))
+}
+
+impl View {
+    /// Checks the user's permission, names the user in the audit log, and catches up with the cluster.
+    async fn open(scope: &Scope) -> Result<Self, ApiError> {
+        scope.require("Scan/ListFindings")?;
+        let indexes = &scope.state().features.findings;
+        let cache = indexes.tenant(scope.tenant());
+        let (triage, (indexer, hunts)) =
+            tokio::try_join!(Box::pin(cache.triage(scope.cluster())), Box::pin(cache.refresh(scope)))?;
+        if (1..=FEW_PENDING).contains(&indexer.index.snapshot().coverage().pending) {
+            _ = timeout(FEW_PENDING_TIMEOUT, indexer.idle()).await;
+        }
+        let (snapshot, failure) = (indexer.index.snapshot(), indexer.failure());
+        Ok(Self { snapshot, triage, hunts, failure, queries: indexes.queries.clone() })
+    }
+
+    async fn open_complete(scope: &Scope) -> Result<Self, ApiError> {
+        let deadline = Instant::now() + COMPLETE_TIMEOUT;
+        loop {
+            let view = Self::open(scope).await?;
+            match view.pending_warning() {
+                None => return Ok(view),
+                Some(warning) if Instant::now() >= deadline => {
+                    return Err(ApiError::conflict(format!("{warning}; try again later")));
+                }
+                Some(_) => sleep(COMPLETE_POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    /// Runs `work` on a blocking thread.
+    pub(super) async fn run<T: Send + 'static>(
+        self,
+        work: impl FnOnce(&Self) -> T + Send + 'static,
+    ) -> Result<T, ApiError> {
+        let permit = self.queries.clone().acquire_owned().await.map_err(|error| ApiError::internal(&error))?;
+        let work = move || {
+            let _permit = permit;
+            work(&self)
+        };
+        Ok(spawn_blocking(work).await?)
+    }
+
+    /// Describes the findings that an answer for `filter` may lack.
+    pub(super) fn coverage(&self, filter: &Filter) -> FindingsCoverage {
+        let Coverage { indexed, pending, unreadable } = self.snapshot.coverage();
+        let mut warnings = Vec::from_iter(self.pending_warning());
+        if unreadable > 0 {
+            warnings.push(format!("{} could not be read from object storage", plural(unreadable, "finding")));
+        }
+        let allows = |names: &[String], key| names.is_empty() || names.iter().any(|name| name == key_name(key));
+        let hunts = self.hunts.iter().filter(|hunt| {
+            allows(&filter.rulesets, hunt.ruleset.as_ref()) && allows(&filter.corpora, hunt.corpus.as_ref())
+        });
+        warnings.extend(incomplete::reasons(&hunts.cloned().collect::<Vec<_>>()));
+        FindingsCoverage { complete: pending + unreadable == 0, indexed, pending, unreadable, warnings }
+    }
+
+    fn pending_warning(&self) -> Option<String> {
+        let pending = self.snapshot.coverage().pending;
+        let reason = self.failure.as_ref().map_or(String::new(), |failure| format!(": {failure}"));
+        (pending > 0).then(|| format!("{} not indexed yet{reason}", plural(pending, "finding")))
+    }
+}

@@ -187,6 +187,10 @@ impl Cluster {
         self.dragnet(&["rules", "retire", ruleset]).map(drop)
     }
 
+    pub(crate) fn address(&self) -> &str {
+        &self.address
+    }
+
     pub(crate) fn version(&self) -> Result<String> {
         version_of(self.programs.join("dragnet"))
     }

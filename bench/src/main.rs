@@ -6,6 +6,7 @@
 //!     └──► yara (the peer) ───────────────────────────┴──► measure ──► report ──► table, target/bench/scan.json
 //! kv ───► kv-server, redis-server (the peer) ◄── load ───────────────► report ──► table, target/bench/kv.json
 //! on-demand ──► cluster, yara (the peer) ──► measure ─────────────────► report ──► table, target/bench/on-demand.json
+//! findings ──► cluster, web server, SQLite (the peer) ──► measure ────► report ──► table, target/bench/findings.json
 //! operator ──► testcluster (three nodes, kubectl, helm) ───────────────► report ──► table, target/bench/operator.json
 //! scheduler ──► three orchestrators, PostgreSQL (the peer) ◄── load ───► report ──► table, target/bench/scheduler.json
 //! sweep ──► three orchestrators, workers with and without work stealing ► report ──► table, target/bench/sweep.json
@@ -15,6 +16,7 @@
 
 mod cells;
 mod cluster;
+mod findings;
 mod generate;
 mod kv;
 mod machine;
@@ -47,6 +49,8 @@ enum Bench {
     Kv(kv::Args),
     /// Compare on-demand scan latency during a sweep with the yara command
     OnDemand(on_demand::Args),
+    /// Compare searches of 1,000,000 findings over HTTP with SQLite, and measure `dragnet findings --rule`
+    Findings(findings::Args),
     /// Measure the operator on a real cluster: time to first finding, API load, 1,000 rulesets, a node crash
     Operator(operator::Args),
     /// Compare scheduling for thousands of workers with a PostgreSQL queue: latency, throughput, failover
@@ -67,6 +71,7 @@ fn main() -> ExitCode {
         Bench::Scan(args) => scan::run(&args),
         Bench::Kv(args) => kv::run(&args),
         Bench::OnDemand(args) => on_demand::run(&args),
+        Bench::Findings(args) => findings::run(&args),
         Bench::Operator(args) => operator::run(&args),
         Bench::Scheduler(args) => scheduler::run(&args),
         Bench::Sweep(args) => sweep::run(&args),

@@ -17,6 +17,18 @@ pub(crate) fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(T, Duration)
     Ok((result, started.elapsed()))
 }
 
+/// Returns the `quantile` quantile of sorted `values`.
+pub(crate) fn percentile(values: &[f64], quantile: f64) -> f64 {
+    #[expect(
+        clippy::cast_possible_truncation,
+        clippy::cast_sign_loss,
+        clippy::cast_precision_loss,
+        reason = "the value is a small index"
+    )]
+    let position = (values.len() as f64 * quantile).ceil() as usize;
+    values[position.clamp(1, values.len()) - 1]
+}
+
 /// User plus system CPU time, in clock ticks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cpu(u64);

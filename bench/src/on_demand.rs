@@ -13,7 +13,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cluster::Cluster;
 use crate::machine;
-use crate::measure::timed;
+use crate::measure::{percentile, timed};
 use crate::report::{Better, Report, Row};
 
 const FILE_BYTES: usize = 1 << 20;
@@ -98,16 +98,4 @@ fn sample(dir: &Path) -> Result<Vec<u8>> {
     let mut bytes = fs::read(large).context("failed to read the sample file")?;
     bytes.truncate(FILE_BYTES);
     Ok(bytes)
-}
-
-/// Returns the `quantile` quantile of sorted `values`.
-fn percentile(values: &[f64], quantile: f64) -> f64 {
-    #[expect(
-        clippy::cast_possible_truncation,
-        clippy::cast_sign_loss,
-        clippy::cast_precision_loss,
-        reason = "the value is a small index"
-    )]
-    let position = (values.len() as f64 * quantile).ceil() as usize;
-    values[position.clamp(1, values.len()) - 1]
 }

@@ -1,0 +1,109 @@
+//! A web server, and a minimal HTTP client that is logged in to it.
+
+#![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
+
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::Command;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, bail, ensure};
+use serde_json::{Value, json};
+
+use crate::cluster::{ChildProcess, binary_dir, free_address};
+use crate::measure::peak_memory;
+
+const FINDINGS: &str = "/tenants/default/findings";
+/// Timeout for startup, for building the index and for each read.
+const TIMEOUT: Duration = Duration::from_secs(180);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+pub(super) struct Server {
+    address: String,
+    cookie: String,
+    process: ChildProcess,
+}
+
+impl Server {
+    /// Starts `dragnet web` with an empty state directory, and logs in.
+    pub(super) fn start(cluster: &str, dir: &Path) -> Result<Self> {
+        let (program, address) = (binary_dir()?.join("dragnet"), free_address()?);
+        let mut command = Command::new(&program);
+        command.args(["web", "--listen", &address, "--cluster", cluster, "--state-dir"]).arg(dir);
+        command.env("DRAGNET_WEB_RATE_LIMIT", "10000");
+        let mut process = ChildProcess::start(command, &dir.with_extension("log"))?;
+        let deadline = Instant::now() + TIMEOUT;
+        while TcpStream::connect(&address).is_err() || !dir.join("key").exists() {
+            process.check_alive()?;
+            ensure!(Instant::now() < deadline, "the web server did not start: {}", process.log());
+            sleep(POLL_INTERVAL);
+        }
+
+        let mut login = Command::new(&program);
+        login.args(["web", "login", "--public-url", &format!("http://{address}"), "--key-file"]).arg(dir.join("key"));
+        let output = login.output().context("failed to start `dragnet web login`")?;
+        let link = String::from_utf8_lossy(&output.stdout);
+        let Some((_, token)) = link.trim().split_once('#') else {
+            bail!("`dragnet web login` printed no link: {}", String::from_utf8_lossy(&output.stderr));
+        };
+        let server = Self { address, cookie: String::new(), process };
+        let (headers, _) = server.request("POST", "/auth/link", &json!({ "token": token }).to_string())?;
+        let cookie = headers.lines().find_map(|line| line.strip_prefix("set-cookie: ")?.split(';').next());
+        Ok(Self { cookie: cookie.context("the login set no cookie")?.to_owned(), ..server })
+    }
+
+    /// Requests the first page until nothing is pending, as the UI does. Returns the number of findings.
+    pub(super) fn wait_for_index(&self) -> Result<u64> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let page = self.get("")?;
+            if page["coverage"]["complete"] == true {
+                return page["total"].as_u64().context("the page has no total");
+            }
+            ensure!(Instant::now() < deadline, "the index is incomplete: {}", page["coverage"]);
+            sleep(POLL_INTERVAL);
+        }
+    }
+
+    /// Requests a path below that of the tenant's findings.
+    pub(super) fn get(&self, path: &str) -> Result<Value> {
+        Ok(serde_json::from_reader(self.request("GET", &format!("{FINDINGS}{path}"), "")?.1)?)
+    }
+
+    pub(super) fn post(&self, path: &str, body: &Value) -> Result<Value> {
+        Ok(serde_json::from_reader(self.request("POST", &format!("{FINDINGS}{path}"), &body.to_string())?.1)?)
+    }
+
+    pub(super) fn download(&self, path: &str, to: &Path) -> Result<()> {
+        let (_, mut body) = self.request("GET", &format!("{FINDINGS}{path}"), "")?;
+        io::copy(&mut body, &mut File::create(to)?).map(drop).context("failed to save the export")
+    }
+
+    /// Returns the server's peak resident memory in MiB.
+    pub(super) fn peak_memory(&self) -> Result<f64> {
+        peak_memory(self.process.id())
+    }
+
+    /// Returns the headers and the body of a successful response. In HTTP/1.0, the body ends with the connection.
+    fn request(&self, method: &str, path: &str, body: &str) -> Result<(String, BufReader<TcpStream>)> {
+        let Self { address, cookie, .. } = self;
+        let mut stream = TcpStream::connect(address).context("failed to connect to the web server")?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        let request = format!(
+            "{method} /api/v1{path} HTTP/1.0\r\nHost: {address}\r\nCookie: {cookie}\r\nX-Requested-With: dragnet\r\n\
+             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        stream.write_all(request.as_bytes())?;
+        let (mut reader, mut headers) = (BufReader::new(stream), String::new());
+        while reader.read_line(&mut headers)? > "\r\n".len() {}
+        if !headers.split(' ').nth(1).is_some_and(|status| status.starts_with('2')) {
+            reader.read_to_string(&mut headers)?;
+            bail!("{method} {path} failed: {headers}");
+        }
+        Ok((headers, reader))
+    }
+}

@@ -107,6 +107,8 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         leader: Arc::new(LeaderClient::new(orchestrators.clone()).with_dialer(dialer.clone())),
         worker: name.clone(),
         pool: reserved.handle(),
+        scanners,
+        launcher: launcher.clone(),
         disk_cache: disk_cache.clone(),
         datasets: Arc::clone(&datasets),
         buckets: Arc::new(Buckets::new(buckets_only)),

@@ -3,6 +3,7 @@
 //! ```text
 //!  caller with files to scan ── Driver ──► Process ──fds──────► serve, sandboxed ──► libyara
 //!  caller with rules to check ── compiler ────────────────────► serve, sandboxed ──► libyara
+//!  caller with a file to view ── inspector ───────────────────► serve, sandboxed
 //! ```
 //!
 //! [`driver`] enforces timeouts, restarts scanners and attributes crashes. The caller chooses and opens the files.
@@ -10,6 +11,7 @@
 pub mod compiler;
 pub mod content;
 pub mod driver;
+pub mod inspector;
 mod namespaces;
 mod notices;
 mod passwords;

@@ -19,7 +19,7 @@ use rustix::{
 use tracing::warn;
 
 use crate::{
-    compiler, namespaces, notices,
+    compiler, inspector, namespaces, notices,
     sandbox::Sandbox,
     scanner,
     wire::{self, Connection, Progress, Request, Settings},
@@ -30,7 +30,7 @@ const SUBCOMMAND: &str = "scanner";
 /// First argument of a scanner that is already in its own namespaces.
 const ISOLATED_SUBCOMMAND: &str = "scanner-alone";
 /// Second argument of a scanner, followed by `=` and a number.
-const MEMORY_FLAG: &str = "--memory-limit-bytes";
+pub(crate) const MEMORY_FLAG: &str = "--memory-limit-bytes";
 /// glibc tunables that keep freed memory in the process. Compiling a small program uses megabytes of memory for about 1
 /// ms. If that memory were returned, the kernel would have to zero it again for every compilation.
 ///
@@ -74,7 +74,7 @@ pub enum Error {
     Hello(#[from] wire::Error),
 }
 
-/// Runs this process as a scanner or compiler if it was started as one. Otherwise returns `None`.
+/// Runs this process as a scanner, inspector or compiler if it was started as one. Otherwise returns `None`.
 ///
 /// Call this before parsing arguments.
 pub fn run_if_child() -> Option<ExitCode> {
@@ -83,17 +83,19 @@ pub fn run_if_child() -> Option<ExitCode> {
     if first == compiler::SUBCOMMAND {
         return Some(compiler::serve(&second));
     }
-    if first != SUBCOMMAND && first != ISOLATED_SUBCOMMAND {
-        return None;
-    }
+    let (isolated, serve): (_, fn(&Sandbox) -> ExitCode) = match first.to_str()? {
+        SUBCOMMAND | ISOLATED_SUBCOMMAND => (ISOLATED_SUBCOMMAND, scanner::serve),
+        inspector::SUBCOMMAND | inspector::ISOLATED_SUBCOMMAND => (inspector::ISOLATED_SUBCOMMAND, inspector::serve),
+        _ => return None,
+    };
     let memory_limit_bytes = second.strip_prefix(MEMORY_FLAG)?.strip_prefix('=')?.parse().ok()?;
-    if first == SUBCOMMAND {
-        match namespaces::run([ISOLATED_SUBCOMMAND, &second]) {
+    if first != isolated {
+        match namespaces::run([isolated, &second]) {
             Ok(code) => return Some(code),
             Err(_) => eprintln!("{}", notices::NO_NAMESPACES),
         }
     }
-    Some(scanner::serve(&Sandbox { memory_limit_bytes }))
+    Some(serve(&Sandbox { memory_limit_bytes }))
 }
 
 /// A running scanner. End it with [`Process::reap`] or [`Process::stop`].

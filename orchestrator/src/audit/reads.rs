@@ -93,6 +93,14 @@ impl ReadAudit {
         self.record_read(action, tenant, ruleset, corpus).await
     }
 
+    /// Audits an inspection of the file that `action` names. Call it before returning any data.
+    pub(crate) async fn record_inspection(&self, action: AuditAction) -> Result<(), Status> {
+        let (tenant, about) = (action.tenant.as_ref().map(Tenant::to_string).unwrap_or_default(), action.about.clone());
+        let sha256 = action.digest.as_ref().map(Digest::to_string).unwrap_or_default();
+        let key = cache_key(&action.caller, &action.call, &tenant, &format!("{sha256} {about}"));
+        self.record_once(key, action, &tenant, about).await
+    }
+
     async fn record_once(&self, key: Digest, action: AuditAction, tenant: &str, about: String) -> Result<(), Status> {
         if self.recent.is_recent(key) {
             return Ok(());

@@ -156,6 +156,7 @@ impl WorkerProbe<'_> {
             },
             Ok(Some(Report::Missing(_))) => "the location is not accessible".to_owned(),
             Ok(Some(Report::Hindered(reason))) => reason,
+            Ok(Some(_)) => "it sent the result of another kind of order".to_owned(),
             Err(_) => format!("no result in {SCAN_TIMEOUT:?}"),
         };
         Ok(Outcome::Failed(format!("worker {worker} cannot read {}: {reason}", corpus::display_key(key))))

@@ -15,7 +15,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use types::{ArchiveLimits, Digest, Name, Tenant};
 
-use super::{first_message, gate, worker::identify};
+use super::{files::file_action, first_message, gate, orders, worker::identify};
 use crate::{
     auth::admit,
     leader::{
@@ -32,7 +32,7 @@ const MAX_CHUNK_BYTES: usize = 1 << 20;
 const ORDER_QUEUE_CAPACITY: usize = 8;
 /// Timeout between two chunks of a file.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
-/// Minimum upload rate (0.5 Mbit/s), so that a slow client cannot monopolize a worker.
+/// Minimum transfer rate (0.5 Mbit/s), so that a slow client cannot monopolize a worker.
 const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
 /// Timeout for the worker's result. Covers its per-file limit, usually 60 s, plus compiling thousands of rules.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(300);
@@ -63,6 +63,14 @@ impl on_demand_server::OnDemand for Service {
             self.0.read_audit.record_read(caller.audit_action("OnDemand/ScanFile"), &header.tenant, "", "").await?;
         }
         let tenant = header.tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let store_in = std::mem::take(&mut header.store_in);
+        let stored_path = match &header.file {
+            Some(scan_file_wish::File::Sent(sent)) if !store_in.is_empty() => {
+                gate::check_write(&state, &tenant)?;
+                orders::corpus(&state, &tenant, &store_in).map(|_| Some(sent.path.clone()))?
+            }
+            Some(_) | None => None,
+        };
         let requests_archives = header.archives.is_some_and(|setting| setting.enabled);
         let order = build_order(&state, &tenant, header, &self.0.storage.store)?;
         drop(state); // the scan may take minutes
@@ -86,7 +94,7 @@ impl on_demand_server::OnDemand for Service {
         // The result may arrive before the upload ends, for example if the rules are rejected.
         let result = tokio::select! {
             result = &mut response => result.ok(),
-            forwarded = forward_upload(&mut parts, &assignment, sent_bytes, upload_timeout(sent_bytes)) => {
+            forwarded = forward_upload(&mut parts, &assignment, sent_bytes, transfer_timeout(sent_bytes)) => {
                 forwarded?;
                 let worker = &assignment.worker;
                 let timed_out = |_| client::failing(format!("worker {worker} sent no result in {RESULT_TIMEOUT:?}"));
@@ -94,17 +102,25 @@ impl on_demand_server::OnDemand for Service {
             }
         };
         match result {
-            Some(scan_done_report::Result::Answer(response)) => {
+            Some(scan_done_report::Result::Answer(mut response)) => {
                 if !assignment.opens_archives && (requests_archives || with_archives.contains(&response.corpus)) {
                     return Err(Status::failed_precondition(format!(
                         "worker {} runs an older release that cannot open archives; upgrade the workers",
                         assignment.worker
                     )));
                 }
+                if let Some(path) = stored_path {
+                    let unread = |_| Status::failed_precondition("no ruleset could scan the file; check the rulesets");
+                    let sha256 = Digest::try_from(response.sha256.as_slice()).map_err(unread)?;
+                    let action = caller.audit_action("OnDemand/ScanFile").with_change("uploaded");
+                    self.0.audit.record(file_action(action, &tenant, &store_in, &path, sha256)).await?;
+                    response.corpus = store_in;
+                }
                 Ok(Response::new(v1::ScanFileResponse { worker: assignment.worker.clone(), ..response }))
             }
             Some(scan_done_report::Result::Missing(message)) => Err(Status::not_found(message)),
             Some(scan_done_report::Result::Hindered(message)) => Err(client::failing(message)),
+            Some(_) => Err(orders::unexpected_result(&assignment.worker)),
             None => Err(disconnected()),
         }
     }
@@ -116,18 +132,20 @@ impl on_demand_server::OnDemand for Service {
         self.0.replica.ensure_leader().await?;
         let (_, extensions, mut reports) = request.into_parts();
         let ready = first_message(&mut reports).await?.and_then(|first| first.report);
-        let Some(v1::scan_report::Report::Ready(v1::ScanReady { worker, opens_archives })) = ready else {
+        let Some(v1::scan_report::Report::Ready(ready)) = ready else {
             return Err(Status::invalid_argument("expected ScanReady as the first message"));
         };
-        let (_, tenant) = identify(&extensions, &worker)?;
+        let (_, tenant) = identify(&extensions, &ready.worker)?;
         let (orders, inbox) = mpsc::channel(ORDER_QUEUE_CAPACITY);
         let node = Arc::clone(&self.0);
         self.0.tasks.spawn(async move {
-            let stream = node.on_demand.register(worker, tenant, opens_archives, orders);
+            let stream = node.on_demand.register(ready, tenant, orders);
             let receive = async {
                 while let Ok(Some(v1::ScanReport { report })) = reports.message().await {
-                    if let Some(v1::scan_report::Report::Done(done)) = report {
-                        stream.complete(done);
+                    match report {
+                        Some(v1::scan_report::Report::Done(done)) => stream.complete(done),
+                        Some(v1::scan_report::Report::Chunk(chunk)) => stream.deliver(chunk),
+                        Some(v1::scan_report::Report::Ready(_)) | None => {}
                     }
                 }
             };
@@ -147,8 +165,8 @@ async fn leadership_lost(node: &Node) {
     while node.replica.raft.is_leader() && metrics.changed().await.is_ok() {}
 }
 
-/// Returns the upload timeout for a file of this size.
-fn upload_timeout(bytes: u64) -> Duration {
+/// Returns the timeout for uploading or downloading a file of this size.
+pub(super) fn transfer_timeout(bytes: u64) -> Duration {
     CHUNK_TIMEOUT + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND)
 }
 
@@ -196,7 +214,7 @@ fn build_order(
     header: v1::ScanFileWish,
     store: &store::Store,
 ) -> Result<v1::ScanFileOrder, Status> {
-    let v1::ScanFileWish { tenant: _, rulesets, file, archives } = header;
+    let v1::ScanFileWish { tenant: _, rulesets, file, archives, store_in: _ } = header;
     let archives = archives.map_or(Ok(Some(ArchiveLimits::DEFAULT)), v1::ArchiveSetting::to_limits)?.map(Into::into);
     let file = match file.ok_or_else(ConvertError::missing("file"))? {
         scan_file_wish::File::Sent(sent) if sent.bytes > MAX_FILE_BYTES => {
@@ -213,10 +231,7 @@ fn build_order(
     };
     let corpora = match &file {
         scan_file_order::File::Sent(_) => Vec::new(),
-        scan_file_order::File::StoredPath(_) | scan_file_order::File::StoredSha256(_) => {
-            let own = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
-            own.filter_map(|(id, _)| job::corpus_ref(state, id)).collect()
-        }
+        scan_file_order::File::StoredPath(_) | scan_file_order::File::StoredSha256(_) => orders::corpora(state, tenant),
     };
     let targets = targets(state, tenant, rulesets)?;
     let (storage_url, storage_marker) = (store.url().to_owned(), store.marker().unwrap_or_default().to_owned());
@@ -264,7 +279,7 @@ mod tests {
     #[tokio::test]
     async fn endless_upload_times_out() {
         let (dispatcher, (orders, mut inbox)) = (Dispatcher::default(), mpsc::channel(ORDER_QUEUE_CAPACITY));
-        let _stream = dispatcher.register("w".to_owned(), None, true, orders);
+        let _stream = dispatcher.register(v1::ScanReady::default(), None, orders);
         let (assignment, _result) = dispatcher.assign(&Tenant::default(), &[]).await.unwrap();
         let empty_chunk = || Ok(v1::ScanFileRequest { part: Some(scan_file_request::Part::Chunk(Vec::new())) });
         let mut parts = stream::repeat_with(empty_chunk);

@@ -1,4 +1,4 @@
-//! Assigns on-demand scans to workers.
+//! Assigns on-demand scans and other orders to workers.
 //!
 //! Each worker reserves one scanner and registers it on a dedicated stream. This is soft state: clients retry scans
 //! that were in progress when the leader changed.
@@ -21,6 +21,10 @@ const MAX_WAITING: usize = 256;
 /// Timeout for finding a free worker. Long enough for other scans to finish and for workers to reconnect after a
 /// failover.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time that an order other than a scan waits for a suitable worker to connect. Workers retry every 200 ms.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Number of chunks of a download that may be on their way from a worker. They take 1 MiB.
+pub(crate) const DOWNLOAD_CREDITS: u32 = 4;
 
 pub(crate) type OrderSender = mpsc::Sender<v1::ScanOrder>;
 /// Receives a worker's result, or an error if the worker disconnects first.
@@ -28,10 +32,18 @@ pub(crate) type ResultReceiver = oneshot::Receiver<v1::scan_done_report::Result>
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoWorker {
-    /// No connected worker serves on-demand scans for the tenant.
+    /// No connected worker serves the tenant and supports the order.
     Missing,
     /// All eligible workers are busy.
     Busy,
+}
+
+/// The work that a worker is needed for.
+#[derive(Clone, Copy)]
+enum Need<'r> {
+    /// A scan with the rulesets that have these digests.
+    Scan(&'r [Digest]),
+    Order(v1::OrderKind),
 }
 
 #[derive(Default)]
@@ -48,21 +60,44 @@ struct Inner {
     workers: BTreeMap<u64, Worker>,
 }
 
+impl Inner {
+    /// Returns an order if the worker is still executing it.
+    fn current(&mut self, stream: u64, order: u64) -> Option<&mut Current> {
+        self.workers.get_mut(&stream)?.current.as_mut().filter(|current| current.order == order)
+    }
+}
+
 struct Worker {
     name: String,
     /// The only tenant that the worker serves, if the worker is restricted to one.
     tenant: Option<Tenant>,
     opens_archives: bool,
+    /// The supported values of [`v1::OrderKind`].
+    kinds: Vec<i32>,
     orders: OrderSender,
-    /// The current request's ID and the channel for its result.
-    current: Option<(u64, oneshot::Sender<v1::scan_done_report::Result>)>,
+    current: Option<Current>,
     /// Digests of the rulesets that the worker's scanner has compiled.
     rules: Vec<Digest>,
+}
+
+/// The order that a worker is executing.
+struct Current {
+    order: u64,
+    reply: oneshot::Sender<v1::scan_done_report::Result>,
+    /// The channel for the chunks of a download.
+    chunks: Option<mpsc::Sender<v1::FileChunk>>,
 }
 
 impl Worker {
     fn serves(&self, tenant: &Tenant) -> bool {
         self.tenant.as_ref().is_none_or(|own| own == tenant)
+    }
+
+    fn supports(&self, need: Need<'_>) -> bool {
+        match need {
+            Need::Scan(_) => true,
+            Need::Order(kind) => self.kinds.contains(&kind.into()),
+        }
     }
 }
 
@@ -85,15 +120,16 @@ pub(crate) struct Assignment<'d> {
 impl Dispatcher {
     pub(crate) fn register(
         &self,
-        name: String,
+        ready: v1::ScanReady,
         tenant: Option<Tenant>,
-        opens_archives: bool,
         orders: OrderSender,
     ) -> Registration<'_> {
+        let v1::ScanReady { worker: name, opens_archives, kinds } = ready;
         let mut inner = self.lock();
         inner.last_id += 1;
         let stream = inner.last_id;
-        inner.workers.insert(stream, Worker { name, tenant, opens_archives, orders, current: None, rules: Vec::new() });
+        let worker = Worker { name, tenant, opens_archives, kinds, orders, current: None, rules: Vec::new() };
+        inner.workers.insert(stream, worker);
         drop(inner);
         self.freed.notify_waiters();
         Registration { dispatcher: self, stream }
@@ -106,33 +142,70 @@ impl Dispatcher {
         tenant: &Tenant,
         rules: &[Digest],
     ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
+        self.acquire(tenant, Need::Scan(rules), ACQUIRE_TIMEOUT).await
+    }
+
+    /// Waits for a free worker that serves the tenant and has announced that it supports orders of this kind.
+    pub(crate) async fn assign_order(
+        &self,
+        tenant: &Tenant,
+        kind: v1::OrderKind,
+    ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
+        self.acquire(tenant, Need::Order(kind), CONNECT_TIMEOUT).await
+    }
+
+    /// Returns whether a worker of any release serves the tenant.
+    pub(crate) fn has_workers(&self, tenant: &Tenant) -> bool {
+        self.has_workers_for(tenant, Need::Scan(&[]))
+    }
+
+    fn has_workers_for(&self, tenant: &Tenant, need: Need<'_>) -> bool {
+        self.lock().workers.values().any(|worker| worker.serves(tenant) && worker.supports(need))
+    }
+
+    /// `connect_timeout` replaces [`ACQUIRE_TIMEOUT`] while no suitable worker is connected.
+    async fn acquire(
+        &self,
+        tenant: &Tenant,
+        need: Need<'_>,
+        connect_timeout: Duration,
+    ) -> Result<(Assignment<'_>, ResultReceiver), NoWorker> {
         let _waiting = WaitGuard::new(self)?;
-        let deadline = Instant::now() + ACQUIRE_TIMEOUT;
+        let started = Instant::now();
         loop {
             let freed = self.freed.notified();
             tokio::pin!(freed);
             freed.as_mut().enable(); // register before checking, so that no notification is missed
-            if let Some(assignment) = self.try_assign(tenant, rules) {
+            if let Some(assignment) = self.try_assign(tenant, need) {
                 return Ok(assignment);
             }
-            if timeout_at(deadline, freed).await.is_err() {
-                let has_workers = self.lock().workers.values().any(|worker| worker.serves(tenant));
-                return Err(if has_workers { NoWorker::Busy } else { NoWorker::Missing });
+            let time_limit = if self.has_workers_for(tenant, need) { ACQUIRE_TIMEOUT } else { connect_timeout };
+            if timeout_at(started + time_limit, freed).await.is_err() {
+                return Err(if self.has_workers_for(tenant, need) { NoWorker::Busy } else { NoWorker::Missing });
             }
         }
     }
 
-    fn try_assign(&self, tenant: &Tenant, rules: &[Digest]) -> Option<(Assignment<'_>, ResultReceiver)> {
+    /// Returns the number of connected workers that serve the tenant.
+    pub(crate) fn worker_count(&self, tenant: &Tenant) -> u32 {
+        self.lock().workers.values().filter(|worker| worker.serves(tenant)).count().try_into().unwrap_or(u32::MAX)
+    }
+
+    fn try_assign(&self, tenant: &Tenant, need: Need<'_>) -> Option<(Assignment<'_>, ResultReceiver)> {
         let mut inner = self.lock();
         let order = inner.last_id + 1;
         let opens_archives = inner.workers.values().any(|worker| worker.opens_archives && worker.serves(tenant));
-        let is_eligible = |worker: &Worker| worker.serves(tenant) && worker.opens_archives == opens_archives;
+        let is_eligible =
+            |worker: &Worker| worker.serves(tenant) && worker.supports(need) && worker.opens_archives == opens_archives;
         let free = inner.workers.iter_mut().filter(|(_, worker)| worker.current.is_none() && is_eligible(worker));
-        let rank = |worker: &Worker| (worker.rules == rules, worker.tenant.is_some(), worker.rules.is_empty());
+        let has_rules = |worker: &Worker| matches!(need, Need::Scan(rules) if worker.rules == rules);
+        let rank = |worker: &Worker| (has_rules(worker), worker.tenant.is_some(), worker.rules.is_empty());
         let (stream, worker) = free.max_by_key(|(_, worker)| rank(worker))?;
         let (reply, receiver) = oneshot::channel();
-        worker.current = Some((order, reply));
-        worker.rules = rules.to_vec();
+        worker.current = Some(Current { order, reply, chunks: None });
+        if let Need::Scan(rules) = need {
+            worker.rules = rules.to_vec();
+        }
         let (stream, worker, orders) = (*stream, worker.name.clone(), worker.orders.clone());
         inner.last_id = order;
         Some((Assignment { dispatcher: self, stream, order, worker, opens_archives, orders }, receiver))
@@ -164,11 +237,18 @@ impl Drop for WaitGuard<'_> {
 }
 
 impl Registration<'_> {
+    /// Passes on a chunk of a download. Never waits: a worker that exceeds its credits ends the download.
+    pub(crate) fn deliver(&self, v1::ChunkReport { order, chunk }: v1::ChunkReport) {
+        if let Some(current) = self.dispatcher.lock().current(self.stream, order) {
+            current.chunks.take_if(|chunks| chunks.try_send(chunk.unwrap_or_default()).is_err());
+        }
+    }
+
     pub(crate) fn complete(&self, report: v1::ScanDoneReport) {
         let v1::ScanDoneReport { order, result } = report;
         let mut inner = self.dispatcher.lock();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
-        if let Some((_, reply)) = worker.current.take_if(|(current_order, _)| *current_order == order) {
+        if let Some(Current { reply, .. }) = worker.current.take_if(|current| current.order == order) {
             drop(inner);
             if let Some(result) = result {
                 let _ = reply.send(result); // the caller may have disconnected
@@ -185,6 +265,15 @@ impl Drop for Registration<'_> {
 }
 
 impl Assignment<'_> {
+    /// Returns the receiver for the chunks of a download. It closes when the order ends.
+    pub(crate) fn receive_chunks(&self) -> mpsc::Receiver<v1::FileChunk> {
+        let (sender, receiver) = mpsc::channel(DOWNLOAD_CREDITS as usize);
+        if let Some(current) = self.dispatcher.lock().current(self.stream, self.order) {
+            current.chunks = Some(sender);
+        }
+        receiver
+    }
+
     /// Sends a message to the worker. Fails if it has disconnected.
     pub(crate) async fn send(&self, part: v1::scan_order::Part) -> Result<(), ()> {
         self.orders.send(v1::ScanOrder { order: self.order, part: Some(part) }).await.map_err(drop)
@@ -195,7 +284,7 @@ impl Drop for Assignment<'_> {
     fn drop(&mut self) {
         let mut inner = self.dispatcher.lock();
         let Some(worker) = inner.workers.get_mut(&self.stream) else { return };
-        if worker.current.take_if(|(current_order, _)| *current_order == self.order).is_none() {
+        if worker.current.take_if(|current| current.order == self.order).is_none() {
             return; // the scan has already finished
         }
         let dropped = v1::scan_order::Part::Dropped(v1::ScanDropped {});
@@ -211,9 +300,13 @@ impl Drop for Assignment<'_> {
 mod tests {
     use super::*;
 
+    fn ready(name: &str, opens_archives: bool) -> v1::ScanReady {
+        v1::ScanReady { worker: name.to_owned(), opens_archives, kinds: Vec::new() }
+    }
+
     fn worker<'d>(dispatcher: &'d Dispatcher, name: &str) -> (Registration<'d>, mpsc::Receiver<v1::ScanOrder>) {
         let (orders, inbox) = mpsc::channel(8);
-        (dispatcher.register(name.to_owned(), None, true, orders), inbox)
+        (dispatcher.register(ready(name, true), None, orders), inbox)
     }
 
     fn missing(order: u64) -> v1::ScanDoneReport {
@@ -223,10 +316,10 @@ mod tests {
     #[tokio::test]
     async fn busy_worker_makes_the_next_caller_wait() {
         let dispatcher = Dispatcher::default();
-        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none(), "there is no worker");
+        assert!(dispatcher.try_assign(&Tenant::default(), Need::Scan(&[])).is_none(), "there is no worker");
         let (stream, _inbox) = worker(&dispatcher, "a");
         let (first, receiver) = dispatcher.assign(&Tenant::default(), &[]).await.unwrap();
-        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none(), "the worker is busy");
+        assert!(dispatcher.try_assign(&Tenant::default(), Need::Scan(&[])).is_none(), "the worker is busy");
         let order = first.order;
         let tenant = Tenant::default();
         let (second, ()) = tokio::join!(dispatcher.assign(&tenant, &[]), async { stream.complete(missing(order)) });
@@ -254,22 +347,49 @@ mod tests {
     fn worker_of_one_tenant_scans_only_that_tenants_files() {
         let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
         let red: Tenant = "red".parse().unwrap();
-        let _dedicated = dispatcher.register("dedicated".to_owned(), Some(red.clone()), true, orders);
-        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none());
+        let _dedicated = dispatcher.register(ready("dedicated", true), Some(red.clone()), orders);
+        assert!(dispatcher.try_assign(&Tenant::default(), Need::Scan(&[])).is_none());
         let _shared = worker(&dispatcher, "shared");
-        assert_eq!(dispatcher.try_assign(&red, &[]).unwrap().0.worker, "dedicated");
-        assert_eq!(dispatcher.try_assign(&Tenant::default(), &[]).unwrap().0.worker, "shared");
+        assert_eq!(dispatcher.try_assign(&red, Need::Scan(&[])).unwrap().0.worker, "dedicated");
+        assert_eq!(dispatcher.try_assign(&Tenant::default(), Need::Scan(&[])).unwrap().0.worker, "shared");
     }
 
     #[test]
     fn older_worker_is_used_only_if_there_is_no_other() {
         let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
-        let _older = dispatcher.register("older".to_owned(), None, false, orders);
-        assert!(!dispatcher.try_assign(&Tenant::default(), &[]).unwrap().0.opens_archives);
+        let _older = dispatcher.register(ready("older", false), None, orders);
+        assert!(!dispatcher.try_assign(&Tenant::default(), Need::Scan(&[])).unwrap().0.opens_archives);
         let _newer = worker(&dispatcher, "newer");
-        let (busy, _result) = dispatcher.try_assign(&Tenant::default(), &[]).unwrap();
+        let (busy, _result) = dispatcher.try_assign(&Tenant::default(), Need::Scan(&[])).unwrap();
         assert_eq!(busy.worker, "newer");
-        assert!(dispatcher.try_assign(&Tenant::default(), &[]).is_none());
+        assert!(dispatcher.try_assign(&Tenant::default(), Need::Scan(&[])).is_none());
+    }
+
+    #[test]
+    fn order_goes_only_to_a_worker_that_announced_its_kind() {
+        let (dispatcher, (orders, _inbox)) = (Dispatcher::default(), mpsc::channel(8));
+        let assign = |kind| Some(dispatcher.try_assign(&Tenant::default(), Need::Order(kind))?.0.worker.clone());
+        let _older = worker(&dispatcher, "older");
+        assert_eq!(assign(v1::OrderKind::ReadFile), None);
+        let newer = v1::ScanReady { kinds: vec![v1::OrderKind::ReadFile.into()], ..ready("newer", true) };
+        let _newer = dispatcher.register(newer, None, orders);
+        assert_eq!(assign(v1::OrderKind::ReadFile).as_deref(), Some("newer"));
+        assert_eq!(assign(v1::OrderKind::TestRules), None);
+    }
+
+    #[test]
+    fn download_takes_only_its_own_chunks_and_only_within_its_credits() {
+        let dispatcher = Dispatcher::default();
+        let (stream, _inbox) = worker(&dispatcher, "a");
+        let (assignment, _result) = dispatcher.try_assign(&Tenant::default(), Need::Scan(&[])).unwrap();
+        let chunks = assignment.receive_chunks();
+        stream.deliver(v1::ChunkReport { order: assignment.order - 1, chunk: None });
+        assert!(chunks.is_empty());
+        for _ in 0..=DOWNLOAD_CREDITS {
+            assert!(!chunks.is_closed());
+            stream.deliver(v1::ChunkReport { order: assignment.order, chunk: None });
+        }
+        assert_eq!((chunks.len(), chunks.is_closed()), (DOWNLOAD_CREDITS as usize, true));
     }
 
     #[tokio::test]

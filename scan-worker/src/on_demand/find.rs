@@ -69,23 +69,44 @@ async fn find_exactly(
     query: &FileQuery,
 ) -> Result<Option<OnDemandFile>, String> {
     for corpus in corpora {
-        let (url, buckets) = (corpus.url.clone(), Arc::clone(&runner.buckets));
-        let approved = corpus.approved_urls.clone();
-        let opened = spawn_blocking(move || buckets.open(&url, &approved)).await.map_err(|error| chain(&error))?;
-        let Ok(source) = opened else { continue }; // not accessible from this worker
+        let Ok(source) = open_origin(runner, &corpus).await else { continue }; // not accessible from this worker
         let search_key = match query {
             FileQuery::Sha256(sha256) => SearchKey::Sha256(*sha256),
             FileQuery::Path(path) => {
-                let root = source.path_of(&FileEntry { key: Vec::new(), size: 0, etag: String::new() });
-                let Some(key) = path.strip_prefix(root.as_slice()) else { continue };
-                SearchKey::Key(key.to_vec())
+                let Some(key) = key_of(&source, path) else { continue };
+                key
             }
         };
-        if let Some(entry) = search_corpus(runner.inputs.store(), leader, &corpus, &search_key).await? {
+        if let Some(entry) = search_corpus(runner.inputs.store(), leader, &corpus, &search_key, None).await? {
             return Ok(Some(on_demand_file(corpus, source, entry)));
         }
     }
     Ok(None)
+}
+
+/// Finds the file at exactly `path` in one corpus, and searches `first_segment` before the others.
+pub(super) async fn find_path(
+    runner: &Runner,
+    corpus: &Corpus,
+    path: &[u8],
+    first_segment: Option<u32>,
+) -> Result<Option<(Origin, FileEntry)>, String> {
+    let source = open_origin(runner, corpus).await?;
+    let Some(key) = key_of(&source, path) else { return Ok(None) };
+    let entry = search_corpus(runner.inputs.store(), &runner.leader, corpus, &key, first_segment).await?;
+    Ok(entry.map(|entry| (source, entry)))
+}
+
+async fn open_origin(runner: &Runner, corpus: &Corpus) -> Result<Origin, String> {
+    let (url, approved, buckets) = (corpus.url.clone(), corpus.approved_urls.clone(), Arc::clone(&runner.buckets));
+    let opened = spawn_blocking(move || buckets.open(&url, &approved)).await.map_err(|error| chain(&error))?;
+    opened.map_err(|error| chain(&error))
+}
+
+/// Returns `None` if `path` is outside `source`.
+fn key_of(source: &Origin, path: &[u8]) -> Option<SearchKey> {
+    let root = source.path_of(&FileEntry { key: Vec::new(), size: 0, etag: String::new() });
+    Some(SearchKey::Key(path.strip_prefix(root.as_slice())?.to_vec()))
 }
 
 async fn search_corpus(
@@ -93,12 +114,14 @@ async fn search_corpus(
     leader: &LeaderClient,
     corpus: &Corpus,
     search_key: &SearchKey,
+    first_segment: Option<u32>,
 ) -> Result<Option<FileEntry>, String> {
     let pages = leader.call(LIST_SEGMENTS_TIMEOUT, |channel| list_segments(channel, corpus.id, 0)).await;
     let pages = pages.map_err(|error| chain(&error))?;
     let gone = pages.iter().flat_map(|page| &page.gone).map(|gone| (gone.ordinal, gone.files.clone()));
     let gone: BTreeMap<u32, Vec<u32>> = gone.collect();
-    let segments: Vec<v1::Segment> = pages.into_iter().flat_map(|page| page.segments).collect();
+    let mut segments: Vec<v1::Segment> = pages.into_iter().flat_map(|page| page.segments).collect();
+    segments.sort_by_key(|segment| Some(segment.ordinal) == first_segment);
     let searches = segments.into_iter().rev().map(|segment| {
         let gone = gone.get(&segment.ordinal).cloned().unwrap_or_default();
         search_segment(store.clone(), segment, gone, search_key.clone())

@@ -1,4 +1,4 @@
-//! Serves on-demand scans of single files, using a separate stream and a reserved scanner.
+//! Serves on-demand orders, such as scans and reads of single files, using a separate stream and a reserved scanner.
 //!
 //! ```text
 //!  leader ──ScanOrder, chunks of the file──► Server ──► job::Runner::run_on_demand ──► the reserved scanner
@@ -6,6 +6,7 @@
 //! ```
 
 mod find;
+mod read;
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -18,10 +19,11 @@ use protocol::{
         scan_order::Part, scan_report::Report,
     },
 };
+use scanner::Launcher;
 use store::Store;
 use telemetry::chain;
 use tokio::{
-    sync::mpsc,
+    sync::{Semaphore, mpsc},
     task::JoinSet,
     time::{Instant, sleep},
 };
@@ -30,7 +32,10 @@ use tonic::{Code, Streaming};
 use tracing::{debug, info};
 use types::ArchiveLimits;
 
-use self::find::{FileQuery, find, unescaped};
+use self::{
+    find::{FileQuery, find, unescaped},
+    read::ChunkSender,
+};
 use crate::{
     job::{Corpus, Inputs, OnDemandFile, RulesetDiskCache, Runner, Target},
     metrics::Metrics,
@@ -39,6 +44,8 @@ use crate::{
     pool,
 };
 
+/// The orders that this worker supports besides scans.
+const ORDER_KINDS: &[v1::OrderKind] = &[v1::OrderKind::ReadFile, v1::OrderKind::TestRules];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Retry delay when the leader runs an older release without on-demand scans.
@@ -55,6 +62,10 @@ pub(crate) struct Server {
     pub(crate) worker: String,
     /// The pool of the reserved scanner.
     pub(crate) pool: pool::Handle,
+    /// Starts the sandboxed processes that inspect files.
+    pub(crate) launcher: Launcher,
+    /// The number of scanners that run hunts.
+    pub(crate) scanners: u32,
     pub(crate) disk_cache: RulesetDiskCache,
     pub(crate) datasets: Arc<Datasets>,
     pub(crate) buckets: Arc<Buckets>,
@@ -64,6 +75,27 @@ pub(crate) struct Server {
 
 /// The cached runner, with the storage URL that it was created for.
 type CachedRunner = Option<(String, Arc<Runner>)>;
+
+/// The order that is being executed.
+struct Work {
+    order: u64,
+    tasks: JoinSet<()>,
+    reports: mpsc::Sender<v1::ScanReport>,
+}
+
+impl Work {
+    /// Cancels the current order and starts another. An error of `task` means that the environment failed.
+    fn start(&mut self, order: u64, task: impl Future<Output = Result<Outcome, String>> + Send + 'static) {
+        self.tasks.abort_all();
+        self.order = order;
+        let reports = self.reports.clone();
+        self.tasks.spawn(async move {
+            let done = v1::ScanDoneReport { order, result: Some(task.await.unwrap_or_else(Outcome::Hindered)) };
+            // If the stream is closed, no client is waiting for the result.
+            let _ = reports.send(v1::ScanReport { report: Some(Report::Done(done)) }).await;
+        });
+    }
+}
 
 impl Server {
     pub(crate) async fn run(self) -> Infallible {
@@ -86,9 +118,12 @@ impl Server {
 
     async fn connect(&self) -> Result<(mpsc::Sender<v1::ScanReport>, Streaming<v1::ScanOrder>), client::Error> {
         let connect = |channel| async {
-            let mut client = OnDemandClient::new(channel).max_encoding_message_size(protocol::MAX_MESSAGE_BYTES);
+            let mut client = OnDemandClient::new(channel)
+                .max_encoding_message_size(protocol::MAX_MESSAGE_BYTES)
+                .max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
             let (reports, messages) = mpsc::channel(REPORT_QUEUE_CAPACITY);
-            let ready = Report::Ready(v1::ScanReady { worker: self.worker.clone(), opens_archives: true });
+            let kinds = ORDER_KINDS.iter().map(|kind| i32::from(*kind)).collect();
+            let ready = Report::Ready(v1::ScanReady { worker: self.worker.clone(), opens_archives: true, kinds });
             let sent = reports.try_send(v1::ScanReport { report: Some(ready) });
             sent.expect("an empty channel has capacity");
             Ok((reports, client.serve_scans(ReceiverStream::new(messages)).await?.into_inner()))
@@ -96,49 +131,54 @@ impl Server {
         self.leader.call(CONNECT_TIMEOUT, connect).await
     }
 
-    /// Executes scan orders until the stream ends, then cancels any running scan.
+    /// Executes orders until the stream ends, then cancels the running one.
     async fn serve(
         &self,
         reports: mpsc::Sender<v1::ScanReport>,
         mut orders: Streaming<v1::ScanOrder>,
         cached: &mut CachedRunner,
     ) {
-        let mut work = JoinSet::new();
-        let mut chunks = None;
+        let mut work = Work { order: 0, tasks: JoinSet::new(), reports };
+        let (mut chunks, mut credits) = (None, Arc::new(Semaphore::new(0)));
         while let Ok(Some(v1::ScanOrder { order, part })) = orders.message().await {
             match part {
                 Some(Part::Begin(begin)) => {
-                    work.abort_all();
                     let (sender, receiver) = mpsc::channel(CHUNK_QUEUE_CAPACITY);
                     chunks = Some(sender);
-                    let runner = self.runner(&begin, cached);
-                    let (reports, leader) = (reports.clone(), Arc::clone(&self.leader));
-                    work.spawn(async move {
-                        let result = match runner {
-                            Ok(runner) => {
-                                execute(&runner, &leader, begin, receiver).await.unwrap_or_else(Outcome::Hindered)
-                            }
-                            Err(reason) => Outcome::Hindered(reason),
-                        };
-                        let done = v1::ScanDoneReport { order, result: Some(result) };
-                        // If the stream is closed, no client is waiting for the result.
-                        let _ = reports.send(v1::ScanReport { report: Some(Report::Done(done)) }).await;
-                    });
+                    let runner = self.runner(&begin.storage_url, &begin.storage_marker, cached);
+                    let leader = Arc::clone(&self.leader);
+                    work.start(order, async move { execute(&*runner?, &leader, begin, receiver).await });
                 }
                 Some(Part::Chunk(chunk)) => {
                     if let Some(chunks) = &chunks {
                         let _ = chunks.send(chunk).await; // fails if the scan has already finished
                     }
                 }
-                Some(Part::Dropped(v1::ScanDropped {})) => work.abort_all(),
+                Some(Part::ReadFile(read)) => {
+                    credits = Arc::new(Semaphore::new(0));
+                    let sender = ChunkSender { order, reports: work.reports.clone(), credits: Arc::clone(&credits) };
+                    let runner = self.runner(&read.storage_url, &read.storage_marker, cached);
+                    let launcher = self.launcher.clone();
+                    work.start(order, async move { read::execute(&*runner?, &launcher, read, sender).await });
+                }
+                // The leader may still be forwarding the last chunks of the previous order.
+                Some(Part::Credit(v1::ChunkCredit {})) => credits.add_permits(usize::from(order == work.order)),
+                Some(Part::Dropped(v1::ScanDropped {})) => work.tasks.abort_all(),
+                Some(Part::TestRules(test)) => {
+                    let runner = self.runner(&test.storage_url, &test.storage_marker, cached);
+                    let scanners_per_worker = self.scanners;
+                    work.start(order, async move {
+                        let response = runner?.test_rules(test).await?;
+                        Ok(Outcome::Tested(v1::TestRulesResponse { scanners_per_worker, ..response }))
+                    });
+                }
                 None => debug!(order, "ignoring unknown on-demand scan message"),
             }
-            while work.try_join_next().is_some() {}
+            while work.tasks.try_join_next().is_some() {}
         }
     }
 
-    fn runner(&self, order: &v1::ScanFileOrder, cached: &mut CachedRunner) -> Result<Arc<Runner>, String> {
-        let (storage_url, marker) = (&order.storage_url, &order.storage_marker);
+    fn runner(&self, storage_url: &str, marker: &str, cached: &mut CachedRunner) -> Result<Arc<Runner>, String> {
         if let Some((url, runner)) = cached
             && url == storage_url
             && runner.inputs.store().marker().unwrap_or_default() == marker

@@ -1,0 +1,84 @@
+//! Reads stored files through the cluster's workers.
+
+use std::time::Duration;
+
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    client::Error as CallError,
+    v1::{self, files_client::FilesClient},
+};
+use tonic::{Code, Streaming};
+
+use crate::{Cluster, Error, Result, next_message};
+
+/// Timeout for the first response. The leader's own timeouts add up to 110 s.
+const READ_TIMEOUT: Duration = Duration::from_secs(120);
+
+impl Cluster {
+    /// Returns the requested hashes, archive members and windows of a stored file.
+    pub async fn inspect_file(
+        &self,
+        file: v1::StoredFile,
+        inspection: v1::Inspection,
+    ) -> Result<v1::InspectFileResponse> {
+        let tenant = self.tenant().to_string();
+        let request = v1::InspectFileRequest { tenant, file: Some(file), inspection: Some(inspection) };
+        let response = self.call(READ_TIMEOUT, |channel| {
+            let mut client = FilesClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            let request = request.clone();
+            async move { client.inspect(request).await }
+        });
+        Ok(response.await.map_err(failure("read the file"))?.into_inner())
+    }
+
+    /// Starts to download a stored file. A worker is reserved until the download ends or is dropped.
+    pub async fn download_file(&self, file: v1::StoredFile) -> Result<Download> {
+        let request = v1::DownloadFileRequest { tenant: self.tenant().to_string(), file: Some(file) };
+        let response = self.call(READ_TIMEOUT, |channel| {
+            let request = request.clone();
+            async move { FilesClient::new(channel).download(request).await }
+        });
+        let mut chunks = response.await.map_err(failure("download the file"))?.into_inner();
+        let v1::FileChunk { size, data } =
+            next_message(&mut chunks).await?.ok_or(Error::Interrupted { source: None })?;
+        Ok(Download { size, received: data.len() as u64, first: Some(data), chunks })
+    }
+}
+
+fn failure(operation: &str) -> impl FnOnce(CallError) -> Error {
+    move |error| match error {
+        CallError::Rejected(status) if status.code() == Code::Unimplemented => {
+            Error::Unsupported { operation: operation.to_owned() }
+        }
+        error => Error::request(operation)(error),
+    }
+}
+
+/// A download in progress.
+#[derive(Debug)]
+pub struct Download {
+    size: u64,
+    received: u64,
+    first: Option<Vec<u8>>,
+    chunks: Streaming<v1::FileChunk>,
+}
+
+impl Download {
+    /// Returns the file's size in bytes.
+    pub fn size(&self) -> u64 {
+        self.size
+    }
+
+    /// Returns the next bytes, or `None` once the file is complete. After an error, discard all earlier bytes.
+    pub async fn next_chunk(&mut self) -> Result<Option<Vec<u8>>> {
+        if let Some(first) = self.first.take() {
+            return Ok(Some(first));
+        }
+        let Some(v1::FileChunk { data, .. }) = next_message(&mut self.chunks).await? else {
+            let truncated = Error::Truncated { received: self.received, expected: self.size };
+            return if self.received == self.size { Ok(None) } else { Err(truncated) };
+        };
+        self.received += data.len() as u64;
+        Ok(Some(data))
+    }
+}

@@ -1,0 +1,60 @@
+//! Limits and validation of the messages about single files.
+
+use types::Digest;
+
+use crate::{ConvertError, convert::digest, v1};
+
+/// Maximum number of windows in one inspection.
+pub const MAX_WINDOWS: usize = 64;
+/// Maximum length of a window.
+pub const MAX_WINDOW_BYTES: u32 = 1 << 10;
+/// Maximum size of one chunk of a download.
+pub const DOWNLOAD_CHUNK_BYTES: usize = 256 << 10;
+
+impl v1::StoredFile {
+    /// Returns the SHA-256 that the file must have.
+    pub fn digest(&self) -> Result<Digest, ConvertError> {
+        digest("file.sha256", &self.sha256)
+    }
+}
+
+impl v1::FileFinding {
+    /// Returns the digest of the rule's unit.
+    pub fn unit(&self) -> Result<Digest, ConvertError> {
+        digest("unit", &self.unit)
+    }
+}
+
+impl v1::Inspection {
+    /// Returns the SHA-256 of the member to inspect, or `None` for the stored file itself.
+    pub fn member(&self) -> Result<Option<Digest>, ConvertError> {
+        (!self.member_sha256.is_empty()).then(|| digest("member_sha256", &self.member_sha256)).transpose()
+    }
+
+    /// Checks the member's digest and the limits on windows.
+    pub fn validate(&self) -> Result<(), ConvertError> {
+        if self.windows.len() > MAX_WINDOWS {
+            return Err(ConvertError::TooHigh { field: "windows", max: MAX_WINDOWS as u64 });
+        }
+        if self.windows.iter().any(|window| window.length > MAX_WINDOW_BYTES) {
+            return Err(ConvertError::TooHigh { field: "windows.length", max: MAX_WINDOW_BYTES.into() });
+        }
+        self.member().map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inspection_is_limited() {
+        let is_valid = |count, length| {
+            let windows = vec![v1::ByteRange { offset: u64::MAX, length }; count];
+            v1::Inspection { windows, ..Default::default() }.validate().is_ok()
+        };
+        assert!(is_valid(MAX_WINDOWS, MAX_WINDOW_BYTES));
+        assert!(!is_valid(MAX_WINDOWS + 1, 1) && !is_valid(1, MAX_WINDOW_BYTES + 1));
+        assert!(v1::Inspection { member_sha256: vec![0; 31], ..Default::default() }.validate().is_err());
+    }
+}

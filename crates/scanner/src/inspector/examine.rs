@@ -1,0 +1,149 @@
+//! Computes the result of an inspection from a file's content. It parses archives, so it must run in the sandbox.
+
+use std::ops::{
+    ControlFlow::{Break, Continue},
+    Range,
+};
+
+use md5::{Digest as _, Md5};
+use sha1::Sha1;
+use tokio::time::Instant;
+use types::{ArchiveProblem, ArchiveReport, Digest, Member};
+
+use super::{Details, Outcome, Report, Request};
+
+/// Maximum number of listed members.
+const MAX_MEMBERS: usize = 1_000;
+/// Total size of the listed members' names at which the list ends.
+const MAX_NAMES_BYTES: usize = 1 << 20;
+
+pub(super) fn examine(bytes: &[u8], request: &Request) -> Outcome {
+    if Digest::of(bytes) != request.sha256 {
+        return Outcome::Changed;
+    }
+    let examiner = Examiner { request, deadline: Instant::now() + request.time_limit };
+    match request.member {
+        Some(sha256) => examiner.find_member(bytes, sha256),
+        None => examiner.describe(bytes, &request.name),
+    }
+}
+
+struct Examiner<'r> {
+    request: &'r Request,
+    deadline: Instant,
+}
+
+impl Examiner<'_> {
+    /// Describes the first member with this hash. Names need not be unique, so they cannot identify a member.
+    fn find_member(&self, bytes: &[u8], sha256: Digest) -> Outcome {
+        let mut found = None;
+        let report = self.unpack(bytes, &self.request.name, &mut |path, content| {
+            if Digest::of(content) != sha256 {
+                return Continue(());
+            }
+            let name = path.last().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
+            found = Some(self.describe(content, name));
+            // Only a problem ends unpacking. The report that records it is discarded.
+            Break(ArchiveProblem::MemberLimit)
+        });
+        found.unwrap_or_else(|| Outcome::NoSuchMember(report.unwrap_or_default()))
+    }
+
+    fn describe(&self, content: &[u8], name: &str) -> Outcome {
+        Outcome::Inspected(Box::new(Report {
+            size: content.len() as u64,
+            windows: self.request.windows.iter().map(|range| window(content, range).to_vec()).collect(),
+            details: self.request.details.then(|| self.details(content, name)),
+        }))
+    }
+
+    fn details(&self, content: &[u8], name: &str) -> Details {
+        let (mut members, mut names_bytes) = (Vec::new(), 0);
+        let archive = self.unpack(content, name, &mut |path, content| {
+            if members.len() < MAX_MEMBERS && names_bytes < MAX_NAMES_BYTES {
+                names_bytes += path.iter().map(String::len).sum::<usize>();
+                members.push(Member { path: path.to_vec(), size: content.len() as u64, sha256: Digest::of(content) });
+            }
+            Continue(())
+        });
+        Details { md5: Md5::digest(content).into(), sha1: Sha1::digest(content).into(), archive, members }
+    }
+
+    /// Returns `None` if archives are not opened or `bytes` is not one.
+    fn unpack(&self, bytes: &[u8], name: &str, visit: &mut archive::Visit<'_>) -> Option<ArchiveReport> {
+        let options = archive::Options {
+            limits: self.request.archives?,
+            max_member_bytes: self.request.max_member_bytes,
+            passwords: self.request.passwords.as_slice(),
+            is_expired: &|| Instant::now() >= self.deadline,
+        };
+        archive::unpack(bytes, name, &options, visit)
+    }
+}
+
+/// Returns the part of `range` that is within `content`.
+fn window<'c>(content: &'c [u8], range: &Range<u64>) -> &'c [u8] {
+    let clamp = |offset| usize::try_from(offset).unwrap_or(usize::MAX).min(content.len());
+    content.get(clamp(range.start)..clamp(range.end)).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{sync::Arc, time::Duration};
+
+    use types::ArchiveLimits;
+
+    use super::*;
+
+    fn request(content: &[u8]) -> Request {
+        Request {
+            sha256: Digest::of(content),
+            name: "sample".to_owned(),
+            member: None,
+            details: true,
+            windows: vec![1..2, 2..9, u64::MAX - 1..u64::MAX],
+            archives: Some(ArchiveLimits::DEFAULT),
+            max_member_bytes: 1 << 20,
+            passwords: Arc::default(),
+            time_limit: Duration::from_secs(60),
+        }
+    }
+
+    fn report(content: &[u8], request: &Request) -> Report {
+        match examine(content, request) {
+            Outcome::Inspected(report) => *report,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// Returns an `ar` archive whose members all have the same name, and contain their four-digit index.
+    fn archive(members: usize) -> Vec<u8> {
+        let member = |index| format!("{:<16}{:<12}{:<6}{:<6}{:<8}{:<10}`\n{index:04}", "same/", 0, 0, 0, 644, 4);
+        format!("!<arch>\n{}", (0..members).map(member).collect::<String>()).into_bytes()
+    }
+
+    #[test]
+    fn other_content_is_not_described() {
+        assert_eq!(examine(b"abd", &request(b"abc")), Outcome::Changed);
+    }
+
+    #[test]
+    fn windows_end_with_the_content() {
+        assert_eq!(report(b"abc", &request(b"abc")).windows, [&b"b"[..], b"c", b""]);
+    }
+
+    #[test]
+    fn long_member_list_is_truncated_but_counted() {
+        let bytes = archive(MAX_MEMBERS + 1);
+        let details = report(&bytes, &request(&bytes)).details.unwrap();
+        assert_eq!((details.members.len(), details.archive.unwrap().members), (MAX_MEMBERS, MAX_MEMBERS as u64 + 1));
+    }
+
+    #[test]
+    fn member_is_found_by_hash_and_only_if_archives_are_opened() {
+        let bytes = archive(3);
+        let request = Request { member: Some(Digest::of(b"0002")), ..request(&bytes) };
+        assert_eq!(report(&bytes, &request).windows[1], b"02");
+        assert!(matches!(examine(&bytes, &Request { archives: None, ..request }), Outcome::NoSuchMember(_)));
+    }
+}

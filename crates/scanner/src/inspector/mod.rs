@@ -1,0 +1,169 @@
+//! Hashes one untrusted file, lists its archive members and copies small parts of it, in a sandboxed process.
+//!
+//! ```text
+//!  inspect ── the file as standard input ──► this program, sandboxed like a scanner
+//!          ◄── socket: request, response ──►
+//! ```
+//!
+//! Each request starts a new process, so that one file cannot affect the result for another.
+
+mod examine;
+
+use std::{
+    fs::File,
+    io::{self, Read as _, Write as _},
+    ops::Range,
+    os::{
+        fd::{AsFd as _, OwnedFd},
+        unix::net::UnixStream,
+    },
+    process::{ExitCode, Stdio},
+    sync::Arc,
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use tokio::{
+    io::{AsyncReadExt as _, AsyncWriteExt as _},
+    process::Command,
+    time::timeout,
+};
+use types::{ArchiveLimits, ArchiveReport, Digest, Member};
+
+use crate::{
+    Launcher, Passwords, content,
+    process::MEMORY_FLAG,
+    sandbox::{self, Sandbox},
+};
+
+/// First argument that selects inspector mode.
+pub(crate) const SUBCOMMAND: &str = "--inspect-file";
+/// First argument of an inspector that is already in its own namespaces.
+pub(crate) const ISOLATED_SUBCOMMAND: &str = "--inspect-file-alone";
+/// Maximum response size. It is several times the largest valid one, and bounds the output of a compromised process.
+const MAX_RESPONSE_BYTES: u64 = 8 << 20;
+/// Time that the process gets beyond [`Request::time_limit`], to start, hash the file and respond.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
+
+/// The parts of a file to report.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Request {
+    /// The SHA-256 that the file must have. Nothing is unpacked or reported otherwise.
+    pub sha256: Digest,
+    /// The last component of the file's path, which names the member of a compressed file.
+    pub name: String,
+    /// The SHA-256 of the archive member to inspect instead of the file itself.
+    pub member: Option<Digest>,
+    /// Whether to report [`Details`].
+    pub details: bool,
+    pub windows: Vec<Range<u64>>,
+    /// `None` if archives are not opened.
+    pub archives: Option<ArchiveLimits>,
+    pub max_member_bytes: u64,
+    pub passwords: Arc<Passwords>,
+    /// Time after which unpacking stops.
+    pub time_limit: Duration,
+}
+
+/// The result of an inspection.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Outcome {
+    Inspected(Box<Report>),
+    /// The file does not have the expected SHA-256.
+    Changed,
+    /// No member has the requested SHA-256. The report lists the parts that could not be unpacked.
+    NoSuchMember(ArchiveReport),
+}
+
+/// A description of the file, or of the requested member.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    pub size: u64,
+    /// The bytes of each requested window, up to the end of the content.
+    pub windows: Vec<Vec<u8>>,
+    pub details: Option<Details>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Details {
+    pub md5: [u8; 16],
+    pub sha1: [u8; 20],
+    /// `None` unless archives are opened and the content is one.
+    pub archive: Option<ArchiveReport>,
+    /// The first members of the archive.
+    pub members: Vec<Member>,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    #[error("failed to run the process that inspects the file")]
+    Io(#[from] io::Error),
+    #[error("failed to encode the request to inspect the file")]
+    Encode(#[from] rmp_serde::encode::Error),
+    #[error("the process that inspects the file sent an invalid response")]
+    Decode(#[from] rmp_serde::decode::Error),
+    #[error("failed to inspect the file: {reason}")]
+    Failed { reason: String },
+    #[error("the process that inspects the file crashed: {status}")]
+    Crashed { status: String },
+    #[error("inspecting the file timed out")]
+    TimedOut,
+}
+
+/// Inspects `file` in a new process. Dropping the future kills the process.
+pub async fn inspect(launcher: &Launcher, file: &File, request: &Request) -> Result<Outcome, Error> {
+    let (socket, child_end) = UnixStream::pair()?;
+    socket.set_nonblocking(true)?;
+    let mut socket = tokio::net::UnixStream::from_std(socket)?;
+    let mut child = Command::new(&launcher.executable)
+        .arg0(launcher.name)
+        .args([SUBCOMMAND, &format!("{MEMORY_FLAG}={}", launcher.sandbox.memory_limit_bytes)])
+        .env_clear()
+        .stdin(file.try_clone()?)
+        .stdout(OwnedFd::from(child_end))
+        .stderr(Stdio::null())
+        .kill_on_drop(true)
+        .spawn()?;
+    let exchange = async {
+        let encoded = rmp_serde::to_vec(request)?;
+        // If the process ends early, its response or exit status gives the reason.
+        let _ = socket.write_all(&encoded).await;
+        let _ = socket.shutdown().await;
+        let mut response = Vec::new();
+        let _ = socket.take(MAX_RESPONSE_BYTES).read_to_end(&mut response).await;
+        let status = child.wait().await?;
+        if !status.success() {
+            return Err(Error::Crashed { status: status.to_string() });
+        }
+        rmp_serde::from_slice::<Result<Outcome, String>>(&response)?.map_err(|reason| Error::Failed { reason })
+    };
+    timeout(request.time_limit + GRACE_PERIOD, exchange).await.map_err(|_| Error::TimedOut)?
+}
+
+/// Runs this process as an inspector and returns its exit code.
+pub(crate) fn serve(sandbox: &Sandbox) -> ExitCode {
+    // The sandbox does not allow duplicating descriptors.
+    let (Ok(file), Ok(socket)) = (io::stdin().as_fd().try_clone_to_owned(), io::stdout().as_fd().try_clone_to_owned())
+    else {
+        return ExitCode::FAILURE;
+    };
+    let mut socket = UnixStream::from(socket);
+    let response = respond(sandbox, &File::from(file), &mut socket).map_err(|error| error.to_string());
+    match rmp_serde::to_vec(&response).map(|encoded| socket.write_all(&encoded)) {
+        Ok(Ok(())) => ExitCode::SUCCESS,
+        Ok(Err(_)) | Err(_) => ExitCode::FAILURE,
+    }
+}
+
+fn respond(sandbox: &Sandbox, file: &File, socket: &mut UnixStream) -> Result<Outcome, Box<dyn std::error::Error>> {
+    sandbox::die_with_parent()?;
+    sandbox.enter_as_scanner()?;
+    let mut encoded = Vec::new();
+    socket.read_to_end(&mut encoded)?;
+    let request: Request = rmp_serde::from_slice(&encoded)?;
+    let (size, mut buffer) = (u64::try_from(rustix::fs::fstat(file)?.st_size)?, Vec::new());
+    if content::has_wrong_size(file, size)? {
+        return Ok(examine::examine(content::read_to_end(file, size, &mut buffer)?, &request));
+    }
+    Ok(engine::with_contents(file, &mut buffer, |bytes| examine::examine(bytes, &request))?)
+}

@@ -1,0 +1,159 @@
+//! The `Files` service. Has a worker read a stored file, audits the read, and relays the result without storing it.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::{
+    StreamExt as _,
+    stream::{self, BoxStream},
+};
+use protocol::{
+    ConvertError,
+    v1::{self, OrderKind, files_server, read_file_order::Action, scan_done_report, scan_order::Part},
+};
+use scheduling::AuditAction;
+use tokio::{sync::mpsc, time::timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+use types::{Digest, Tenant};
+
+use super::{gate, on_demand::transfer_timeout, orders};
+use crate::{auth::admit, leader::on_demand::DOWNLOAD_CREDITS, node::Node};
+
+/// Timeout for a worker's next message. With the wait for a free worker, it stays below a router's 120 s.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
+/// Timeout for the client to take one chunk.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+/// Maximum length of a path.
+const MAX_PATH_BYTES: usize = 64 << 10;
+
+type ChunkSender = mpsc::Sender<Result<v1::FileChunk, Status>>;
+
+pub(crate) struct Service(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl files_server::Files for Service {
+    type DownloadStream = BoxStream<'static, Result<v1::FileChunk, Status>>;
+
+    async fn inspect(
+        &self,
+        request: Request<v1::InspectFileRequest>,
+    ) -> Result<Response<v1::InspectFileResponse>, Status> {
+        let (caller, v1::InspectFileRequest { tenant, file, inspection }) = admit(request)?;
+        let inspection = inspection.unwrap_or_default();
+        inspection.validate()?;
+        let action = caller.audit_action("Files/Inspect");
+        let read = Read::prepare(&self.0, action, &tenant, file, Action::Inspect(inspection)).await?;
+        match orders::run(&self.0, &read.tenant, OrderKind::ReadFile, read.order, WORKER_TIMEOUT).await? {
+            (_, scan_done_report::Result::Inspected(response)) => {
+                self.0.read_audit.record_inspection(read.action).await?;
+                Ok(Response::new(response))
+            }
+            (worker, _) => Err(orders::unexpected_result(&worker)),
+        }
+    }
+
+    async fn download(
+        &self,
+        request: Request<v1::DownloadFileRequest>,
+    ) -> Result<Response<Self::DownloadStream>, Status> {
+        let (caller, v1::DownloadFileRequest { tenant, file }) = admit(request)?;
+        let action = caller.audit_action("Files/Download");
+        let Read { tenant, order, action } =
+            Read::prepare(&self.0, action, &tenant, file, Action::DownloadCredits(DOWNLOAD_CREDITS)).await?;
+        let (sender, mut chunks) = mpsc::channel(1);
+        let node = Arc::clone(&self.0);
+        self.0.tasks.spawn(async move {
+            let result = tokio::select! {
+                result = relay(&node, &tenant, order, &sender) => result,
+                () = sender.closed() => Ok(()),
+                () = node.stop.cancelled() => return,
+            };
+            // If the error cannot be delivered, the client still sees that bytes are missing.
+            if let Err(status) = result {
+                tokio::select! {
+                    _ = timeout(CHUNK_TIMEOUT, sender.send(Err(status))) => {}
+                    () = node.stop.cancelled() => {}
+                }
+            }
+        });
+        // An early error becomes the status of the call, which clients and routers know how to retry.
+        let first = chunks.recv().await.ok_or_else(|| Status::unavailable("the leader is shutting down"))??;
+        self.0.audit.record(action).await?;
+        Ok(Response::new(stream::iter([Ok(first)]).chain(ReceiverStream::new(chunks)).boxed()))
+    }
+}
+
+/// A validated request to read a stored file.
+struct Read {
+    tenant: Tenant,
+    order: Part,
+    /// The audit record, which must be written before any data is returned.
+    action: AuditAction,
+}
+
+impl Read {
+    async fn prepare(
+        node: &Node,
+        action: AuditAction,
+        tenant: &str,
+        file: Option<v1::StoredFile>,
+        worker_action: Action,
+    ) -> Result<Self, Status> {
+        let tenant = if tenant.is_empty() { Ok(Tenant::default()) } else { tenant.parse::<Tenant>() };
+        let tenant = tenant.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let (_, state) = gate::read_snapshot(node, tenant.0.as_str()).await?;
+        let file = file.ok_or_else(ConvertError::missing("file"))?;
+        if file.path.len() > MAX_PATH_BYTES {
+            return Err(Status::invalid_argument(format!("the path exceeds the limit of {MAX_PATH_BYTES} bytes")));
+        }
+        let corpus = orders::corpus(&state, &tenant, &file.corpus)?;
+        let action = file_action(action, &tenant, &file.corpus, &file.path, file.digest()?);
+        let store = &node.storage.store;
+        let order = Part::ReadFile(v1::ReadFileOrder {
+            storage_url: store.url().to_owned(),
+            storage_marker: store.marker().unwrap_or_default().to_owned(),
+            corpus: Some(corpus),
+            file: Some(file),
+            action: Some(worker_action),
+        });
+        Ok(Self { tenant, order, action })
+    }
+}
+
+/// Makes `action` the audit record of an access to one file.
+pub(super) fn file_action(
+    action: AuditAction,
+    tenant: &Tenant,
+    corpus: &str,
+    path: &[u8],
+    sha256: Digest,
+) -> AuditAction {
+    let about = format!("corpus {corpus}, file {}", corpus::display_key(path));
+    AuditAction { tenant: Some(tenant.clone()), ..action.about_cluster(about).with_digest(sha256) }
+}
+
+/// Passes a file from a worker to `client`. The worker gets one credit for each chunk that the client takes, so a slow
+/// client neither fills the leader's memory nor blocks the worker's connection.
+async fn relay(node: &Node, tenant: &Tenant, order: Part, client: &ChunkSender) -> Result<(), Status> {
+    let (assignment, result) = orders::assign(node, tenant, OrderKind::ReadFile).await?;
+    let (worker, mut chunks) = (&assignment.worker, assignment.receive_chunks());
+    assignment.send(order).await.map_err(|()| orders::disconnected(worker))?;
+    let stalled = |_| orders::timed_out(worker, WORKER_TIMEOUT);
+    let mut next = timeout(WORKER_TIMEOUT, chunks.recv()).await.map_err(stalled)?;
+    let time_limit = transfer_timeout(next.as_ref().map_or(0, |chunk| chunk.size));
+    let too_slow = |_| Status::deadline_exceeded("the client is receiving the file too slowly");
+    let forward = async {
+        while let Some(chunk) = next {
+            let sent = timeout(CHUNK_TIMEOUT, client.send(Ok(chunk))).await.map_err(too_slow)?;
+            sent.map_err(|_| Status::cancelled("the client disconnected"))?;
+            assignment.send(Part::Credit(v1::ChunkCredit {})).await.map_err(|()| orders::disconnected(worker))?;
+            next = timeout(WORKER_TIMEOUT, chunks.recv()).await.map_err(stalled)?;
+        }
+        Ok::<_, Status>(())
+    };
+    timeout(time_limit, forward).await.map_err(too_slow)??;
+    match orders::wait(worker, result, WORKER_TIMEOUT).await? {
+        scan_done_report::Result::Downloaded(v1::DownloadDone {}) => Ok(()),
+        _ => Err(orders::unexpected_result(worker)),
+    }
+}

@@ -1,0 +1,91 @@
+//! Sends on-demand orders other than scans to workers, and turns their failures into statuses.
+
+use std::time::Duration;
+
+use protocol::{
+    client,
+    v1::{self, OrderKind, scan_done_report::Result as Report, scan_order::Part},
+};
+use scheduling::State;
+use tokio::time::timeout;
+use tonic::Status;
+use types::Tenant;
+
+use crate::{
+    leader::{
+        job,
+        on_demand::{Assignment, NoWorker, ResultReceiver},
+    },
+    node::Node,
+};
+
+/// Runs an order on a worker that supports it, and returns the worker's name and its result, which is never `Missing`
+/// or `Hindered`. Dropping the future cancels the order.
+pub(super) async fn run(
+    node: &Node,
+    tenant: &Tenant,
+    kind: OrderKind,
+    order: Part,
+    time_limit: Duration,
+) -> Result<(String, Report), Status> {
+    let (assignment, result) = assign(node, tenant, kind).await?;
+    assignment.send(order).await.map_err(|()| disconnected(&assignment.worker))?;
+    Ok((assignment.worker.clone(), wait(&assignment.worker, result, time_limit).await?))
+}
+
+/// Reserves a worker that supports orders of this kind.
+pub(super) async fn assign<'n>(
+    node: &'n Node,
+    tenant: &Tenant,
+    kind: OrderKind,
+) -> Result<(Assignment<'n>, ResultReceiver), Status> {
+    node.on_demand.assign_order(tenant, kind).await.map_err(|none| match none {
+        NoWorker::Missing if node.on_demand.has_workers(tenant) => Status::failed_precondition(
+            "the connected workers run an older release that does not support this request; upgrade the workers",
+        ),
+        NoWorker::Missing => {
+            Status::failed_precondition("no worker is connected for this tenant; `dragnet status` lists workers")
+        }
+        NoWorker::Busy => Status::resource_exhausted("all workers are busy with other on-demand requests; try again"),
+    })
+}
+
+/// Waits for a worker's result. Clients do not retry a failure or a timeout, because a user is waiting for the reason.
+pub(super) async fn wait(worker: &str, result: ResultReceiver, time_limit: Duration) -> Result<Report, Status> {
+    match timeout(time_limit, result).await {
+        Ok(Ok(Report::Missing(message))) => Err(Status::not_found(message)),
+        Ok(Ok(Report::Hindered(message))) => Err(client::failing_persistently(format!("worker {worker}: {message}"))),
+        Ok(Ok(report)) => Ok(report),
+        Ok(Err(_)) => Err(disconnected(worker)),
+        Err(_) => Err(timed_out(worker, time_limit)),
+    }
+}
+
+pub(super) fn disconnected(worker: &str) -> Status {
+    client::failing(format!("worker {worker} disconnected; try again"))
+}
+
+pub(super) fn timed_out(worker: &str, time_limit: Duration) -> Status {
+    client::failing_persistently(format!("worker {worker} did not respond within {time_limit:?}"))
+}
+
+pub(super) fn unexpected_result(worker: &str) -> Status {
+    Status::internal(format!("worker {worker} sent a result that does not belong to the request"))
+}
+
+/// Returns the tenant's corpora that workers may read.
+pub(super) fn corpora(state: &State, tenant: &Tenant) -> Vec<v1::CorpusRef> {
+    let own = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
+    own.filter_map(|(id, _)| job::corpus_ref(state, id)).collect()
+}
+
+/// Returns one corpus of the tenant, if workers may read it.
+pub(super) fn corpus(state: &State, tenant: &Tenant, name: &str) -> Result<v1::CorpusRef, Status> {
+    let key = v1::Key { tenant: tenant.to_string(), name: name.to_owned() }.try_into()?;
+    let id = state.corpus_id(&key).ok_or_else(|| Status::not_found(format!("there is no corpus {name}")))?;
+    job::corpus_ref(state, id).ok_or_else(|| {
+        Status::failed_precondition(format!(
+            "corpus {name} is suspended because its location is not approved; ask a curator to approve it"
+        ))
+    })
+}

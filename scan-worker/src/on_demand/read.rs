@@ -1,0 +1,201 @@
+//! Inspects or sends one stored file, if it is listed in its corpus and still has the expected SHA-256.
+
+use std::{fs::File, os::unix::fs::FileExt as _, sync::Arc};
+
+use corpus::FileEntry;
+use protocol::{
+    files::DOWNLOAD_CHUNK_BYTES,
+    v1::{self, read_file_order::Action, scan_done_report::Result as Outcome, scan_report::Report},
+};
+use scanner::{Launcher, content::MAX_UNSIZED_BYTES, inspector};
+use sha2::{Digest as _, Sha256};
+use telemetry::chain;
+use tokio::{
+    sync::{Semaphore, mpsc},
+    task::spawn_blocking,
+};
+use types::{Digest, Exception};
+
+use super::find::find_path;
+use crate::{
+    job::{Corpus, Runner},
+    origin::{OpenError, Origin},
+};
+
+/// The destination of a download.
+pub(super) struct ChunkSender {
+    pub(super) order: u64,
+    pub(super) reports: mpsc::Sender<v1::ScanReport>,
+    /// One permit for each chunk that the leader has room for.
+    pub(super) credits: Arc<Semaphore>,
+}
+
+impl ChunkSender {
+    async fn send(&self, chunk: v1::FileChunk) -> Result<(), String> {
+        self.credits.acquire().await.map_err(|error| chain(&error))?.forget();
+        let report = Report::Chunk(v1::ChunkReport { order: self.order, chunk: Some(chunk) });
+        self.reports.send(v1::ScanReport { report: Some(report) }).await.map_err(|error| chain(&error))
+    }
+}
+
+enum Failure {
+    /// The file or member is not there as requested. The text completes a sentence that starts with the file's path.
+    Missing(String),
+    Environment(String),
+}
+
+impl Failure {
+    fn changed() -> Self {
+        Self::Missing("no longer has the requested SHA-256".to_owned())
+    }
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Self::Environment(reason)
+    }
+}
+
+/// Executes one order. An error means that the environment failed.
+pub(super) async fn execute(
+    runner: &Runner,
+    launcher: &Launcher,
+    order: v1::ReadFileOrder,
+    sender: ChunkSender,
+) -> Result<Outcome, String> {
+    let (Some(corpus), Some(stored), Some(action)) = (order.corpus, order.file, order.action) else {
+        return Err("the order to read a file is incomplete".to_owned());
+    };
+    let corpus = Corpus::from_wire(corpus).map_err(|error| chain(&error))?;
+    let read = async {
+        let file = OpenFile::open(runner, corpus, &stored).await?;
+        match action {
+            Action::Inspect(inspection) => file.inspect(runner, launcher, &inspection).await,
+            Action::DownloadCredits(credits) => {
+                sender.credits.add_permits(credits as usize);
+                file.download(&sender).await
+            }
+        }
+    };
+    let path = corpus::display_key(&stored.path);
+    match read.await {
+        Ok(outcome) => Ok(outcome),
+        Err(Failure::Missing(predicate)) => Ok(Outcome::Missing(format!("{path} {predicate}"))),
+        Err(Failure::Environment(reason)) => Err(format!("failed to read {path}: {reason}")),
+    }
+}
+
+struct OpenFile {
+    corpus: Corpus,
+    source: Origin,
+    entry: FileEntry,
+    file: Arc<File>,
+    /// The expected hash, which has not been verified yet.
+    sha256: Digest,
+}
+
+impl OpenFile {
+    async fn open(runner: &Runner, corpus: Corpus, stored: &v1::StoredFile) -> Result<Self, Failure> {
+        let sha256 = stored.digest().map_err(|error| chain(&error))?;
+        let found = find_path(runner, &corpus, &stored.path, stored.segment).await?;
+        let missing = || Failure::Missing(format!("is not in corpus {} at present", corpus.key.name));
+        let (source, entry) = found.ok_or_else(missing)?;
+        let (origin, listed, max_bytes) = (source.clone(), entry.clone(), corpus.max_file_bytes);
+        let opened = spawn_blocking(move || origin.opener(vec![&listed], max_bytes)(&listed)).await;
+        match opened.map_err(|error| chain(&error))? {
+            Ok(file) => Ok(Self { corpus, source, entry, file: Arc::new(file), sha256 }),
+            Err(OpenError::Outcome(Exception::Gone)) => Err(Failure::Missing("has changed or was deleted".to_owned())),
+            Err(OpenError::Outcome(Exception::TooLarge)) => {
+                Err(Failure::Missing(format!("is larger than its corpus's limit of {max_bytes} bytes")))
+            }
+            Err(OpenError::Outcome(_)) => Err("the worker cannot open it; check its permissions".to_owned().into()),
+            Err(OpenError::Transient(reason)) => Err(reason.into()),
+        }
+    }
+
+    async fn inspect(
+        &self,
+        runner: &Runner,
+        launcher: &Launcher,
+        inspection: &v1::Inspection,
+    ) -> Result<Outcome, Failure> {
+        let name = self.entry.key.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+        let range = |window: &v1::ByteRange| window.offset..window.offset.saturating_add(window.length.into());
+        let request = inspector::Request {
+            sha256: self.sha256,
+            name: String::from_utf8_lossy(name).into_owned(),
+            member: inspection.member().map_err(|error| chain(&error))?,
+            details: inspection.details,
+            windows: inspection.windows.iter().map(range).collect(),
+            archives: self.corpus.archives,
+            max_member_bytes: self.corpus.max_file_bytes,
+            passwords: Arc::clone(&runner.passwords.borrow().passwords),
+            time_limit: launcher.file_timeout,
+        };
+        let outcome = inspector::inspect(launcher, &self.file, &request).await;
+        // The content was hashed first, so it could have changed before the rest was read.
+        if !self.source.is_unchanged(&self.entry, &self.file) {
+            return Err(Failure::changed());
+        }
+        match outcome.map_err(|error| chain(&error))? {
+            inspector::Outcome::Inspected(report) => Ok(Outcome::Inspected(response(*report))),
+            inspector::Outcome::Changed => Err(Failure::changed()),
+            inspector::Outcome::NoSuchMember(report) => Err(Failure::Missing(match report.problems.first() {
+                _ if self.corpus.archives.is_none() => "is in a corpus that does not open archives".to_owned(),
+                Some(unopened) => format!("could not be unpacked up to the member: {}", unopened.problem),
+                None => "has no member with the requested SHA-256".to_owned(),
+            })),
+        }
+    }
+
+    /// Reads the file twice, so that no byte is sent of a file that already has another hash.
+    async fn download(&self, sender: &ChunkSender) -> Result<Outcome, Failure> {
+        let size = self.read_verified(None).await?;
+        if size == 0 {
+            sender.send(v1::FileChunk::default()).await?;
+        }
+        self.read_verified(Some((sender, size))).await?;
+        Ok(Outcome::Downloaded(v1::DownloadDone {}))
+    }
+
+    /// Reads the whole file, optionally sends it as a file of the given size, checks its hash, and returns its size.
+    async fn read_verified(&self, destination: Option<(&ChunkSender, u64)>) -> Result<u64, Failure> {
+        // The listed size of a pseudo-file is wrong, and its content may be endless.
+        let max_bytes = destination.map_or(self.entry.size.max(MAX_UNSIZED_BYTES as u64), |(_, size)| size);
+        let (mut hasher, mut offset) = (Sha256::new(), 0);
+        loop {
+            let data = self.read_chunk(offset).await?;
+            if data.is_empty() {
+                let is_expected = hasher.finalize()[..] == self.sha256.as_bytes()[..];
+                return if is_expected { Ok(offset) } else { Err(Failure::changed()) };
+            }
+            offset += data.len() as u64;
+            if offset > max_bytes {
+                return Err(Failure::changed());
+            }
+            hasher.update(&data);
+            if let Some((sender, size)) = destination {
+                sender.send(v1::FileChunk { size, data }).await?;
+            }
+        }
+    }
+
+    async fn read_chunk(&self, offset: u64) -> Result<Vec<u8>, String> {
+        let file = Arc::clone(&self.file);
+        let read = spawn_blocking(move || {
+            let mut data = vec![0; DOWNLOAD_CHUNK_BYTES];
+            let length = file.read_at(&mut data, offset).map_err(|error| chain(&error))?;
+            data.truncate(length);
+            Ok(data)
+        });
+        read.await.map_err(|error| chain(&error))?
+    }
+}
+
+fn response(inspector::Report { size, windows, details }: inspector::Report) -> v1::InspectFileResponse {
+    let Some(inspector::Details { md5, sha1, archive, members }) = details else {
+        return v1::InspectFileResponse { size, windows, ..Default::default() };
+    };
+    let (archive, members) = (archive.map(Into::into), members.into_iter().map(Into::into).collect());
+    v1::InspectFileResponse { size, windows, md5: md5.to_vec(), sha1: sha1.to_vec(), archive, members }
+}

@@ -1,22 +1,21 @@
 //! `dragnet scan --on-cluster`: scans files on demand on a worker, with the cluster's rulesets.
 
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     os::unix::{ffi::OsStrExt as _, fs::FileExt as _},
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
 };
 
-use ::client::names;
+use ::client::{
+    names,
+    scan::{Content, MAX_UPLOAD_BYTES, findings},
+};
 use anyhow::{Context as _, Result, bail};
-use findings::{Enrichment, Finding, LookupResult, Match};
-use futures::{Stream, stream};
 use local_scan::ListingTotals;
 use protocol::{
     client,
-    v1::{self, file_fact, on_demand_client::OnDemandClient, scan_file_request::Part, scan_file_wish::File as Named},
+    v1::{self, scan_file_wish::File as Named},
 };
 use rustix::fs::{MemfdFlags, memfd_create};
 use scanner::content;
@@ -26,14 +25,7 @@ use types::{ArchiveReport, Digest, Exception, FileOrdinal};
 use super::{Args, Context, Reporter, UNREADABLE, Unscanned, escaped};
 use crate::{render::plural, report::UsageError, signals::Interrupt};
 
-/// Upload chunk size. The leader accepts chunks up to 4 times as large.
-const CHUNK_BYTES: usize = 256 << 10;
-/// The leader's size limit for uploaded files. The leader enforces the limit. The client uses it only to recognize that
-/// a file was rejected for its size.
-const MAX_UPLOAD_BYTES: u64 = 512 << 20;
 const FILE_SCHEME: &[u8] = b"file://";
-/// Timeout per file. The first file may have to wait for thousands of rules to compile.
-const SCAN_TIMEOUT: Duration = Duration::from_secs(330);
 
 pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let (rulesets, stored) = (&args.rulesets, args.stored);
@@ -77,14 +69,10 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             rulesets: rulesets.iter().map(ToString::to_string).collect(),
             file: Some(file),
             archives: (!stored).then(|| limits.into()),
+            store_in: String::new(),
         };
-        let response = ctx.cluster.call(SCAN_TIMEOUT, |channel| {
-            let mut client = OnDemandClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-            let request = request(parameters.clone(), content.clone());
-            async move { Ok(client.scan_file(request).await?.into_inner()) }
-        });
         let response = tokio::select! {
-            response = response => response,
+            response = ctx.cluster.scan_file(parameters, content) => response,
             signal = interrupt.recv() => {
                 interrupted = Some(signal);
                 reporter.tick(ListingTotals { files: targets.len() as u64, ..listed })?;
@@ -133,8 +121,6 @@ fn rejection_outcome(error: &client::Error, upload_bytes: Option<u64>) -> Option
         _ => None,
     }
 }
-
-type Content = Option<(Arc<File>, u64)>;
 
 fn check_uploadable(path: &Path) -> Result<()> {
     // Check before opening, because opening a FIFO blocks until it has a writer.
@@ -188,27 +174,6 @@ fn stored_file(name: &Path) -> Result<Named> {
         return Err(UsageError(text).into());
     }
     Ok(Named::StoredPath(bytes.to_vec()))
-}
-
-/// Returns the request stream: the scan parameters, then the content in chunks that are read on demand.
-fn request(parameters: v1::ScanFileWish, content: Content) -> impl Stream<Item = v1::ScanFileRequest> + Send + 'static {
-    let first = v1::ScanFileRequest { part: Some(Part::Wish(parameters)) };
-    let chunks = stream::unfold((content, 0), |(content, from)| async move {
-        let (file, bytes) = content.as_ref()?;
-        let length = usize::try_from(bytes - from).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
-        // If the file has shrunk, the stream ends early and the leader reports an error.
-        let chunk = read(file, from, length).ok().filter(|chunk| !chunk.is_empty())?;
-        let next = from + chunk.len() as u64;
-        Some((v1::ScanFileRequest { part: Some(Part::Chunk(chunk)) }, (content, next)))
-    });
-    futures::StreamExt::chain(stream::iter([first]), chunks)
-}
-
-fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
-    let mut chunk = vec![0; length];
-    let read = file.read_at(&mut chunk, from)?;
-    chunk.truncate(read);
-    Ok(chunk)
 }
 
 fn report_response(
@@ -290,60 +255,6 @@ fn incomplete_reason(response: &v1::FileAnswer) -> Option<(Unscanned, String)> {
         // A later release may send an exception that this one does not know.
         Some(Exception::Abandoned) | None => (Unscanned::RulesetFailed, describe("the worker returned no result")),
     })
-}
-
-fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding>> {
-    let sha256 = Digest::try_from(response.sha256.as_slice()).unwrap_or_else(|_| Digest::of(b""));
-    let pattern = |found: &v1::PatternMatch| Match {
-        pattern: found.pattern.clone(),
-        offset: found.offset,
-        length: found.length,
-        data: found.data.clone(),
-        xor_key: found.xor_key.and_then(|key| key.try_into().ok()),
-    };
-    let fact = |fact: &v1::FileFact| Enrichment {
-        dataset: fact.dataset.clone(),
-        version: fact.version.clone(),
-        result: match &fact.knowledge {
-            Some(file_fact::Knowledge::Value(value)) => LookupResult::Found(value.clone()),
-            Some(file_fact::Knowledge::Unavailable(reason)) => LookupResult::Unavailable(reason.clone()),
-            None => LookupResult::Missing,
-        },
-        source: fact.source.clone(),
-    };
-    let finding = |found: &v1::FileFinding| {
-        Ok(Finding {
-            tenant: tenant.clone(),
-            ruleset: found.ruleset.clone(),
-            version: found.version,
-            corpus: response.corpus.clone(),
-            segment: 0,
-            file: 0,
-            key: response.path.clone(),
-            path: response.path.clone(),
-            size: response.bytes,
-            sha256,
-            member: found
-                .member
-                .clone()
-                .map(TryInto::try_into)
-                .transpose()
-                .context("invalid response from the leader")?,
-            namespace: found.namespace.clone(),
-            rule: found.rule.clone(),
-            tags: found.tags.clone(),
-            metadata: found.metadata.clone(),
-            unit: Digest::try_from(found.unit.as_slice()).context("invalid response from the leader")?,
-            engine: response.engine.clone(),
-            engine_version: response.engine_version.clone(),
-            matches: found.matches.iter().map(pattern).collect(),
-            matches_truncated: found.matches_truncated,
-            found_in: found.version,
-            first_found: Some(findings::now()),
-            enrichment: found.facts.iter().map(fact).collect(),
-        })
-    };
-    response.findings.iter().map(finding).collect()
 }
 
 #[cfg(test)]

@@ -1,0 +1,111 @@
+//! Scans single files on demand, and converts the results to findings.
+
+use std::{fs::File, io, os::unix::fs::FileExt as _, sync::Arc, time::Duration};
+
+use findings::{Enrichment, Finding, LookupResult, Match};
+use futures::{Stream, stream};
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    client::Error as CallError,
+    v1::{self, file_fact, on_demand_client::OnDemandClient, scan_file_request::Part},
+};
+use types::Digest;
+
+use crate::{Cluster, Result};
+
+/// The leader's size limit for uploaded files.
+pub const MAX_UPLOAD_BYTES: u64 = 512 << 20;
+/// Upload chunk size. The leader accepts chunks up to 4 times as large.
+const CHUNK_BYTES: usize = 256 << 10;
+/// Timeout per file. The first file may have to wait for thousands of rules to compile.
+const SCAN_TIMEOUT: Duration = Duration::from_secs(330);
+
+/// The file to upload and its size in bytes, or `None` for a stored file.
+pub type Content = Option<(Arc<File>, u64)>;
+
+impl Cluster {
+    /// Scans one file on a worker.
+    pub async fn scan_file(
+        &self,
+        parameters: v1::ScanFileWish,
+        content: Content,
+    ) -> Result<v1::ScanFileResponse, CallError> {
+        let response = self.call(SCAN_TIMEOUT, |channel| {
+            let mut client = OnDemandClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+            let request = request(parameters.clone(), content.clone());
+            async move { client.scan_file(request).await }
+        });
+        Ok(response.await?.into_inner())
+    }
+}
+
+/// Returns the request stream: the scan parameters, then the content in chunks that are read on demand.
+fn request(parameters: v1::ScanFileWish, content: Content) -> impl Stream<Item = v1::ScanFileRequest> + Send + 'static {
+    let first = v1::ScanFileRequest { part: Some(Part::Wish(parameters)) };
+    let chunks = stream::unfold((content, 0), |(content, from)| async move {
+        let (file, bytes) = content.as_ref()?;
+        let length = usize::try_from(bytes - from).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
+        // If the file has shrunk, the stream ends early and the leader reports an error.
+        let chunk = read(file, from, length).ok().filter(|chunk| !chunk.is_empty())?;
+        let next = from + chunk.len() as u64;
+        Some((v1::ScanFileRequest { part: Some(Part::Chunk(chunk)) }, (content, next)))
+    });
+    futures::StreamExt::chain(stream::iter([first]), chunks)
+}
+
+fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
+    let mut chunk = vec![0; length];
+    let read = file.read_at(&mut chunk, from)?;
+    chunk.truncate(read);
+    Ok(chunk)
+}
+
+/// Converts the matches in a response to findings of `tenant`. They belong to no segment.
+pub fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding>> {
+    let sha256 = Digest::try_from(response.sha256.as_slice()).unwrap_or_else(|_| Digest::of(b""));
+    let pattern = |found: &v1::PatternMatch| Match {
+        pattern: found.pattern.clone(),
+        offset: found.offset,
+        length: found.length,
+        data: found.data.clone(),
+        xor_key: found.xor_key.and_then(|key| key.try_into().ok()),
+    };
+    let fact = |fact: &v1::FileFact| Enrichment {
+        dataset: fact.dataset.clone(),
+        version: fact.version.clone(),
+        result: match &fact.knowledge {
+            Some(file_fact::Knowledge::Value(value)) => LookupResult::Found(value.clone()),
+            Some(file_fact::Knowledge::Unavailable(reason)) => LookupResult::Unavailable(reason.clone()),
+            None => LookupResult::Missing,
+        },
+        source: fact.source.clone(),
+    };
+    let finding = |found: &v1::FileFinding| {
+        Ok(Finding {
+            tenant: tenant.clone(),
+            ruleset: found.ruleset.clone(),
+            version: found.version,
+            corpus: response.corpus.clone(),
+            segment: 0,
+            file: 0,
+            key: response.path.clone(),
+            path: response.path.clone(),
+            size: response.bytes,
+            sha256,
+            member: found.member.clone().map(TryInto::try_into).transpose()?,
+            namespace: found.namespace.clone(),
+            rule: found.rule.clone(),
+            tags: found.tags.clone(),
+            metadata: found.metadata.clone(),
+            unit: found.unit()?,
+            engine: response.engine.clone(),
+            engine_version: response.engine_version.clone(),
+            matches: found.matches.iter().map(pattern).collect(),
+            matches_truncated: found.matches_truncated,
+            found_in: found.version,
+            first_found: Some(findings::now()),
+            enrichment: found.facts.iter().map(fact).collect(),
+        })
+    };
+    response.findings.iter().map(finding).collect()
+}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use admission::{Authenticator, Caller, Forwarding};
+use admission::{Authenticator, Caller};
 use auth::rbac;
 use axum::{
     extract::{Request, State},
@@ -53,7 +53,7 @@ pub(crate) async fn serve(
 ) -> Result<(), tonic::transport::Error> {
     let stop = router.stop.clone().cancelled_owned();
     let routes = Routes::from(axum::Router::new().fallback(handle).with_state(Arc::clone(&router)));
-    let routes = admission::authorize(routes, Forwarding::Refused).into_axum_router();
+    let routes = admission::authorize(routes).into_axum_router();
     let routes = Routes::from(routes.layer(middleware::from_fn_with_state(router, observe)));
     admission::server().add_routes(routes).serve_with_incoming_shutdown(authenticator.incoming(listener), stop).await
 }

@@ -10,11 +10,12 @@ use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
 use client::site::require_all_cells;
 use protocol::{
+    Channel,
     client::Error as CallError,
     v1::{self, approvals_client::ApprovalsClient},
 };
 use serde_json::json;
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Code, Response, Status};
 
 use super::{Context, corpus};
 use crate::render::{Align, Table, one_line, utc};

@@ -20,7 +20,7 @@ use service::RequestGuard;
 use tonic::{Status, service::Routes};
 use types::Name;
 
-use crate::{Caller, Forwarding, RequestContext, limits::Limits};
+use crate::{Caller, RequestContext, limits::Limits};
 
 /// Error message for a caller without a certificate.
 const NO_CERTIFICATE: &str = "this cluster requires a client certificate: set DRAGNET_IDENTITY or --identity to its \
@@ -28,21 +28,17 @@ const NO_CERTIFICATE: &str = "this cluster requires a client certificate: set DR
  to run `dragnet identity issue`";
 
 /// Wraps `routes` with authorization and request limits. The extensions of each response hold the request's [`Caller`].
-pub fn authorize(routes: Routes, forwarding: Forwarding) -> Routes {
-    let layer = middleware::from_fn_with_state((forwarding, Arc::new(Limits::new())), middleware);
+pub fn authorize(routes: Routes) -> Routes {
+    let layer = middleware::from_fn_with_state(Arc::new(Limits::new()), middleware);
     Routes::from(routes.into_axum_router().layer(layer))
 }
 
-async fn middleware(
-    State((forwarding, limits)): State<(Forwarding, Arc<Limits>)>,
-    request: Request,
-    next: Next,
-) -> Response {
+async fn middleware(State(limits): State<Arc<Limits>>, request: Request, next: Next) -> Response {
     let mut context = match RequestContext::of(request.extensions()) {
         Ok(context) => context.clone(),
         Err(status) => return status.into_http(),
     };
-    let response = match resolve_caller(&context, request.headers(), forwarding) {
+    let response = match resolve_caller(&context, request.headers()) {
         Ok(caller) => {
             context.caller = caller;
             run(&context, &limits, request, next).await
@@ -63,15 +59,10 @@ async fn run(context: &RequestContext, limits: &Limits, mut request: Request, ne
 }
 
 /// Returns the user on whose behalf the request is made, or else the connection's own caller.
-fn resolve_caller(context: &RequestContext, headers: &HeaderMap, forwarding: Forwarding) -> Result<Caller, Status> {
+fn resolve_caller(context: &RequestContext, headers: &HeaderMap) -> Result<Caller, Status> {
     let mut values = headers.get_all(CALLER_METADATA).iter();
     let Some(value) = values.next() else { return Ok(context.caller.clone()) };
     check_authenticated(&context.caller)?;
-    if forwarding == Forwarding::Refused {
-        return Err(Status::permission_denied(format!(
-            "only cells accept {CALLER_METADATA}; send the call without it"
-        )));
-    }
     if values.next().is_some() {
         return Err(Status::permission_denied(format!("the request has more than one {CALLER_METADATA}")));
     }

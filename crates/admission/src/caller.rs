@@ -27,7 +27,7 @@ pub enum Caller {
     LocalUser(Arc<str>),
     /// The identity in a valid client certificate.
     Certified(Arc<CertificateInfo>),
-    /// A user that a router has authenticated.
+    /// A user that a router or a web server has authenticated.
     Forwarded(Arc<ForwardedCaller>),
     /// Presented no certificate although one is required. Holds the cluster's trust domain.
     MissingCertificate(Name),

@@ -1,11 +1,19 @@
-//! Calls that a router makes on behalf of its users.
+//! Calls that a router or a web server makes on behalf of its users.
 //!
-//! The router names the user in the request's metadata. The cell then checks the call as if that user had made it.
+//! It names the user in the request's metadata. The server then checks the call as if that user had made it. A router
+//! that passes on a web server's call also names the web server, so that the cell can check how it authenticated:
+//!
+//! ```text
+//! dragnet-caller: USER[ with token ID][ via WEB_SERVER]
+//! ```
 
 use std::{fmt, sync::Arc};
 
-use auth::identity::{Identity, Role};
-use protocol::CALLER_METADATA;
+use auth::{
+    identity::{Identity, Role},
+    user_name,
+};
+use protocol::{CALLER_METADATA, WITH_TOKEN};
 use tonic::{Status, metadata::AsciiMetadataValue};
 
 use crate::{
@@ -13,28 +21,27 @@ use crate::{
     caller::{ACCOUNT_PREFIX, ANYONE},
 };
 
-/// Separates the user from the router in the audit log.
+/// Separates the user from each program that has forwarded the call.
 const VIA: &str = " via ";
 /// Maximum length of a forwarded account name. Linux allows 32 bytes, and directory services add a domain.
 const MAX_ACCOUNT_BYTES: usize = 128;
+const TOKEN_ID_DIGITS: usize = 16;
 
-/// Whether a server accepts calls on behalf of others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Forwarding {
-    /// From routers, and from callers that have full access themselves.
-    Accepted,
-    Refused,
-}
-
-/// A user, and the router that forwarded the user's call.
+/// A user, and the programs that forwarded the user's call.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ForwardedCaller {
-    user: User,
-    router: Caller,
+    user: Principal,
+    /// The API token with which the user authenticated to a web server.
+    token_id: Option<String>,
+    /// The web server from which `peer` received the call, if any.
+    origin: Option<Principal>,
+    /// The caller of the connection.
+    peer: Caller,
 }
 
+/// An authenticated caller, as named in metadata.
 #[derive(Debug, PartialEq, Eq)]
-enum User {
+enum Principal {
     Anyone,
     Account(String),
     Certified(Identity),
@@ -43,85 +50,162 @@ enum User {
 impl ForwardedCaller {
     pub(crate) fn identity(&self) -> Option<&Identity> {
         match &self.user {
-            User::Certified(identity) => Some(identity),
-            User::Anyone | User::Account(_) => None,
+            Principal::Certified(identity) => Some(identity),
+            Principal::Anyone | Principal::Account(_) => None,
+        }
+    }
+
+    /// Returns the user and the user's token.
+    fn subject(&self) -> String {
+        match &self.token_id {
+            Some(id) => format!("{}{WITH_TOKEN}{id}", self.user),
+            None => self.user.to_string(),
+        }
+    }
+}
+
+impl fmt::Display for Principal {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Anyone => formatter.write_str(ANYONE),
+            Self::Account(name) => write!(formatter, "{ACCOUNT_PREFIX}{name}"),
+            Self::Certified(identity) => identity.fmt(formatter),
         }
     }
 }
 
 impl fmt::Display for ForwardedCaller {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.user {
-            User::Anyone => formatter.write_str(ANYONE),
-            User::Account(name) => write!(formatter, "{ACCOUNT_PREFIX}{name}"),
-            User::Certified(identity) => identity.fmt(formatter),
-        }?;
-        write!(formatter, "{VIA}{}", self.router)
+        formatter.write_str(&self.subject())?;
+        if let Some(origin) = &self.origin {
+            write!(formatter, "{VIA}{origin}")?;
+        }
+        write!(formatter, "{VIA}{}", self.peer)
     }
 }
 
 /// Returns the certificate identity of the user in an audit record's caller, whether or not the call was forwarded.
 pub fn audited_identity(caller: &str) -> Option<Identity> {
-    caller.split_once(VIA).map_or(caller, |(user, _)| user).parse().ok()
+    caller.split(' ').next()?.parse().ok()
 }
 
 impl Caller {
+    /// Returns the user's name without role, tenant, token or router. It is a valid [`types::Name`].
+    pub fn user_name(&self) -> String {
+        match (self.identity(), self) {
+            (Some(identity), _) => identity.name.to_string(),
+            (None, Self::LocalUser(name)) => user_name::of_account(name).into(),
+            (None, Self::Forwarded(caller)) => match &caller.user {
+                Principal::Account(name) => user_name::of_account(name).into(),
+                Principal::Anyone | Principal::Certified(_) => ANYONE.to_owned(),
+            },
+            (None, _) => ANYONE.to_owned(),
+        }
+    }
+
+    /// Returns the ID of the API token with which the user authenticated to a web server, if any.
+    pub fn token_id(&self) -> Option<&str> {
+        let Self::Forwarded(caller) = self else { return None };
+        caller.token_id.as_deref()
+    }
+
+    /// Returns the caller of the connection, which for a forwarded call is not the user.
+    pub fn peer(&self) -> &Self {
+        if let Self::Forwarded(caller) = self { &caller.peer } else { self }
+    }
+
     /// Returns the value of [`CALLER_METADATA`] with which a router forwards this caller's calls.
     pub fn to_metadata(&self) -> Result<AsciiMetadataValue, Status> {
         let name = match self {
             Self::Certified(caller) if caller.identity.role.is_program() => return Err(not_a_user(&caller.identity)),
-            Self::Certified(_) | Self::Anonymous => self.to_string(),
-            // Metadata is ASCII, and the name is used only in the audit log.
-            Self::LocalUser(name) => {
-                let name: String = name.chars().flat_map(char::escape_default).take(MAX_ACCOUNT_BYTES).collect();
-                format!("{ACCOUNT_PREFIX}{name}")
+            Self::Certified(_) | Self::Anonymous | Self::LocalUser(_) => self.ascii_name(),
+            Self::Forwarded(caller) if caller.origin.is_none() => {
+                format!("{}{VIA}{}", caller.subject(), caller.peer.ascii_name())
             }
-            Self::Forwarded(_) | Self::MissingCertificate(_) | Self::Rejected(_) => {
-                return Err(Status::permission_denied("only calls of directly authenticated users can be forwarded"));
+            Self::Forwarded(_) => return Err(Status::permission_denied("a call can be forwarded at most twice")),
+            Self::MissingCertificate(_) | Self::Rejected(_) => {
+                return Err(Status::permission_denied("only calls of authenticated users can be forwarded"));
             }
         };
         name.parse().map_err(|_| Status::internal(format!("failed to encode the caller {name:?}")))
     }
 
+    /// Returns the name of a directly authenticated caller for metadata, which is ASCII.
+    fn ascii_name(&self) -> String {
+        let Self::LocalUser(name) = self else { return self.to_string() };
+        let name: String = name.chars().flat_map(char::escape_default).take(MAX_ACCOUNT_BYTES).collect();
+        format!("{ACCOUNT_PREFIX}{name}")
+    }
+
     /// Returns the caller of a request in which this connection's caller has set [`CALLER_METADATA`] to `value`.
     pub(crate) fn on_behalf_of(&self, value: &[u8], allows_anonymous: bool) -> Result<Self, Status> {
-        let is_router = self.identity().is_some_and(|own| own.role == Role::Router && own.tenant.is_none());
-        if !is_router && !matches!(self, Self::Anonymous | Self::LocalUser(_)) {
-            return Err(Status::permission_denied(format!(
-                "{self} may not set {CALLER_METADATA}, which requires the role router for all tenants"
-            )));
+        if !self.identity().is_some_and(may_forward) && !matches!(self, Self::Anonymous | Self::LocalUser(_)) {
+            return Err(may_not_forward(self));
         }
-        let user = parse_user(value)?;
-        // A router with weaker authentication than the cell's must not open the cell to more callers.
-        let is_authenticated = match &user {
-            User::Certified(identity) if identity.role.is_program() => return Err(not_a_user(identity)),
-            User::Certified(_) => true,
-            User::Account(_) => allows_anonymous || matches!(self, Self::LocalUser(_)),
-            User::Anyone => allows_anonymous,
+        let caller = parse(value, self.clone()).ok_or_else(|| {
+            Status::permission_denied(format!(
+                "invalid {CALLER_METADATA}; expected a SPIFFE URI, `{ACCOUNT_PREFIX}NAME` or `{ANYONE}`"
+            ))
+        })?;
+        if let Some(user) = caller.identity().filter(|user| user.role.is_program()) {
+            return Err(not_a_user(user));
+        }
+        if let Some(Principal::Certified(origin)) = &caller.origin
+            && !may_forward(origin)
+        {
+            return Err(may_not_forward(origin));
+        }
+        // A router with weaker authentication than the cell's must not open the cell to more callers. That includes
+        // the origin, which can name any user.
+        let is_authenticated = |principal: &Principal| match principal {
+            Principal::Certified(_) => true,
+            Principal::Account(_) => allows_anonymous || matches!(self, Self::LocalUser(_)),
+            Principal::Anyone => allows_anonymous,
         };
-        if !is_authenticated {
+        if !is_authenticated(&caller.user) || !caller.origin.as_ref().is_none_or(is_authenticated) {
             return Err(Status::permission_denied(
                 "the cell requires stronger authentication than the router; start the router with the same kind",
             ));
         }
-        Ok(Self::Forwarded(Arc::new(ForwardedCaller { user, router: self.clone() })))
+        Ok(Self::Forwarded(Arc::new(caller)))
     }
 }
 
-fn parse_user(value: &[u8]) -> Result<User, Status> {
-    let invalid = || {
-        Status::permission_denied(format!(
-            "invalid {CALLER_METADATA}; expected a SPIFFE URI, `{ACCOUNT_PREFIX}NAME` or `{ANYONE}`"
-        ))
+fn may_forward(identity: &Identity) -> bool {
+    identity.role == Role::Router && identity.tenant.is_none()
+}
+
+fn parse(value: &[u8], peer: Caller) -> Option<ForwardedCaller> {
+    let split = |text, separator| match str::split_once(text, separator) {
+        Some((first, second)) => (first, Some(second)),
+        None => (text, None),
     };
-    let text = str::from_utf8(value).map_err(|_| invalid())?;
+    let (subject, origin) = split(str::from_utf8(value).ok()?, VIA);
+    let (user, token_id) = split(subject, WITH_TOKEN);
+    if token_id.is_some_and(|id| id.len() != TOKEN_ID_DIGITS || !id.bytes().all(|digit| digit.is_ascii_hexdigit())) {
+        return None;
+    }
+    let origin = match origin {
+        Some(origin) => Some(parse_principal(origin)?),
+        None => None,
+    };
+    Some(ForwardedCaller { user: parse_principal(user)?, token_id: token_id.map(str::to_owned), origin, peer })
+}
+
+fn parse_principal(text: &str) -> Option<Principal> {
     match text.strip_prefix(ACCOUNT_PREFIX) {
         Some(name) if (1..=MAX_ACCOUNT_BYTES).contains(&name.len()) && !name.contains(VIA) => {
-            Ok(User::Account(name.to_owned()))
+            Some(Principal::Account(name.to_owned()))
         }
-        None if text == ANYONE => Ok(User::Anyone),
-        Some(_) | None => text.parse().map(User::Certified).map_err(|_| invalid()),
+        None if text == ANYONE => Some(Principal::Anyone),
+        Some(_) | None => text.parse().ok().map(Principal::Certified),
     }
+}
+
+fn may_not_forward(caller: &impl fmt::Display) -> Status {
+    Status::permission_denied(format!(
+        "{caller} may not set {CALLER_METADATA}, which requires the role router for all tenants"
+    ))
 }
 
 fn not_a_user(identity: &Identity) -> Status {
@@ -169,5 +253,45 @@ mod tests {
         assert_eq!(audited_identity(&forwarded), user.parse().ok());
         assert_eq!(audited_identity(user), user.parse().ok());
         assert_eq!(audited_identity("anyone via spiffe://d/router/r"), None);
+    }
+
+    const TOKEN_USER: &str = "spiffe://d/ns/red/analyst/oncall with token 0123456789abcdef";
+
+    #[test]
+    fn router_passes_on_the_user_the_token_and_the_web_server() {
+        let at_router = certified("spiffe://d/router/web").on_behalf_of(TOKEN_USER.as_bytes(), false).unwrap();
+        let at_cell = certified("spiffe://d/router/r").on_behalf_of(at_router.to_metadata().unwrap().as_bytes(), false);
+        let at_cell = at_cell.unwrap();
+        assert_eq!(at_cell.to_string(), format!("{TOKEN_USER} via spiffe://d/router/web via spiffe://d/router/r"));
+        assert_eq!((at_cell.user_name().as_str(), at_cell.token_id()), ("oncall", Some("0123456789abcdef")));
+        assert_eq!(audited_identity(&at_cell.to_string()).as_ref(), at_cell.identity());
+        assert!(at_cell.to_metadata().is_err());
+    }
+
+    #[test]
+    fn router_without_certificates_cannot_vouch_for_a_user_to_a_cell_that_requires_them() {
+        for origin in [Caller::Anonymous, Caller::LocalUser("root".into())] {
+            let at_router = origin.on_behalf_of(b"spiffe://d/admin/admin", true).unwrap();
+            assert_eq!(forward(&certified("spiffe://d/router/r"), &at_router, false), None);
+            assert!(forward(&certified("spiffe://d/router/r"), &at_router, true).is_some());
+        }
+    }
+
+    #[test]
+    fn malformed_tokens_and_origins_are_refused() {
+        for suffix in [
+            "0",
+            " with token 0123456789abcdef",
+            " via ",
+            " via spiffe://d/admin/admin",
+            " via spiffe://d/ns/red/router/web",
+            " via anyone via anyone",
+            " via account a via anyone",
+        ] {
+            assert!(
+                Caller::Anonymous.on_behalf_of(format!("{TOKEN_USER}{suffix}").as_bytes(), true).is_err(),
+                "{suffix}"
+            );
+        }
     }
 }

@@ -20,5 +20,5 @@ pub use authorization::authorize;
 pub use batch::{MAX_BATCH_WRITES, admit_write, batch_error, check_batch_size, write_call};
 pub use caller::{Caller, caller};
 pub use connection::{Connection, RequestContext};
-pub use forwarding::{ForwardedCaller, Forwarding, audited_identity};
+pub use forwarding::{ForwardedCaller, audited_identity};
 pub use tenant::{TenantScoped, admit};

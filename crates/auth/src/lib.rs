@@ -19,3 +19,4 @@ pub mod identity;
 pub mod peer_uid;
 pub mod rbac;
 pub mod tls;
+pub mod user_name;

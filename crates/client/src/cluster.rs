@@ -3,12 +3,12 @@
 use std::{future::Future, sync::Arc, time::Duration};
 
 use protocol::{
-    MAX_MESSAGE_BYTES,
+    Channel, MAX_MESSAGE_BYTES,
     client::{LeaderClient, SearchLimits, not_leader},
     dialer::Dialer,
     v1::{self, cluster_client::ClusterClient, receipts_client::ReceiptsClient, scan_client::ScanClient},
 };
-use tonic::{Response, Status, Streaming, transport::Channel};
+use tonic::{Response, Status, Streaming};
 use types::{Name, Tenant};
 
 use crate::{
@@ -26,7 +26,7 @@ pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// Timeout for pushing a ruleset. The leader splits the rules first, which takes seconds for thousands of rules on a
 /// slow CPU.
-const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster client for one tenant.
 #[derive(Debug)]
@@ -215,22 +215,6 @@ impl Cluster {
             object.add(message.chunk, message.object_bytes);
         }
         object.finish()
-    }
-
-    /// Returns the response header and the artifact of a ruleset's current version. The header identifies the version
-    /// and holds the measured cost of its units.
-    pub async fn read_ruleset(&self, name: &Name) -> Result<(v1::ReadRulesetResponse, Vec<u8>)> {
-        let request = v1::ReadRulesetRequest { key: Some(self.key(name)) };
-        let operation = format!("read ruleset {name}");
-        let mut messages = self
-            .call_leader(&operation, request, async |mut client, request| client.read_ruleset(request).await)
-            .await?;
-        let first = next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
-        let mut object = ChunkBuffer::default();
-        while let Some(message) = next_message(&mut messages).await? {
-            object.add(message.chunk, message.object_bytes);
-        }
-        Ok((first, object.finish()?))
     }
 
     /// Lists exceptions by segment. An empty ruleset or corpus name matches all rulesets or corpora.

@@ -2,9 +2,12 @@
 
 use std::time::Duration;
 
-use protocol::client::{Error as CallError, Moved, missing_cells, moved_hint};
+use protocol::{
+    Channel,
+    client::{Error as CallError, Moved, missing_cells, moved_hint},
+};
 use tokio::time::{Instant, sleep};
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 
 use crate::{Cluster, Error, Result};
 

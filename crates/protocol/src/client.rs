@@ -9,11 +9,12 @@ use tokio::{
     sync::Mutex,
     time::{Instant, sleep, timeout},
 };
-use tonic::{Code, Status, metadata::MetadataValue, transport::Channel};
+use tonic::{Code, Status, metadata::MetadataValue};
 
 pub use crate::cells::{Moved, missing_cells, moved, moved_hint, moving, set_missing_cells};
 use crate::{
-    CLUSTER_ID_METADATA, FAILING_METADATA, FAILING_PERSISTENT, LEADER_METADATA, NODE_ID_METADATA, dialer::Dialer,
+    CLUSTER_ID_METADATA, Channel, FAILING_METADATA, FAILING_PERSISTENT, LEADER_METADATA, NODE_ID_METADATA,
+    dialer::Dialer,
 };
 
 const ROUND_BACKOFF: Duration = Duration::from_millis(150);

@@ -12,11 +12,14 @@ use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use tokio::{net::TcpStream, time::timeout};
 use tonic::{
-    codegen::{Service, http::Uri},
-    transport::{Channel, Endpoint},
+    codegen::{
+        Service,
+        http::{HeaderValue, Uri},
+    },
+    transport::Endpoint,
 };
 
-use crate::client::Error;
+use crate::{Channel, client::Error};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout multiplier for tunnels. A tunnel adds two network hops, often over long distances, and may need time to
@@ -36,6 +39,7 @@ pub struct Dialer {
     credentials: Option<Credentials>,
     plaintext_fallback: bool,
     tunnel: Option<Arc<dyn Tunnel>>,
+    caller: Option<HeaderValue>,
 }
 
 impl Dialer {
@@ -55,6 +59,12 @@ impl Dialer {
     #[must_use]
     pub fn with_tunnel(self, tunnel: Option<Arc<dyn Tunnel>>) -> Self {
         Self { tunnel, ..self }
+    }
+
+    /// Makes every call on behalf of `caller`, which is a [`caller_name`](crate::caller_name).
+    #[must_use]
+    pub fn on_behalf_of(self, caller: HeaderValue) -> Self {
+        Self { caller: Some(caller), ..self }
     }
 
     pub fn has_tunnel(&self) -> bool {
@@ -87,10 +97,12 @@ impl Dialer {
             .tcp_nodelay(true)
             .http2_keep_alive_interval(Duration::from_secs(10))
             .keep_alive_timeout(Duration::from_secs(5));
-        if self.credentials.is_none() && self.tunnel.is_none() {
-            return Ok(endpoint.connect_lazy());
-        }
-        Ok(endpoint.connect_with_connector_lazy(Connector { dialer: self.clone(), address: address.to_owned() }))
+        let channel = if self.credentials.is_none() && self.tunnel.is_none() {
+            endpoint.connect_lazy()
+        } else {
+            endpoint.connect_with_connector_lazy(Connector { dialer: self.clone(), address: address.to_owned() })
+        };
+        Ok(Channel::new(channel, self.caller.clone()))
     }
 
     async fn connect(&self, address: &str) -> io::Result<Stream> {

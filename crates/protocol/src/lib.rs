@@ -4,12 +4,15 @@
 //! an error that names the field.
 
 mod cells;
+mod channel;
 pub mod client;
 mod codec;
 mod convert;
 mod convert_archives;
 pub mod dialer;
+pub mod files;
 
+pub use channel::{Channel, WITH_TOKEN, caller_name};
 pub use convert::{ConvertError, names};
 pub use convert_archives::{problem_from_number, problem_number};
 
@@ -42,7 +45,7 @@ pub const MOVED_METADATA: &str = "dragnet-moved";
 /// Value of [`MOVED_METADATA`] while no cell is known to serve the tenant. The caller should retry.
 pub const MOVING: &str = "-";
 
-/// Request metadata key for the caller on whose behalf a router makes a call.
+/// Request metadata key for the caller on whose behalf a router or a web server makes a call.
 pub const CALLER_METADATA: &str = "dragnet-caller";
 
 /// Response metadata key for the comma-separated names of the cells whose tenants a merged result lacks.

@@ -4,11 +4,11 @@ use std::{sync::Arc, time::Duration};
 
 use futures::{TryStreamExt as _, stream};
 use protocol::{
-    MAX_MESSAGE_BYTES,
+    Channel, MAX_MESSAGE_BYTES,
     client::{Error, LeaderClient},
     v1::{self, state_part::Part, tenancies_client::TenanciesClient},
 };
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 use crate::{Cell, Reply};
 

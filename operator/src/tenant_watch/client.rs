@@ -10,13 +10,13 @@ use std::{
 
 use crd::{Access, reason};
 use protocol::{
-    ADDRESSEE_METADATA, MAX_MESSAGE_BYTES,
+    ADDRESSEE_METADATA, Channel, MAX_MESSAGE_BYTES,
     client::LeaderClient,
     dialer::Dialer,
     v1::{self, scan_client::ScanClient},
 };
 use tokio::{sync::watch, time::Instant};
-use tonic::{Code, Response, Status, metadata::AsciiMetadataValue, transport::Channel};
+use tonic::{Code, Response, Status, metadata::AsciiMetadataValue};
 
 use super::Target;
 use crate::runtime::{

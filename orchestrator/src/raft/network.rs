@@ -23,13 +23,13 @@ use openraft::{
     },
 };
 use protocol::{
-    MAX_MESSAGE_BYTES,
+    Channel, MAX_MESSAGE_BYTES,
     dialer::Dialer,
     v1::{RaftRequest, RaftResponse, raft_client::RaftClient},
 };
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::{Instant, error::Elapsed, timeout, timeout_at};
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 use super::{Snapshot, TypeConfig, Vote, codec};
 

@@ -15,6 +15,7 @@ use auth::{
 };
 use jiff::{SignedDuration, Timestamp};
 use protocol::{
+    Channel,
     dialer::Dialer,
     v1::{self, cluster_client::ClusterClient, scan_client::ScanClient},
 };
@@ -25,7 +26,7 @@ use tokio::{
     net::TcpStream,
 };
 use tokio_stream::StreamExt as _;
-use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery, transport::Channel};
+use tonic::{Code, Request, Status, client::Grpc, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
 use crate::cluster::{Cluster, artifact, eventually};
@@ -245,7 +246,7 @@ async fn tenants_are_isolated() {
         red.put_ruleset(rules("blue")).await.map(drop),
         red.put_corpus(put("blue")).await.map(drop),
         red.delete_corpus(v1::DeleteCorpusRequest { key: key("blue") }).await.map(drop),
-        red.read_ruleset(v1::ReadRulesetRequest { key: key("blue") }).await.map(drop),
+        red.read_ruleset(v1::ReadRulesetRequest { key: key("blue"), version: None }).await.map(drop),
         red.set_ruleset_state(v1::SetRulesetStateRequest { key: key("blue"), state: 2 }).await.map(drop),
         red.hunt_again(v1::HuntAgainRequest { ruleset: key("blue"), ..v1::HuntAgainRequest::default() })
             .await

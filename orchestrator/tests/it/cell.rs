@@ -1,9 +1,12 @@
 //! Test harness: cells of one site, and a move that is driven step by step.
 
 use futures::{TryStreamExt as _, stream};
-use protocol::v1::{self, MoveStep, scan_client::ScanClient, state_part::Part, tenancies_client::TenanciesClient};
+use protocol::{
+    Channel,
+    v1::{self, MoveStep, scan_client::ScanClient, state_part::Part, tenancies_client::TenanciesClient},
+};
 use store::Store;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 use types::Digest;
 
 use crate::cluster::Cluster;

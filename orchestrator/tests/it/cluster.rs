@@ -11,6 +11,7 @@ use std::{
 };
 
 use protocol::{
+    Channel,
     client::LeaderClient,
     dialer::Dialer,
     v1::{self, cluster_client::ClusterClient, scan_client::ScanClient},
@@ -21,7 +22,6 @@ use tokio::{
     net::TcpStream,
     time::{Instant, sleep},
 };
-use tonic::transport::Channel;
 
 /// Timeout for conditions in tests. Generous enough for a busy machine.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);

@@ -9,12 +9,12 @@ use std::{
 };
 
 use protocol::{
+    Channel,
     client::{Error, LeaderClient},
     v1,
     v1::scan_client::ScanClient,
 };
 use tokio::time::Duration;
-use tonic::transport::Channel;
 
 use crate::cluster::{Cluster, TIMEOUT, artifact, eventually, free_addresses, key, status_of};
 

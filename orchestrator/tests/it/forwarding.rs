@@ -2,12 +2,12 @@
 
 use auth::{identity::Role, rbac::RPC_RULES};
 use protocol::{
-    CALLER_METADATA,
+    CALLER_METADATA, Channel,
     dialer::Dialer,
     v1::{self, approvals_client::ApprovalsClient, scan_client::ScanClient},
 };
 use tokio_stream::StreamExt as _;
-use tonic::{Code, Request, Status, transport::Channel};
+use tonic::{Code, Request, Status};
 
 use crate::{
     access::{TestCa, call_with, is_authorized},
@@ -62,7 +62,7 @@ async fn forwarded_caller_has_its_own_tenant_level_rights_and_no_others() {
             own.push(rule.name);
         }
     }
-    assert_eq!(own, ["Cluster/Status", "Tenancies/ListTenancies", "Tenancies/ClaimTenant"]);
+    assert_eq!(own, ["Cluster/Status", "Tokens/LookUpToken", "Tenancies/ListTenancies", "Tenancies/ClaimTenant"]);
 }
 
 #[tokio::test]

@@ -59,7 +59,7 @@ impl Cells {
     /// or change the placement, so a router with weaker authentication would otherwise open them to anyone.
     pub(crate) fn check_authentication(&self, caller: &Caller) -> Result<(), Status> {
         let profiles: Vec<_> = self.all().iter().filter_map(|cell| cell.profile.borrow().clone()).collect();
-        if profiles.is_empty() && caller.identity().is_none() {
+        if profiles.is_empty() && (caller.identity().is_none() || caller.peer().identity().is_none()) {
             return Err(failing("the router has not reached any cell yet; see `dragnet status`"));
         }
         if !profiles.iter().all(|profile| profile.accepts(caller)) {

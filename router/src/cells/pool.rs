@@ -8,9 +8,10 @@ use std::{
     time::Duration,
 };
 
+use protocol::Channel;
 use site::Connections;
 use tokio::time::Instant;
-use tonic::{Status, transport::Channel};
+use tonic::Status;
 use types::Name;
 
 const MAX_IDLE: usize = 64;

@@ -11,12 +11,12 @@ pub(super) struct Profile {
 }
 
 impl Profile {
-    /// Returns whether the cell accepts the way in which the caller has authenticated.
+    /// Returns whether the cell accepts the way in which the caller, and any web server in between, has authenticated.
     pub(super) fn accepts(&self, caller: &Caller) -> bool {
-        caller.identity().is_some()
+        (caller.identity().is_some() && caller.peer().identity().is_some())
             || match self.access.as_str() {
                 "open" | "both" => true,
-                "accounts" => matches!(caller, Caller::LocalUser(_)),
+                "accounts" => matches!(caller.peer(), Caller::LocalUser(_)),
                 _ => false,
             }
     }

@@ -118,7 +118,7 @@ async fn read_manifest(store: &Store, ordinal: u32, digest: Digest) -> Result<Ma
 
 /// Fetches the segments starting at ordinal `from`, and the gone files of all segments.
 pub(crate) async fn list_segments(
-    channel: tonic::transport::Channel,
+    channel: protocol::Channel,
     corpus: CorpusId,
     from: u32,
 ) -> Result<Vec<v1::ListSegmentsResponse>, tonic::Status> {
@@ -131,7 +131,7 @@ pub(super) fn empty_request(corpus: CorpusId) -> v1::ListSegmentsRequest {
 }
 
 pub(super) async fn pages(
-    channel: tonic::transport::Channel,
+    channel: protocol::Channel,
     request: v1::ListSegmentsRequest,
 ) -> Result<Vec<v1::ListSegmentsResponse>, tonic::Status> {
     let mut client = ScanClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);

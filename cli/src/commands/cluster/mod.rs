@@ -12,9 +12,12 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use clap::Subcommand;
-use protocol::v1::{self, cluster_client::ClusterClient};
+use protocol::{
+    Channel,
+    v1::{self, cluster_client::ClusterClient},
+};
 use tokio::time::timeout;
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 use types::Tenant;
 
 use super::Context;

@@ -10,11 +10,12 @@ use std::{path::PathBuf, time::Duration};
 use anyhow::{Context as _, Result, bail};
 use clap::Subcommand;
 use protocol::{
+    Channel,
     client::Error as CallError,
     v1::{self, site_client::SiteClient},
 };
 use serde_json::json;
-use tonic::{Code, Response, Status, transport::Channel};
+use tonic::{Code, Response, Status};
 use types::{Name, Tenant};
 
 use super::Context;

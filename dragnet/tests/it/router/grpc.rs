@@ -2,12 +2,15 @@
 
 use std::time::Duration;
 
-use protocol::v1::{
-    self, batch_client::BatchClient, batch_result, batch_write::Write, receipts_client::ReceiptsClient,
-    scan_client::ScanClient,
+use protocol::{
+    Channel,
+    v1::{
+        self, batch_client::BatchClient, batch_result, batch_write::Write, receipts_client::ReceiptsClient,
+        scan_client::ScanClient,
+    },
 };
 use tokio::{runtime::Runtime, time::timeout};
-use tonic::{Code, Streaming, transport::Channel};
+use tonic::{Code, Streaming};
 
 use super::{add_tenant, hunt, move_tenant, placement, start_site};
 use crate::cluster::Cluster;

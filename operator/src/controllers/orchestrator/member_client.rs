@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use protocol::{
+    Channel,
     dialer::Dialer,
     v1::{self, cluster_client::ClusterClient},
 };
-use tonic::{Code, Request, Status, transport::Channel};
+use tonic::{Code, Request, Status};
 
 use super::observed::{Member, MemberReport};
 use crate::runtime::{Error, orchestrators::GRPC_PORT};

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use crd::Site;
 use kube::ResourceExt as _;
-use protocol::v1::{self, site_client::SiteClient};
+use protocol::{
+    Channel,
+    v1::{self, site_client::SiteClient},
+};
 use tokio::time::timeout;
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 
 use super::pins::PinChange;
 use crate::{

@@ -1,0 +1,53 @@
+//! Converts the user names of other systems, which may contain any character, to names in identities.
+
+use types::{Digest, Name};
+
+/// Room for a label, next to a hyphen and the 12 hex digits of a short digest.
+const MAX_LABEL_BYTES: usize = Name::MAX_LEN - 13;
+
+/// Returns the name of a local account if it is a valid [`Name`], and otherwise a [`unique`] one that resembles it.
+pub fn of_account(account: &str) -> Name {
+    Name::new(account).unwrap_or_else(|_| unique(account, &[account]))
+}
+
+/// Returns a name that resembles `label` and ends with a digest of `id`, such as `analyst-example.com-3f2a9c81d07e`.
+pub fn unique(label: &str, id: &[&str]) -> Name {
+    let mut name = String::new();
+    for character in label.chars() {
+        if name.len() == MAX_LABEL_BYTES {
+            break;
+        }
+        if character.is_ascii_alphanumeric() {
+            name.push(character.to_ascii_lowercase());
+        } else if name.ends_with(|last: char| last.is_ascii_alphanumeric()) {
+            name.push(if character == '.' { '.' } else { '-' });
+        }
+    }
+    let label = Some(name.trim_end_matches(['.', '-'])).filter(|label| !label.is_empty()).unwrap_or("user");
+    let digest = Digest::of_parts(id.iter().map(|part| part.as_bytes())).short();
+    Name::new(format!("{label}-{digest}")).expect("only valid characters and no adjacent separators remain")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn different_accounts_get_different_valid_names() {
+        let pieces = ["", "a", "A", ".", "-", "_", "@", "ä", "\n", &"x".repeat(49)];
+        let accounts: BTreeSet<_> =
+            pieces.iter().flat_map(|a| pieces.iter().flat_map(move |b| pieces.map(|c| format!("{a}{b}{c}")))).collect();
+        let names: BTreeSet<_> = accounts.iter().map(|account| of_account(account)).collect();
+        assert_eq!(names.len(), accounts.len());
+        assert!(names.iter().all(|name| of_account(name.as_str()) == *name));
+    }
+
+    #[test]
+    fn names_stay_readable() {
+        assert_eq!(of_account("root").as_str(), "root");
+        assert!(unique("On.Call+soc@example.com", &["1"]).as_str().starts_with("on.call-soc-example.com-"));
+        assert!(unique("分析", &["1"]).as_str().starts_with("user-"));
+    }
+}

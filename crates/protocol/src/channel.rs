@@ -1,0 +1,58 @@
+//! A gRPC channel that can make its calls on behalf of a user.
+
+use std::task::{Context, Poll};
+
+use auth::identity::Identity;
+use tonic::{
+    body::Body,
+    codegen::{
+        Service,
+        http::{HeaderValue, Request, Response},
+    },
+    transport::{self, channel::ResponseFuture},
+};
+
+use crate::CALLER_METADATA;
+
+/// Separates a user from the ID of the user's API token in [`CALLER_METADATA`] and in the audit log.
+pub const WITH_TOKEN: &str = " with token ";
+
+/// Returns the value of [`CALLER_METADATA`] for a user who has authenticated with the API token `token_id`, if any.
+pub fn caller_name(user: &Identity, token_id: Option<&str>) -> String {
+    match token_id {
+        Some(id) => format!("{user}{WITH_TOKEN}{id}"),
+        None => user.to_string(),
+    }
+}
+
+/// A connection to a member or a router, created by a [`Dialer`](crate::dialer::Dialer).
+///
+/// If the dialer acts on behalf of a user, every request names that user, so no call can forget to.
+#[derive(Clone, Debug)]
+pub struct Channel {
+    inner: transport::Channel,
+    caller: Option<HeaderValue>,
+}
+
+impl Channel {
+    pub(crate) fn new(inner: transport::Channel, caller: Option<HeaderValue>) -> Self {
+        Self { inner, caller }
+    }
+}
+
+impl Service<Request<Body>> for Channel {
+    type Response = Response<Body>;
+    type Error = transport::Error;
+    type Future = ResponseFuture;
+
+    fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        self.inner.poll_ready(context)
+    }
+
+    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        if let Some(caller) = &self.caller {
+            request.headers_mut().insert(CALLER_METADATA, caller.clone());
+        }
+        self.inner.call(request)
+    }
+}

@@ -1,0 +1,87 @@
+//! Types that several features use in their requests and responses.
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::ApiError;
+
+/// One page of a list.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Page<T> {
+    pub(crate) items: Vec<T>,
+    /// The `cursor` parameter that requests the next page, or null on the last page.
+    #[schema(required)]
+    pub(crate) next_cursor: Option<String>,
+}
+
+impl<T> Page<T> {
+    /// Returns the only page of a short list.
+    pub(crate) fn all(items: Vec<T>) -> Self {
+        Self { items, next_cursor: None }
+    }
+}
+
+/// A time in RFC 3339 format.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+#[schema(value_type = String, format = DateTime)]
+pub(crate) struct Time(pub(crate) Timestamp);
+
+impl Time {
+    /// Converts milliseconds since the Unix epoch. Times after the year 9999 saturate.
+    pub(crate) fn from_ms(ms: u64) -> Self {
+        Self(i64::try_from(ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok()).unwrap_or(Timestamp::MAX))
+    }
+
+    /// Returns milliseconds since the Unix epoch, or 0 for earlier times.
+    pub(crate) fn as_ms(self) -> u64 {
+        u64::try_from(self.0.as_millisecond()).unwrap_or(0)
+    }
+}
+
+/// A user's role. Each includes the permissions of those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum UserRole {
+    Viewer,
+    Analyst,
+    Curator,
+    Admin,
+}
+
+impl UserRole {
+    /// Returns the user role that equals `role`, or `None` for the role of a program.
+    pub(crate) fn from_role(role: auth::identity::Role) -> Option<Self> {
+        [Self::Viewer, Self::Analyst, Self::Curator, Self::Admin].into_iter().find(|user| role == (*user).into())
+    }
+}
+
+impl From<UserRole> for auth::identity::Role {
+    fn from(role: UserRole) -> Self {
+        match role {
+            UserRole::Viewer => Self::Viewer,
+            UserRole::Analyst => Self::Analyst,
+            UserRole::Curator => Self::Curator,
+            UserRole::Admin => Self::Admin,
+        }
+    }
+}
+
+/// Converts a field of the protocol, in which an empty string means that there is no value.
+pub(crate) fn non_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
+/// Returns the number of items that the `limit` parameter requests: 1 to 1,000, and 100 by default.
+pub(crate) fn page_size(limit: Option<u32>) -> Result<usize, ApiError> {
+    match limit.unwrap_or(100) {
+        limit @ 1..=1000 => Ok(limit as usize),
+        _ => Err(ApiError::invalid("limit must be a number from 1 to 1000")),
+    }
+}
+
+/// Parses a `cursor` parameter that consists of two numbers and a dot between them.
+pub(crate) fn parse_cursor<T: std::str::FromStr>(cursor: &str) -> Result<(T, T), ApiError> {
+    let numbers = cursor.split_once('.').and_then(|(first, second)| first.parse().ok().zip(second.parse().ok()));
+    numbers.ok_or_else(|| ApiError::invalid("invalid cursor; use the next_cursor of the previous page"))
+}

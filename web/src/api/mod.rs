@@ -1,0 +1,77 @@
+//! The HTTP API. Each module is one feature, with its routes and its request and response types.
+
+mod audit;
+pub(crate) mod common;
+mod corpora;
+mod files;
+mod findings;
+mod hunts;
+mod openapi;
+mod overview;
+mod rules;
+mod session;
+mod tokens;
+
+use std::{error::Error, path::Path};
+
+use axum::Router;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::{ApiError, AppState, ErrorCode};
+
+/// The prefix of every path of the API.
+pub(crate) const PREFIX: &str = "/api/v1";
+
+/// The command-line arguments of the features.
+#[derive(Debug, clap::Args)]
+pub(crate) struct FeatureArgs {
+    #[command(flatten)]
+    pub(crate) files: files::Args,
+    // args
+}
+
+/// The state that features keep between requests.
+pub(crate) struct Features {
+    pub(crate) findings: findings::Indexes,
+    pub(crate) files: files::Files,
+    pub(crate) rule_compiler: rules::Compiler,
+    pub(crate) hunts: hunts::Hunts,
+    // fields
+}
+
+impl Features {
+    /// Creates the features' state. Each keeps its files in a directory of its own below `state_dir`.
+    pub(crate) fn new(args: &FeatureArgs, state_dir: &Path) -> Result<Self, Box<dyn Error + Send + Sync>> {
+        Ok(Self {
+            findings: findings::Indexes::new(&state_dir.join("findings"))?,
+            files: files::Files::new(&args.files, state_dir)?,
+            rule_compiler: rules::Compiler::default(),
+            hunts: hunts::Hunts::default(),
+            // init
+        })
+    }
+}
+
+fn routes() -> OpenApiRouter<AppState> {
+    let features = [
+        openapi::routes(),
+        session::routes(),
+        findings::routes(),
+        files::routes(),
+        rules::routes(),
+        tokens::routes(),
+        corpora::routes(),
+        hunts::routes(),
+        overview::routes(),
+        audit::routes(),
+        // routes
+    ];
+    features.into_iter().fold(OpenApiRouter::new(), OpenApiRouter::merge)
+}
+
+/// Returns the routes below [`PREFIX`].
+pub(crate) fn router() -> Router<AppState> {
+    Router::from(routes()).method_not_allowed_fallback(async || {
+        ApiError::new(ErrorCode::MethodNotAllowed, "this path does not support the method; see the Allow header")
+    })
+}

@@ -1,0 +1,73 @@
+//! Logging in and out, and the current session.
+
+mod login;
+mod types;
+
+use std::{collections::BTreeSet, time::Duration};
+
+use ::types::Tenant;
+use auth::rbac::RPC_RULES;
+use axum::extract::State;
+use protocol::{MAX_MESSAGE_BYTES, v1, v1::scan_client::ScanClient};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+use self::types::{Session, SessionAccess, SessionTenant};
+use crate::{
+    ApiError, AppState, Json, Time, UserRole,
+    login::{Authenticated, Grant},
+};
+
+/// Time after which a session is reported without the cluster's tenants, so that the UI loads during an outage.
+const TENANTS_TIMEOUT: Duration = Duration::from_secs(3);
+
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    login::routes().routes(routes!(get_session))
+}
+
+/// Get the current user
+///
+/// For a user of all tenants, the list has `default` and every tenant that has a corpus or a ruleset.
+#[utoipa::path(get, path = "/session", operation_id = "get_session", tag = "session",
+    responses((status = 200, description = "The user and the user's roles", body = Session)))]
+async fn get_session(State(state): State<AppState>, user: Authenticated) -> Json<Session> {
+    let mut names: BTreeSet<_> = user.grants.iter().filter_map(|grant| grant.tenant.clone()).collect();
+    let everywhere = user.grants.iter().find(|grant| grant.tenant.is_none());
+    if let Some(grant) = everywhere {
+        names.insert(Tenant::default());
+        if let Ok(Ok(tenants)) = tokio::time::timeout(TENANTS_TIMEOUT, active_tenants(&state, &user, grant)).await {
+            names.extend(tenants);
+        }
+    }
+    let describe = |tenant: &Tenant| {
+        let role = user.grant_for(tenant)?.role;
+        Some(SessionTenant { name: tenant.to_string(), role, permissions: permissions(role) })
+    };
+    Json(Session {
+        user: user.name.to_string(),
+        method: user.method,
+        expires_at: Time(user.expires_at),
+        tenants: names.iter().filter_map(describe).collect(),
+        other_tenants: everywhere.map(|grant| SessionAccess { role: grant.role, permissions: permissions(grant.role) }),
+        version: env!("CARGO_PKG_VERSION"),
+    })
+}
+
+/// Returns the tenants that have a corpus or a ruleset. A router omits those of cells that are down.
+async fn active_tenants(state: &AppState, user: &Authenticated, grant: &Grant) -> Result<Vec<Tenant>, ApiError> {
+    let cluster = state.clusters.client(&state.clusters.identity(&user.name, grant), None, &Tenant::default()).await?;
+    let keys = cluster.call(TENANTS_TIMEOUT, |channel| async move {
+        let mut client = ScanClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+        let corpora = client.list_corpora(v1::ListCorporaRequest::default()).await?.into_inner().corpora;
+        let rulesets = client.list_rulesets(v1::ListRulesetsRequest::default()).await?.into_inner().rulesets;
+        let keys = corpora.into_iter().map(|corpus| corpus.key).chain(rulesets.into_iter().map(|ruleset| ruleset.key));
+        Ok(keys.flatten().collect::<Vec<_>>())
+    });
+    let keys = keys.await.map_err(client::Error::request("list the tenants"))?;
+    Ok(keys.into_iter().filter_map(|key| key.tenant.parse().ok()).collect())
+}
+
+/// Returns the RPCs that can be made through the web server with `role`.
+fn permissions(role: UserRole) -> Vec<&'static str> {
+    let allowed = RPC_RULES.iter().filter(|rule| !rule.cluster_scoped && rule.roles.contains(&role.into()));
+    allowed.map(|rule| rule.name).collect()
+}

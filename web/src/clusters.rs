@@ -1,0 +1,135 @@
+//! Clients of the cluster, one for each user and tenant.
+//!
+//! Users do not share a connection, so that one user's stalled download cannot exhaust another's flow control window.
+
+use std::{
+    collections::HashMap,
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+    time::Duration,
+};
+
+use auth::{
+    credentials::Credentials,
+    identity::{Identity, Role},
+};
+use client::Cluster;
+use protocol::dialer::Dialer;
+use tokio::time::Instant;
+use types::{Name, Tenant};
+
+use crate::{ApiError, ErrorCode, login::Grant};
+
+/// Maximum number of cached clients. Each holds a connection to the leader.
+const MAX_CLIENTS: usize = 128;
+/// The trust domain in users' identities if the cluster does not use certificates.
+const LOCAL_DOMAIN: &str = "local";
+/// The first log format of the releases that honor `dragnet-caller`.
+const FORWARDING_FORMAT: u32 = 8;
+/// Time for which a check of the leader's release is trusted.
+const RELEASE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const ROUTER_CHECK_INTERVAL: Duration = Duration::from_secs(300);
+const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("failed to load the certificate in --identity")]
+    Credentials(#[from] auth::credentials::Error),
+    #[error(
+        "the certificate in --identity is for {0}, but the web server needs the role router for all tenants; see \
+         `dragnet identity issue --help`"
+    )]
+    Role(Identity),
+    #[error(transparent)]
+    Domain(#[from] types::NameError),
+}
+
+pub(crate) struct Clusters {
+    own: Cluster,
+    domain: Name,
+    /// Clients by caller and tenant, with the time of their last use.
+    clients: Mutex<HashMap<(String, Tenant), CachedClient>>,
+    release_trusted_until: Mutex<Option<Instant>>,
+}
+
+struct CachedClient {
+    cluster: Arc<Cluster>,
+    used_at: Instant,
+}
+
+impl Clusters {
+    pub(crate) fn new(addresses: Vec<String>, identity_dir: Option<&Path>) -> Result<Self, Error> {
+        let (dialer, domain) = match identity_dir.map(Credentials::read).transpose()? {
+            None => (Dialer::default(), Name::new(LOCAL_DOMAIN)?),
+            Some(credentials) => match credentials.certificate().identity {
+                Identity { role: Role::Router, tenant: None, domain, .. } => (Dialer::mtls(credentials), domain),
+                other => return Err(Error::Role(other)),
+            },
+        };
+        let own = Cluster::new(addresses, Tenant::default()).with_dialer(dialer);
+        Ok(Self { own, domain, clients: Mutex::default(), release_trusted_until: Mutex::default() })
+    }
+
+    /// Returns the client that calls as the web server itself. It is only for looking up API tokens.
+    pub(crate) fn own(&self) -> &Cluster {
+        &self.own
+    }
+
+    /// Returns the identity with which a user appears to the cluster.
+    pub(crate) fn identity(&self, name: &Name, grant: &Grant) -> Identity {
+        Identity {
+            domain: self.domain.clone(),
+            tenant: grant.tenant.clone(),
+            role: grant.role.into(),
+            name: name.clone(),
+        }
+    }
+
+    /// Returns a client that makes every call as `user`.
+    pub(crate) async fn client(
+        &self,
+        user: &Identity,
+        token_id: Option<&str>,
+        tenant: &Tenant,
+    ) -> Result<Arc<Cluster>, ApiError> {
+        let cluster = self.cached_client(protocol::caller_name(user, token_id), tenant)?;
+        self.check_release(&cluster).await?;
+        Ok(cluster)
+    }
+
+    fn cached_client(&self, caller: String, tenant: &Tenant) -> Result<Arc<Cluster>, ApiError> {
+        let (key, used_at) = ((caller, tenant.clone()), Instant::now());
+        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(cached) = clients.get_mut(&key) {
+            cached.used_at = used_at;
+            return Ok(Arc::clone(&cached.cluster));
+        }
+        if clients.len() >= MAX_CLIENTS {
+            let oldest = clients.values().map(|cached| cached.used_at).min();
+            clients.retain(|_, cached| Some(cached.used_at) != oldest);
+        }
+        let dialer = self.own.dialer().clone().on_behalf_of(key.0.parse().map_err(|error| ApiError::internal(&error))?);
+        let cluster = Arc::new(Cluster::new(self.own.addresses().to_vec(), tenant.clone()).with_dialer(dialer));
+        clients.insert(key, CachedClient { cluster: Arc::clone(&cluster), used_at });
+        Ok(cluster)
+    }
+
+    /// Refuses a leader that would ignore the user's name, and give each user the web server's own full access.
+    ///
+    /// With certificates, such a leader rejects the role router anyway.
+    async fn check_release(&self, cluster: &Cluster) -> Result<(), ApiError> {
+        let trusted_until = || self.release_trusted_until.lock().unwrap_or_else(PoisonError::into_inner);
+        if cluster.dialer().has_credentials() || trusted_until().is_some_and(|until| Instant::now() < until) {
+            return Ok(());
+        }
+        let leader = cluster.find_leader(RELEASE_CHECK_TIMEOUT).await?;
+        if !leader.router && leader.log_format < FORWARDING_FORMAT {
+            let message = "the leader runs an older release that cannot enforce users' roles; upgrade every member";
+            return Err(ApiError::new(ErrorCode::Unsupported, message));
+        }
+        // A router's cells all honor the name, and its status is slow while one of them is down.
+        *trusted_until() =
+            Some(Instant::now() + if leader.router { ROUTER_CHECK_INTERVAL } else { RELEASE_CHECK_INTERVAL });
+        Ok(())
+    }
+}

@@ -1,0 +1,105 @@
+//! The middleware around every route: origin checks, authentication, limits, security headers and metrics.
+
+use std::{any::Any, time::Duration};
+
+use axum::{
+    Extension,
+    body::Body,
+    extract::{MatchedPath, Request, State},
+    http::{HeaderMap, HeaderValue, header},
+    middleware::Next,
+    response::{IntoResponse as _, Response},
+};
+use http_body_util::BodyExt as _;
+use service::ConnectionPermit;
+use tokio::time::{Instant, timeout};
+use tokio_util::task::TaskTracker;
+
+use super::{Peer, origins};
+use crate::{
+    ApiError, AppState, api,
+    login::{self, Authentication, LoginMethod},
+};
+
+/// Time until the response begins, for a request without valid credentials.
+const ANONYMOUS_TIMEOUT: Duration = Duration::from_secs(45);
+/// Time until the response begins. Reading a file can involve waiting for a worker.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// Headers of every response that does not set them itself.
+const DEFAULT_HEADERS: [(&str, &str); 7] = [
+    ("cache-control", "no-store"),
+    ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
+    ("cross-origin-opener-policy", "same-origin"),
+    ("cross-origin-resource-policy", "same-origin"),
+    // With `no-referrer`, browsers could send `Origin: null` to this server too.
+    ("referrer-policy", "same-origin"),
+    ("x-content-type-options", "nosniff"),
+    ("x-frame-options", "DENY"),
+];
+
+/// Values that are dropped when the response has been sent.
+type Guards = Vec<Box<dyn Any + Send>>;
+
+pub(super) async fn handle(
+    State((state, requests)): State<(AppState, TaskTracker)>,
+    Extension(peer): Extension<Peer>,
+    Extension(permit): Extension<ConnectionPermit>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let (started, route) = (Instant::now(), request.extensions().get::<MatchedPath>().cloned());
+    let mut guards: Guards = vec![Box::new(requests.token())];
+    let mut response = run(&state, peer, &permit, &mut guards, request, next).await.into_response();
+    add_default_headers(response.headers_mut(), state.origins.is_https());
+    let route = route.as_ref().map_or("other", MatchedPath::as_str);
+    state.metrics.record_request(route, response.status(), started.elapsed());
+    response.map(|body| {
+        // The closure owns the guards. Unlike `map_frame`, `map_err` keeps the body's length.
+        Body::new(body.map_err(move |error| {
+            let _ = &guards;
+            error
+        }))
+    })
+}
+
+async fn run(
+    state: &AppState,
+    peer: Peer,
+    permit: &ConnectionPermit,
+    guards: &mut Guards,
+    request: Request,
+    next: Next,
+) -> Result<Response, ApiError> {
+    if state.stop.is_cancelled() {
+        return Err(ApiError::unavailable("the server is shutting down; try again"));
+    }
+    let (mut parts, body) = request.into_parts();
+    state.origins.check_host(&parts)?;
+    let mut time_limit = ANONYMOUS_TIMEOUT;
+    if parts.uri.path().starts_with(api::PREFIX) {
+        state.origins.check_origin(&parts)?;
+        let user = login::authenticate(state, &parts.headers, peer).await;
+        if let Ok(user) = &user {
+            if user.method != LoginMethod::Token {
+                origins::check_csrf_header(&parts)?;
+            }
+            guards.push(Box::new(state.rate_limits.start_request(user)?));
+            // Only users' requests protect a connection from eviction, so that others cannot occupy all of them.
+            guards.push(Box::new(permit.start_request()));
+            let is_upload = parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
+            time_limit = if is_upload { UPLOAD_TIMEOUT } else { REQUEST_TIMEOUT };
+        }
+        parts.extensions.insert(Authentication(user));
+    }
+    let response = timeout(time_limit, next.run(Request::from_parts(parts, body))).await;
+    response.map_err(|_| ApiError::unavailable(format!("the request timed out after {} s", time_limit.as_secs())))
+}
+
+fn add_default_headers(headers: &mut HeaderMap, is_https: bool) {
+    let strict_transport = is_https.then_some(("strict-transport-security", "max-age=31536000"));
+    for (name, value) in DEFAULT_HEADERS.into_iter().chain(strict_transport) {
+        headers.entry(name).or_insert(HeaderValue::from_static(value));
+    }
+}

@@ -1,0 +1,94 @@
+//! The HTTP server: connections, and the checks that apply to every request.
+
+mod middleware;
+mod origins;
+mod rate_limits;
+mod tls;
+
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+
+use axum::{Extension, Router, routing::get};
+use service::{ConnectionPermit, accept};
+use socket2::SockRef;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    time::timeout,
+};
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+pub(crate) use self::{
+    origins::{CSRF_HEADER, Origins, is_loopback},
+    rate_limits::RateLimits,
+    tls::Tls,
+};
+use crate::{AppState, api, ui};
+
+/// At this limit, the connection that has been idle longest is closed.
+const MAX_CONNECTIONS: usize = 768;
+/// Time allowed for a request's headers, from the end of the previous request. It exceeds the 60 s for which proxies
+/// commonly reuse an idle connection.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which a client that reads nothing of its response is disconnected.
+const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time allowed at shutdown for requests in progress.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The address of a request's client, which is the proxy's if there is one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Peer(pub(crate) SocketAddr);
+
+/// Serves until `shutdown` completes and the requests in progress have ended.
+pub(crate) async fn serve(
+    listener: TcpListener,
+    tls: Option<Tls>,
+    state: AppState,
+    shutdown: impl Future<Output = ()>,
+) {
+    let (requests, drained, tls) = (TaskTracker::new(), CancellationToken::new(), tls.map(Arc::new));
+    let routes = Router::new()
+        .nest(api::PREFIX, api::router())
+        .fallback(ui::serve)
+        .layer(axum::middleware::from_fn_with_state((state.clone(), requests.clone()), middleware::handle))
+        // Load balancers probe this path with an address as the host.
+        .route("/healthz", get(service::routes::liveness))
+        .with_state(state.clone());
+    let accepting = accept::run(listener, MAX_CONNECTIONS, drained.clone(), |stream, permit| {
+        let (routes, tls) = (routes.clone(), tls.clone());
+        async move {
+            if let Err(error) = serve_connection(stream, tls, routes, permit).await {
+                tracing::debug!(%error, "connection setup failed");
+            }
+        }
+    });
+    let draining = async {
+        shutdown.await;
+        state.stop.cancel();
+        requests.close();
+        if timeout(DRAIN_TIMEOUT, requests.wait()).await.is_err() {
+            tracing::warn!(requests = requests.len(), "timed out waiting for requests to end");
+        }
+        drained.cancel();
+    };
+    tokio::join!(accepting, draining);
+}
+
+async fn serve_connection(
+    stream: TcpStream,
+    tls: Option<Arc<Tls>>,
+    routes: Router,
+    permit: ConnectionPermit,
+) -> std::io::Result<()> {
+    stream.set_nodelay(true)?;
+    SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT))?;
+    // Nesting adds the extension once, and not to each route.
+    let routes = Router::new().fallback_service(routes).layer(Extension(Peer(stream.peer_addr()?)));
+    match tls {
+        Some(tls) => {
+            let stream = timeout(HANDSHAKE_TIMEOUT, tls.acceptor().accept(stream)).await??;
+            accept::serve_connection(stream, routes, HEADER_TIMEOUT, permit).await;
+        }
+        None => accept::serve_connection(stream, routes, HEADER_TIMEOUT, permit).await,
+    }
+    Ok(())
+}

@@ -1,0 +1,127 @@
+//! Limits the rate and the concurrency of each user's requests, and the rate of failed logins from each address.
+
+use std::{
+    collections::HashMap,
+    hash::Hash,
+    net::{IpAddr, Ipv6Addr},
+    num::NonZeroU32,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use tokio::time::Instant;
+use types::Name;
+
+use super::Peer;
+use crate::{ApiError, ErrorCode, login::Authenticated};
+
+/// A user may send this many seconds' worth of requests at once.
+const BURST: Duration = Duration::from_secs(10);
+/// Maximum number of a user's requests in progress, including event streams.
+const MAX_CONCURRENT_REQUESTS: usize = 128;
+const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
+const FAILURE_BURST: Duration = Duration::from_secs(60);
+/// Number of tracked users or addresses at which idle ones are forgotten.
+const MAX_KEYS: usize = 10_000;
+
+pub(crate) struct RateLimits {
+    /// Keyed by user and API token, so that a script cannot lock its owner out of the UI.
+    requests: Mutex<Limiter<(Name, Option<String>)>>,
+    /// Each request in progress holds a clone of its user's value.
+    in_progress: Mutex<HashMap<Name, Arc<()>>>,
+    failures: Mutex<Limiter<IpAddr>>,
+}
+
+impl RateLimits {
+    pub(crate) fn new(requests_per_second: NonZeroU32) -> Self {
+        Self {
+            requests: Mutex::new(Limiter::new(Duration::from_secs(1) / requests_per_second.get(), BURST)),
+            in_progress: Mutex::default(),
+            failures: Mutex::new(Limiter::new(FAILURE_INTERVAL, FAILURE_BURST)),
+        }
+    }
+
+    /// Admits a request, which counts as in progress until the returned value is dropped.
+    pub(super) fn start_request(&self, user: &Authenticated) -> Result<Arc<()>, ApiError> {
+        if !lock(&self.requests).admit((user.name.clone(), user.token_id().map(str::to_owned)), Instant::now()) {
+            return Err(ApiError::new(ErrorCode::RateLimited, "too many requests; slow down and try again"));
+        }
+        let mut in_progress = lock(&self.in_progress);
+        in_progress.retain(|_, requests| Arc::strong_count(requests) > 1);
+        let requests = in_progress.entry(user.name.clone()).or_default();
+        if Arc::strong_count(requests) > MAX_CONCURRENT_REQUESTS {
+            let message = format!("you have {MAX_CONCURRENT_REQUESTS} requests in progress; wait for one to end");
+            return Err(ApiError::new(ErrorCode::RateLimited, message));
+        }
+        Ok(Arc::clone(requests))
+    }
+
+    /// Counts a login attempt that has failed or is expensive to check.
+    pub(crate) fn count_attempt(&self, Peer(peer): Peer) -> Result<(), ApiError> {
+        let address = match peer.ip().to_canonical() {
+            // One host usually has a whole /64.
+            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+            address => address,
+        };
+        if lock(&self.failures).admit(address, Instant::now()) {
+            return Ok(());
+        }
+        Err(ApiError::new(ErrorCode::RateLimited, "too many login attempts from this address; try again later"))
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// A rate limiter that uses the generic cell rate algorithm (GCRA).
+struct Limiter<K> {
+    interval: Duration,
+    burst: Duration,
+    /// The time at which each key has its whole burst available again.
+    idle_at: HashMap<K, Instant>,
+}
+
+impl<K: Eq + Hash> Limiter<K> {
+    fn new(interval: Duration, burst: Duration) -> Self {
+        Self { interval, burst, idle_at: HashMap::new() }
+    }
+
+    fn admit(&mut self, key: K, now: Instant) -> bool {
+        if self.idle_at.len() >= MAX_KEYS {
+            self.idle_at.retain(|_, idle_at| *idle_at > now);
+            // Forgetting keys is better than refusing new ones, or than searching again on the next request.
+            if self.idle_at.len() > MAX_KEYS / 2 {
+                self.idle_at.clear();
+            }
+        }
+        let idle_at = self.idle_at.entry(key).or_insert(now);
+        let next = (*idle_at).max(now) + self.interval;
+        let is_admitted = next <= now + self.burst;
+        if is_admitted {
+            *idle_at = next;
+        }
+        is_admitted
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn admits_a_burst_and_then_the_rate_for_each_key() {
+        let (mut limiter, start) = (Limiter::new(SECOND, 3 * SECOND), Instant::now());
+        let mut admitted = |key, seconds| (0..10).filter(|_| limiter.admit(key, start + SECOND * seconds)).count();
+        assert_eq!([admitted("a", 0), admitted("a", 0), admitted("b", 0)], [3, 0, 3]);
+        assert_eq!([admitted("a", 1), admitted("a", 100)], [1, 3]);
+    }
+
+    #[test]
+    fn number_of_keys_is_bounded() {
+        let (mut limiter, now) = (Limiter::new(SECOND, SECOND), Instant::now());
+        assert!((0..3 * MAX_KEYS).all(|key| limiter.admit(key, now) && limiter.idle_at.len() <= MAX_KEYS));
+    }
+}

@@ -1,0 +1,71 @@
+//! Authenticates API tokens, which the cluster stores.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use client::tokens::{Token, TokenSecret};
+use jiff::Timestamp;
+use tokio::time::Instant;
+use types::Digest;
+
+use super::{Authenticated, Grant, LoginMethod, user::Credential};
+use crate::{ApiError, AppState, Time, UserRole, http::Peer};
+
+/// Time for which a look-up is reused, and so the longest time for which a revoked token still works.
+const CACHE_TTL: Duration = Duration::from_secs(2);
+const MAX_CACHED: usize = 10_000;
+
+/// The tokens that were valid at their last look-up, by digest.
+#[derive(Default)]
+pub(super) struct ApiTokens(Mutex<HashMap<Digest, (Instant, Arc<Token>)>>);
+
+impl ApiTokens {
+    pub(super) async fn authenticate(
+        &self,
+        state: &AppState,
+        text: &str,
+        peer: Peer,
+    ) -> Result<Authenticated, ApiError> {
+        let refuse = || ApiError::unauthenticated("the API token is invalid, expired or revoked; create a new one");
+        let secret: TokenSecret = text.parse().map_err(|_| refuse())?;
+        // Known tokens are exempt, so that other clients behind the same proxy cannot lock them out.
+        if !self.cache().contains_key(&secret.digest()) {
+            state.rate_limits.count_attempt(peer)?;
+        }
+        let token = self.look_up(state, &secret).await?.ok_or_else(refuse)?;
+        let Time(expires_at) = Time::from_ms(token.expires_at.0);
+        let role = UserRole::from_role(token.role).filter(|_| Timestamp::now() < expires_at).ok_or_else(refuse)?;
+        Ok(Authenticated {
+            name: auth::user_name::of_account(&token.owner),
+            grants: vec![Grant { tenant: Some(token.tenant.clone()), role }],
+            method: LoginMethod::Token,
+            expires_at,
+            credential: Credential::Token { id: token.id.clone(), secret: Arc::new(secret) },
+        })
+    }
+
+    /// Returns the token, or `None` if the cluster does not know it.
+    pub(super) async fn look_up(&self, state: &AppState, secret: &TokenSecret) -> Result<Option<Arc<Token>>, ApiError> {
+        let (digest, started) = (secret.digest(), Instant::now());
+        if let Some((_, token)) = self.cache().get(&digest).filter(|(at, _)| at.elapsed() < CACHE_TTL) {
+            return Ok(Some(Arc::clone(token)));
+        }
+        let token = state.clusters.own().look_up_token(secret).await?.map(Arc::new);
+        let mut cache = self.cache();
+        if cache.len() >= MAX_CACHED {
+            cache.clear();
+        }
+        match &token {
+            Some(token) => cache.insert(digest, (started, Arc::clone(token))),
+            None => cache.remove(&digest),
+        };
+        Ok(token)
+    }
+
+    fn cache(&self) -> MutexGuard<'_, HashMap<Digest, (Instant, Arc<Token>)>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,35 @@
+//! Login links. The token is in the URL's fragment, which browsers send neither to servers nor in `Referer`.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use types::Name;
+use url::Url;
+
+use super::{Grant, Key, KeyError, key::Seal};
+
+/// The content of a login link. Short field names keep the link short.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Link {
+    #[serde(rename = "u")]
+    pub(super) user: Name,
+    #[serde(rename = "g")]
+    pub(super) grant: Grant,
+    /// The maximum lifetime of the session.
+    #[serde(rename = "s", default, skip_serializing_if = "Option::is_none")]
+    pub(super) session: Option<Duration>,
+}
+
+impl Seal for Link {
+    const PURPOSE: &str = "login link 1";
+}
+
+impl Link {
+    pub(crate) fn new(user: Name, grant: Grant, session: Option<Duration>) -> Self {
+        Self { user, grant, session }
+    }
+
+    pub(crate) fn to_url(&self, key: &Key, public_url: &Url, lifetime: Duration) -> Result<String, KeyError> {
+        Ok(format!("{public_url}login#{}", key.seal(self, lifetime)?))
+    }
+}

@@ -1,0 +1,190 @@
+//! The file that names an OpenID Connect provider and maps its groups to roles.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+};
+
+use openidconnect::IssuerUrl;
+use serde::{Deserialize, Deserializer, de::Error as _};
+use serde_json::Value;
+use types::{Name, Tenant};
+
+use super::transport::is_secure;
+use crate::{UserRole, login::Grant};
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfigError {
+    #[error("failed to read {}", .path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Syntax(#[from] yaml_serde::Error),
+    #[error("the issuer must use https, unless it is on this machine")]
+    InsecureIssuer,
+    #[error("`grants` is empty, so no user could log in")]
+    NoGrants,
+    #[error("`ca_file` contains no PEM certificate")]
+    NoCertificate,
+    #[error("failed to set up HTTPS; install the system's CA certificates, or set `ca_file`")]
+    Client(#[from] reqwest::Error),
+    #[error("failed to build the redirect URL")]
+    RedirectUrl(#[from] url::ParseError),
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Config {
+    pub(super) issuer: IssuerUrl,
+    pub(super) client_id: String,
+    pub(super) client_secret_file: Option<PathBuf>,
+    pub(super) ca_file: Option<PathBuf>,
+    /// The provider's name on the login page.
+    pub(super) name: Option<String>,
+    /// The scopes to request in addition to `openid`.
+    #[serde(default = "default_scopes")]
+    pub(super) scopes: Vec<String>,
+    user_claim: Option<String>,
+    #[serde(default = "default_groups_claim")]
+    groups_claim: String,
+    grants: Vec<GroupGrant>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct GroupGrant {
+    group: String,
+    role: UserRole,
+    /// Required, so that an omission does not grant access to all tenants.
+    #[serde(deserialize_with = "tenant_or_all")]
+    tenant: Option<Tenant>,
+}
+
+fn default_scopes() -> Vec<String> {
+    vec!["profile".to_owned(), "email".to_owned()]
+}
+
+fn default_groups_claim() -> String {
+    "groups".to_owned()
+}
+
+fn tenant_or_all<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Tenant>, D::Error> {
+    let text = String::deserialize(deserializer)?;
+    if text == "*" { Ok(None) } else { text.parse().map(Some).map_err(D::Error::custom) }
+}
+
+/// Reads a text file without its byte order mark.
+pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
+    let text = fs::read_to_string(path).map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+impl Config {
+    /// Reads the file. Paths in it are relative to its directory.
+    pub(super) fn read(path: &Path) -> Result<Self, ConfigError> {
+        let mut config: Self = yaml_serde::from_str(&read_text(path)?)?;
+        if !is_secure(config.issuer.url()) {
+            return Err(ConfigError::InsecureIssuer);
+        }
+        if config.grants.is_empty() {
+            return Err(ConfigError::NoGrants);
+        }
+        for file in [&mut config.client_secret_file, &mut config.ca_file].into_iter().flatten() {
+            *file = path.parent().unwrap_or(path).join(&file);
+        }
+        Ok(config)
+    }
+
+    /// Returns a name that is readable, and unique even if users can choose the claim that it shows.
+    pub(super) fn user_name(&self, subject: &str, claims: &Value) -> Name {
+        let candidates = self.user_claim.as_deref().into_iter().chain(["preferred_username", "email"]);
+        let label = candidates.filter_map(|name| claim(claims, name)?.as_str()).next().unwrap_or(subject);
+        auth::user_name::unique(label, &[self.issuer.as_str(), subject])
+    }
+
+    /// Returns the user's groups, or `None` if the claim is missing.
+    pub(super) fn groups<'a>(&self, claims: &'a Value) -> Option<Vec<&'a str>> {
+        match claim(claims, &self.groups_claim)? {
+            Value::Array(groups) => Some(groups.iter().filter_map(Value::as_str).collect()),
+            other => other.as_str().map(|group| vec![group]),
+        }
+    }
+
+    /// Returns the highest role that `groups` have in each tenant, without those that a role in all tenants covers.
+    pub(super) fn grants(&self, groups: &[&str]) -> Vec<Grant> {
+        let mut roles = BTreeMap::new();
+        for grant in self.grants.iter().filter(|grant| groups.contains(&grant.group.as_str())) {
+            let role = roles.entry(grant.tenant.clone()).or_insert(grant.role);
+            *role = grant.role.max(*role);
+        }
+        let everywhere = roles.get(&None).copied();
+        roles
+            .into_iter()
+            .filter(|(tenant, role)| tenant.is_none() || Some(*role) > everywhere)
+            .map(Grant::from)
+            .collect()
+    }
+}
+
+/// Returns the claim with this name, or else the nested claim at this dotted path.
+fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
+    claims.get(name).or_else(|| name.split('.').try_fold(claims, |value, key| value.get(key)))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    const FILE: &str = "\u{feff}# Single sign-on\r
+issuer: https://id.example\r
+client_id: dragnet\r
+client_secret_file: secret\r
+groups_claim: realm.roles\r
+grants:\r
+  - {group: soc, role: analyst, tenant: red}\r
+  - {group: soc, role: viewer, tenant: blue}\r
+  - {group: leads, role: curator, tenant: red}\r
+  - {group: staff, role: viewer, tenant: '*'}\r
+";
+
+    fn read(text: &str) -> Result<Config, String> {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("oidc.yaml"), text).unwrap();
+        Config::read(&dir.path().join("oidc.yaml")).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn groups_map_to_the_highest_role_in_each_tenant() {
+        let config = read(FILE).unwrap();
+        assert!(config.client_secret_file.as_ref().unwrap().is_absolute());
+        let grants = |roles| json!(config.grants(&config.groups(&json!({"realm": {"roles": roles}})).unwrap()));
+        assert_eq!(grants(json!("soc")), json!([["blue", "viewer"], ["red", "analyst"]]));
+        assert_eq!(grants(json!(["leads", "soc", "staff"])), json!([[null, "viewer"], ["red", "curator"]]));
+        assert_eq!(grants(json!(["SOC", "*", 7])), json!([]));
+        assert_eq!(config.groups(&json!({"groups": ["soc"]})), None);
+    }
+
+    #[test]
+    fn users_with_the_same_claim_get_different_names() {
+        let (config, claims) = (read(FILE).unwrap(), json!({"email": "Analyst@example.com"}));
+        let (first, second) = (config.user_name("1", &claims), config.user_name("2", &claims));
+        assert!(first != second && first.as_str().starts_with("analyst-example.com-"), "{first}");
+    }
+
+    #[test]
+    fn unsafe_or_mistyped_settings_are_refused() {
+        for (from, to, reason) in [
+            ("https://id.example", "http://id.example", "must use https"),
+            (", tenant: blue", "", "missing field `tenant`"),
+            ("tenant: blue", "tenant: Blue", "not a valid name"),
+            ("role: curator", "role: router", "unknown variant `router`"),
+            ("groups_claim", "group_claim", "unknown field `group_claim`"),
+        ] {
+            let error = read(&FILE.replace(from, to)).unwrap_err();
+            assert!(error.contains(reason), "{error}");
+        }
+        assert!(read(&FILE.replace("https://id.example", "http://127.0.0.1:1")).is_ok());
+    }
+}

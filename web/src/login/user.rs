@@ -1,0 +1,132 @@
+//! An authenticated user and the user's roles.
+
+use std::{sync::Arc, time::Duration};
+
+use axum::{extract::FromRequestParts, http::request::Parts};
+use client::tokens::TokenSecret;
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+use types::{Name, Tenant};
+use utoipa::ToSchema;
+
+use super::key::SealId;
+use crate::{ApiError, AppState, UserRole};
+
+/// Interval at which a long response checks that its user is still logged in.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A role in one tenant, or in all tenants if `tenant` is `None`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+// Tuples keep cookies and links short.
+#[serde(from = "(Option<Tenant>, UserRole)", into = "(Option<Tenant>, UserRole)")]
+pub(crate) struct Grant {
+    pub(crate) tenant: Option<Tenant>,
+    pub(crate) role: UserRole,
+}
+
+impl From<(Option<Tenant>, UserRole)> for Grant {
+    fn from((tenant, role): (Option<Tenant>, UserRole)) -> Self {
+        Self { tenant, role }
+    }
+}
+
+impl From<Grant> for (Option<Tenant>, UserRole) {
+    fn from(grant: Grant) -> Self {
+        (grant.tenant, grant.role)
+    }
+}
+
+/// The way in which a user has logged in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum LoginMethod {
+    Link,
+    Oidc,
+    Token,
+}
+
+/// The user of a request. Extracting it fails unless the request has a valid session cookie or API token.
+#[derive(Clone, Debug)]
+pub(crate) struct Authenticated {
+    pub(crate) name: Name,
+    pub(crate) grants: Vec<Grant>,
+    pub(crate) method: LoginMethod,
+    pub(crate) expires_at: Timestamp,
+    pub(super) credential: Credential,
+}
+
+#[derive(Clone, Debug)]
+pub(super) enum Credential {
+    Session(SealId),
+    Token { id: String, secret: Arc<TokenSecret> },
+}
+
+/// The result of authenticating a request, which the middleware stores in its extensions.
+#[derive(Clone, Debug)]
+pub(crate) struct Authentication(pub(crate) Result<Authenticated, ApiError>);
+
+impl FromRequestParts<AppState> for Authenticated {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, _: &AppState) -> Result<Self, ApiError> {
+        let authentication = parts.extensions.get::<Authentication>();
+        authentication.map_or_else(|| Err(ApiError::unauthenticated("log in first")), |result| result.0.clone())
+    }
+}
+
+impl Authenticated {
+    /// Returns the grant with the highest role in `tenant`. Among equal roles, it prefers the one for all tenants.
+    pub(crate) fn grant_for(&self, tenant: &Tenant) -> Option<&Grant> {
+        let grants = self.grants.iter().filter(|grant| grant.tenant.as_ref().is_none_or(|own| own == tenant));
+        grants.max_by_key(|grant| (grant.role, grant.tenant.is_none()))
+    }
+
+    /// Returns the ID of the API token with which the user has authenticated, if any.
+    pub(crate) fn token_id(&self) -> Option<&str> {
+        match &self.credential {
+            Credential::Token { id, .. } => Some(id),
+            Credential::Session(_) => None,
+        }
+    }
+
+    /// Completes when the session or the token has expired or was revoked.
+    pub(crate) async fn invalidated(&self, state: &AppState) {
+        while Timestamp::now() < self.expires_at {
+            tokio::time::sleep(RECHECK_INTERVAL).await;
+            let is_revoked = match &self.credential {
+                Credential::Session(id) => state.login.sessions.is_revoked(*id, self.expires_at),
+                Credential::Token { secret, .. } => {
+                    matches!(state.login.api_tokens.look_up(state, secret).await, Ok(None))
+                }
+            };
+            if is_revoked {
+                return;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn grant(tenant: Option<&str>, role: UserRole) -> Grant {
+        Grant { tenant: tenant.map(|name| name.parse().unwrap()), role }
+    }
+
+    #[test]
+    fn role_in_one_tenant_does_not_extend_to_others() {
+        let (admin, viewer) = (grant(Some("red"), UserRole::Admin), grant(None, UserRole::Viewer));
+        let mut user = Authenticated {
+            name: "analyst".parse().unwrap(),
+            grants: vec![admin.clone(), grant(Some("green"), UserRole::Viewer)],
+            method: LoginMethod::Oidc,
+            expires_at: Timestamp::MAX,
+            credential: Credential::Session(SealId::default()),
+        };
+        assert_eq!(user.grant_for(&"blue".parse().unwrap()), None);
+        user.grants.insert(0, viewer.clone());
+        let grants = ["red", "green", "blue"].map(|tenant| user.grant_for(&tenant.parse().unwrap()));
+        assert_eq!(grants, [Some(&admin), Some(&viewer), Some(&viewer)]);
+    }
+}

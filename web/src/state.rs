@@ -1,0 +1,36 @@
+//! The state that all requests share.
+
+use std::{ops::Deref, sync::Arc};
+
+use tokio_util::sync::CancellationToken;
+
+use crate::{
+    api::Features,
+    clusters::Clusters,
+    http::{Origins, RateLimits},
+    login::Login,
+    metrics::Metrics,
+};
+
+/// A handle to the server's state. It is cheap to clone.
+#[derive(Clone)]
+pub(crate) struct AppState(pub(crate) Arc<Shared>);
+
+pub(crate) struct Shared {
+    pub(crate) features: Features,
+    pub(crate) clusters: Clusters,
+    pub(crate) login: Login,
+    pub(crate) origins: Origins,
+    pub(crate) rate_limits: RateLimits,
+    pub(crate) metrics: Metrics,
+    /// Cancelled when the server starts to shut down.
+    pub(crate) stop: CancellationToken,
+}
+
+impl Deref for AppState {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.0
+    }
+}

@@ -8,6 +8,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "raft",
         "tables",
         "on_demand",
+        "files",
         "retention",
         "receipts",
         "storage",
@@ -15,6 +16,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "batch",
         "cell",
         "site",
+        "triage",
+        "tokens",
+        "rules",
     ]
     .map(|name| format!("proto/dragnet/v1/{name}.proto"));
     let descriptors = protox::compile(services, ["proto"])?;

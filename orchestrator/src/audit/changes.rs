@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use scheduling::{ApprovalCommand, Command, Priority, RescanScope, Ruleset, Share, State};
+use scheduling::{ApprovalCommand, Command, Priority, RescanScope, Ruleset, SetTriage, Share, State, TokenCommand};
 use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, RulesetId, RulesetVersion};
 
 /// A name and a value.
@@ -53,6 +53,14 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
             versions.len(),
             version_names(state, versions)
         ),
+        Command::SetTriage(command) => describe_triage(command),
+        Command::Tokens(TokenCommand::Create { name, role, lifetime_ms, .. }) => {
+            format!("created; name {name:?}; role {role}; lifetime {} s", lifetime_ms / 1_000)
+        }
+        Command::Tokens(TokenCommand::Revoke { tenant, digest }) => match state.token(tenant, digest) {
+            Some(token) => format!("revoked; name {:?}; owner {}", token.name, token.owner),
+            None => String::new(),
+        },
         Command::Approvals(ApprovalCommand::Adopt { .. })
         | Command::OpenSession { .. }
         | Command::EndSessions { .. }
@@ -65,8 +73,16 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::Repair { .. }
         | Command::RescanArchives { .. }
         | Command::Cell(_) // described by the caller
+        | Command::EnableTriage
         | Command::AllocateNode => String::new(),
     }
+}
+
+/// Gives the start of the note and the first findings, which is as much as fits in a record.
+fn describe_triage(command: &SetTriage) -> String {
+    let note = command.note.as_ref().map(|note| format!("; note {:?}", note.chars().take(500).collect::<String>()));
+    let findings: Vec<_> = command.findings.iter().take(32).map(|finding| format!("{finding:032x}")).collect();
+    format!("state {}{}; findings {}", command.state, note.unwrap_or_default(), findings.join(", "))
 }
 
 fn describe_push(before: Option<&Ruleset>, digest: Digest, corpora: &CorpusSelection, priority: Priority) -> String {

@@ -54,7 +54,7 @@ fn about_location(action: AuditAction, tenant: &Tenant, url: &str) -> AuditActio
     AuditAction { tenant: Some(tenant.clone()), ..action.about_cluster(url) }
 }
 
-fn parse_tenant(tenant: &str) -> Result<Tenant, Status> {
+pub(super) fn parse_tenant(tenant: &str) -> Result<Tenant, Status> {
     tenant.parse().map_err(|error| Status::invalid_argument(format!("invalid tenant: {error}")))
 }
 

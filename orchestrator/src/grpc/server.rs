@@ -6,9 +6,11 @@ use protocol::{
     ADDRESSEE_METADATA, MAX_MESSAGE_BYTES,
     v1::{
         approvals_server::ApprovalsServer, batch_server::BatchServer, cluster_server::ClusterServer,
-        on_demand_server::OnDemandServer, raft_server::RaftServer, receipts_server::ReceiptsServer,
-        retention_server::RetentionServer, scan_server::ScanServer, storage_server::StorageServer,
-        tables_server::TablesServer, tenancies_server::TenanciesServer, worker_server::WorkerServer,
+        files_server::FilesServer, on_demand_server::OnDemandServer, raft_server::RaftServer,
+        receipts_server::ReceiptsServer, retention_server::RetentionServer, rules_server::RulesServer,
+        scan_server::ScanServer, storage_server::StorageServer, tables_server::TablesServer,
+        tenancies_server::TenanciesServer, tokens_server::TokensServer, triage_server::TriageServer,
+        worker_server::WorkerServer,
     },
 };
 use tokio::net::TcpListener;
@@ -51,9 +53,13 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(InterceptedService::new(service!(ReceiptsServer, receipts), addressee()))
         .add_service(InterceptedService::new(service!(RetentionServer, retention), addressee()))
         .add_service(InterceptedService::new(service!(OnDemandServer, on_demand), addressee()))
+        .add_service(InterceptedService::new(service!(FilesServer, files), addressee()))
         .add_service(InterceptedService::new(service!(StorageServer, storage), addressee()))
         .add_service(InterceptedService::new(service!(ApprovalsServer, approvals), addressee()))
+        .add_service(InterceptedService::new(service!(TriageServer, triage), addressee()))
+        .add_service(InterceptedService::new(service!(TokensServer, tokens), addressee()))
         .add_service(InterceptedService::new(service!(BatchServer, batch), addressee()))
+        .add_service(InterceptedService::new(service!(RulesServer, rules), addressee()))
         .add_service(InterceptedService::new(tenancies, addressee()))
         .add_service(service!(WorkerServer, worker))
 }

@@ -76,14 +76,14 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
     let text = rejection.to_string();
     match rejection {
         Rejection::UnknownCorpus | Rejection::UnknownRuleset => Status::not_found(text),
-        Rejection::UnknownApproval { .. } => Status::not_found(text),
+        Rejection::UnknownApproval { .. } | Rejection::UnknownToken => Status::not_found(text),
         Rejection::NotApproved { .. } | Rejection::Curated { .. } | Rejection::OutsideAllowedPrefixes { .. } => {
             Status::permission_denied(text)
         }
         Rejection::NotHere { tenant, moved_to: Some(cell) } => client::moved(tenant.0.as_str(), cell.as_str()),
         Rejection::NotHere { tenant, moved_to: None } => client::moving(tenant.0.as_str()),
         Rejection::TenancyConflict { .. } => Status::aborted(text),
-        Rejection::NotACell => Status::failed_precondition(text),
+        Rejection::NotACell | Rejection::TriageFull | Rejection::TooManyTokens => Status::failed_precondition(text),
         Rejection::UrlImmutable { .. } => Status::already_exists(text),
         Rejection::Malformed { .. } => Status::invalid_argument(text),
         Rejection::SessionNotLive | Rejection::LeaseNotLive | Rejection::NotPending | Rejection::WrongWork => {

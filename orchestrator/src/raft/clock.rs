@@ -49,7 +49,7 @@ impl fmt::Debug for Clock {
 }
 
 /// Reads the system clock.
-pub(super) fn wall() -> Timestamp {
+pub(crate) fn wall() -> Timestamp {
     Timestamp(service::clock::unix_millis())
 }
 

@@ -1,6 +1,6 @@
 //! Integrates openraft: its type configuration, log storage, state machine and network.
 
-mod clock;
+pub(crate) mod clock;
 pub(crate) mod codec;
 pub mod log_store;
 pub mod machine;

@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 
 use auth::rbac::RPC_RULES;
 use protocol::{
+    Channel,
     client::{Moved, moved_hint},
     v1::{
-        self, MoveStep, approvals_client::ApprovalsClient, batch_client::BatchClient, on_demand_client::OnDemandClient,
-        receipts_client::ReceiptsClient, scan_client::ScanClient, scan_file_request::Part, state_part,
-        storage_client::StorageClient, tables_client::TablesClient, tenancies_client::TenanciesClient,
+        self, MoveStep, approvals_client::ApprovalsClient, batch_client::BatchClient, files_client::FilesClient,
+        on_demand_client::OnDemandClient, receipts_client::ReceiptsClient, rules_client::RulesClient,
+        scan_client::ScanClient, scan_file_request::Part, state_part, storage_client::StorageClient,
+        tables_client::TablesClient, tenancies_client::TenanciesClient, tokens_client::TokensClient,
+        triage_client::TriageClient,
     },
 };
 use tokio_stream::StreamExt as _;
-use tonic::{Code, Status, transport::Channel};
+use tonic::{Code, Status};
 
 use crate::{
     batch::{batch, errors, put_corpus, put_ruleset},
@@ -116,6 +119,7 @@ async fn reads(cell: &Cluster) -> Replies {
         }};
     }
     let (mut scan, mut storage) = (ScanClient::new(channel(cell)), StorageClient::new(channel(cell)));
+    let mut files = FilesClient::new(channel(cell));
     let upload = tokio_stream::once(v1::ScanFileRequest { part: Some(Part::Wish(of_tenant!(ScanFileWish))) });
     replies! {
         "Scan/ListCorpora" => scan.list_corpora(of_tenant!(ListCorporaRequest)),
@@ -126,15 +130,21 @@ async fn reads(cell: &Cluster) -> Replies {
         "Scan/ListFindings" => scan.list_findings(of_tenant!(ListFindingsRequest)),
         "Scan/ReadFindings" => scan.read_findings(of_tenant!(ReadFindingsRequest)),
         "Scan/ListExceptions" => scan.list_exceptions(of_tenant!(ListExceptionsRequest)),
-        "Scan/ReadRuleset" => scan.read_ruleset(v1::ReadRulesetRequest { key: Some(key("one")) }),
+        "Scan/ReadRuleset" => scan.read_ruleset(v1::ReadRulesetRequest { key: Some(key("one")), version: None }),
+        "Rules/Test" => RulesClient::new(channel(cell)).test(of_tenant!(TestRulesRequest)),
         "Storage/ListDamage" => storage.list_damage(of_tenant!(ListDamageRequest)),
         "Storage/VerifySegment" => storage.verify_segment(of_tenant!(VerifySegmentRequest)),
         "Receipts/ReadExceptions" =>
             ReceiptsClient::new(channel(cell)).read_exceptions(of_tenant!(ReadExceptionsRequest)),
         "Approvals/ListApprovals" =>
             ApprovalsClient::new(channel(cell)).list_approvals(of_tenant!(ListApprovalsRequest)),
+        "Triage/ReadTriage" => TriageClient::new(channel(cell)).read_triage(of_tenant!(ReadTriageRequest)),
+        "Tokens/ListTokens" => TokensClient::new(channel(cell)).list_tokens(of_tenant!(ListTokensRequest)),
+        "Tokens/LookUpToken" => TokensClient::new(channel(cell)).look_up_token(of_tenant!(LookUpTokenRequest)),
         "Tables/ReadTables" => TablesClient::new(channel(cell)).read_tables(of_tenant!(ReadTablesRequest)),
         "OnDemand/ScanFile" => OnDemandClient::new(channel(cell)).scan_file(upload),
+        "Files/Inspect" => files.inspect(of_tenant!(InspectFileRequest)),
+        "Files/Download" => files.download(of_tenant!(DownloadFileRequest)),
     }
 }
 
@@ -143,14 +153,23 @@ async fn writes(cell: &Cluster) -> Replies {
     let (mut scan, mut approvals) = (ScanClient::new(channel(cell)), ApprovalsClient::new(channel(cell)));
     let (tenant, key, url) = (|| TENANT.to_owned(), || Some(key("other")), || "file:///other".to_owned());
     let artifact = artifact("rule other { condition: true }");
+    let triage = v1::SetTriageRequest { tenant: tenant(), findings: vec![0; 16], state: 3, note: None };
+    let (sha256, name, role) = (vec![0; 32], "export".to_owned(), String::new());
+    let token = v1::CreateTokenRequest { tenant: tenant(), sha256, name, role, lifetime_ms: 60_000 };
     replies! {
         "Scan/PutCorpus" => scan.put_corpus(v1::PutCorpusRequest { key: key(), url: url(), ..Default::default() }),
         "Scan/DeleteCorpus" => scan.delete_corpus(v1::DeleteCorpusRequest { key: key() }),
+        "Rules/Save" => RulesClient::new(channel(cell))
+            .save(v1::SaveRulesetRequest { key: key(), artifact: artifact.clone(), ..Default::default() }),
         "Scan/PutRuleset" => scan.put_ruleset(v1::PutRulesetRequest { key: key(), artifact, ..Default::default() }),
         "Scan/SetRulesetState" => scan.set_ruleset_state(v1::SetRulesetStateRequest { key: key(), state: 2 }),
         "Scan/HuntAgain" => scan.hunt_again(v1::HuntAgainRequest { ruleset: key(), ..Default::default() }),
         "Approvals/Approve" => approvals.approve(v1::ApproveRequest { tenant: tenant(), url: url() }),
         "Approvals/Revoke" => approvals.revoke(v1::RevokeRequest { tenant: tenant(), url: url() }),
+        "Triage/SetTriage" => TriageClient::new(channel(cell)).set_triage(triage),
+        "Tokens/CreateToken" => TokensClient::new(channel(cell)).create_token(token),
+        "Tokens/RevokeToken" =>
+            TokensClient::new(channel(cell)).revoke_token(v1::RevokeTokenRequest { tenant: tenant(), id: url() }),
     }
 }
 

@@ -4,7 +4,7 @@ use std::{env, sync::Arc};
 
 use protocol::{
     client::Error,
-    v1::{self, cluster_client::ClusterClient, scan_client::ScanClient},
+    v1::{self, cluster_client::ClusterClient, scan_client::ScanClient, triage_client::TriageClient},
 };
 use rustix::process::Signal;
 use tonic::Code;
@@ -39,7 +39,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
         assert!(is_off, "a corpus from before the upgrade keeps its behaviour");
         cluster.check_replicas_agree().await;
         let Some(next) = usize::try_from(number).ok().filter(|next| *next < 3) else {
-            return assert_eq!(result, [true; 2], "every member now supports the new commands");
+            return assert_eq!(result, [true; 3], "every member now supports the new commands");
         };
         assert!(cluster.stop(next).await.success(), "{}", cluster.log(next));
         cluster.set_program(env!("CARGO_BIN_EXE_orchestrator").as_ref());
@@ -50,7 +50,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
 
 /// Attempts calls that newer releases added, and returns whether each was accepted. The leader rejects them until every
 /// member supports them.
-async fn try_new_commands(cluster: &Cluster) -> [bool; 2] {
+async fn try_new_commands(cluster: &Cluster) -> [bool; 3] {
     let rescan = |channel| async move {
         // No result is this old, so nothing is rescanned.
         let request = v1::HuntAgainRequest {
@@ -59,6 +59,11 @@ async fn try_new_commands(cluster: &Cluster) -> [bool; 2] {
             ..v1::HuntAgainRequest::default()
         };
         ScanClient::new(channel).hunt_again(request).await.map(drop)
+    };
+    let triage = |channel| async move {
+        let request =
+            v1::SetTriageRequest { tenant: "default".to_owned(), findings: vec![0; 16], state: 3, note: None };
+        TriageClient::new(channel).set_triage(request).await.map(drop)
     };
     let is_accepted = |result: Result<(), Error>| match result {
         Ok(()) => true,
@@ -69,7 +74,8 @@ async fn try_new_commands(cluster: &Cluster) -> [bool; 2] {
         }
         Err(error) => panic!("{error:?}"),
     };
-    [is_accepted(cluster.client().call(TIMEOUT, rescan).await), is_accepted(set_share(cluster).await)]
+    let client = cluster.client();
+    [client.call(TIMEOUT, rescan).await, set_share(cluster).await, client.call(TIMEOUT, triage).await].map(is_accepted)
 }
 
 /// Sends a command that the first release cannot read.

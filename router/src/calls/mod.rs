@@ -10,6 +10,7 @@ mod watch;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use admission::Caller;
+use auth::identity::Role;
 use bytes::Bytes;
 use futures::{
     StreamExt as _,
@@ -40,8 +41,8 @@ pub(crate) struct Call {
     router: Arc<Router>,
     pub(crate) route: &'static Route,
     caller: Caller,
-    /// The caller's name for cells.
-    forwarded: AsciiMetadataValue,
+    /// The caller's name for cells, or `None` if the router makes the call as itself.
+    forwarded: Option<AsciiMetadataValue>,
     /// The router's address, for the client.
     address: String,
 }
@@ -53,7 +54,10 @@ impl Call {
         caller: Caller,
         address: String,
     ) -> Result<Self, Status> {
-        Ok(Self { router, route, forwarded: caller.to_metadata()?, caller, address })
+        // A web server looks up a token before it knows the user. It has the same role as this router.
+        let is_own = route.path.ends_with("/LookUpToken") && caller.role() == Some(Role::Router);
+        let forwarded = if is_own { None } else { Some(caller.to_metadata()?) };
+        Ok(Self { router, route, forwarded, caller, address })
     }
 
     pub(crate) async fn run(self, mut messages: Streaming<Bytes>) -> Outcome {

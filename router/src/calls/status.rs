@@ -53,7 +53,7 @@ impl Call {
     }
 
     async fn cell_status(&self, cell: &Arc<Cell>, request: Bytes) -> Result<v1::StatusResponse, Error> {
-        Ok(decode(&cell.unary(self.route.path, Some(&self.forwarded), request, CELL_TIMEOUT).await?)?)
+        Ok(decode(&cell.unary(self.route.path, self.forwarded.as_ref(), request, CELL_TIMEOUT).await?)?)
     }
 
     /// Returns the status of a site without cells. Log indexes are 0, since each cell has its own log.

@@ -100,7 +100,7 @@ impl Call {
         let owner = self.caller.tenant().and_then(|tenant| self.router.directory.owner(tenant));
         let cells = &self.router.cells;
         if let Ok(cell) = owner.map_or_else(|| cells.any(), |owner| cells.get(&owner.cell)) {
-            let _ = cell.unary(self.route.path, Some(&self.forwarded), request, AUDIT_TIMEOUT).await;
+            let _ = cell.unary(self.route.path, self.forwarded.as_ref(), request, AUDIT_TIMEOUT).await;
         }
     }
 
@@ -119,7 +119,7 @@ impl Call {
         loop {
             // Every cell treats a tenant that it does not know as empty.
             let cell = search.cell().await?.map_or_else(|| self.router.cells.any(), Ok)?;
-            match cell.call(path, Some(&self.forwarded), source).await {
+            match cell.call(path, self.forwarded.as_ref(), source).await {
                 Err(Error::Rejected(status)) => search.follow(&cell.name, moved_hint(&status).ok_or(status)?).await?,
                 other => return other,
             }
@@ -129,7 +129,7 @@ impl Call {
     /// Forwards a request without a valid tenant, so that the client gets the same response as from a cluster.
     pub(super) async fn forward_to_any_cell(&self, source: &Source) -> Outcome {
         let cell = self.router.cells.any()?;
-        Ok(Response::new(cell.call(self.route.path, Some(&self.forwarded), source).await?.boxed()))
+        Ok(Response::new(cell.call(self.route.path, self.forwarded.as_ref(), source).await?.boxed()))
     }
 }
 

@@ -79,7 +79,7 @@ impl Call {
 
     async fn cell_tables(&self, cell: &Arc<Cell>, tables: Vec<String>) -> Result<Reply, Status> {
         let source = Source::Message(encode(&v1::ReadTablesRequest { tables, ..v1::ReadTablesRequest::default() }));
-        Ok(cell.call(self.route.path, Some(&self.forwarded), &source).await?)
+        Ok(cell.call(self.route.path, self.forwarded.as_ref(), &source).await?)
     }
 }
 

@@ -1,0 +1,146 @@
+//! Triage: the states and notes that analysts give to findings.
+
+use std::{fmt, str::FromStr};
+
+use findings::FindingId;
+use protocol::{
+    Channel, ConvertError, MAX_MESSAGE_BYTES,
+    v1::{self, triage_client::TriageClient},
+};
+use serde::{Deserialize, Serialize};
+
+use types::Timestamp;
+
+use crate::{Cluster, Error, ErrorKind, Result, next_message};
+
+/// Maximum number of findings in one call to the cluster.
+pub const MAX_FINDINGS_PER_CALL: usize = 10_000;
+/// Maximum length of a note.
+pub const MAX_NOTE_CHARS: usize = 2_000;
+/// Maximum number of triaged findings per tenant.
+pub const MAX_TRIAGED_FINDINGS: usize = 1_000_000;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TriageState {
+    /// Also the state of a finding that was never triaged.
+    #[default]
+    New,
+    InProgress,
+    Resolved,
+    FalsePositive,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("unknown triage state; expected new, in_progress, resolved or false_positive")]
+pub struct UnknownTriageState;
+
+/// A state and a note that a user gave to one or more findings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Decision {
+    pub state: TriageState,
+    pub note: String,
+    pub user: String,
+    pub at: Timestamp,
+}
+
+/// The triage that changed after a cursor.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TriageChanges {
+    /// The cursor for the next read.
+    pub cursor: String,
+    /// Whether this is all of the tenant's triage, and replaces everything that was read before.
+    pub is_full: bool,
+    /// Oldest first. Each finding appears at most once.
+    pub decisions: Vec<(Decision, Vec<FindingId>)>,
+}
+
+impl Cluster {
+    /// Sets the state of findings. Without a `note`, each finding keeps its own.
+    ///
+    /// Makes one atomic call for every [`MAX_FINDINGS_PER_CALL`] findings. It is safe to repeat after a failure.
+    pub async fn set_triage(&self, findings: &[FindingId], state: TriageState, note: Option<&str>) -> Result<()> {
+        for batch in findings.chunks(MAX_FINDINGS_PER_CALL) {
+            let request = v1::SetTriageRequest {
+                tenant: self.tenant().to_string(),
+                findings: batch.iter().flat_map(|id| *id.as_bytes()).collect(),
+                state: state.to_wire().into(),
+                note: note.map(str::to_owned),
+            };
+            let call = async |channel: Channel, request| TriageClient::new(channel).set_triage(request).await;
+            self.call_new_service("triage the findings", request, call).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the triage that changed after `cursor`, or all of it if `cursor` is empty or no longer valid.
+    ///
+    /// A cursor may be stored for any length of time. A cluster of an older release has no triage.
+    pub async fn triage_changes(&self, cursor: &str) -> Result<TriageChanges> {
+        let request = v1::ReadTriageRequest { tenant: self.tenant().to_string(), cursor: cursor.to_owned() };
+        let call = async |channel: Channel, request| {
+            TriageClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).read_triage(request).await
+        };
+        let mut messages = match self.call_new_service("read the triage", request, call).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                return Ok(TriageChanges { is_full: true, ..TriageChanges::default() });
+            }
+            messages => messages?,
+        };
+        let mut decisions = Vec::new();
+        loop {
+            let message = next_message(&mut messages).await?.ok_or(Error::Interrupted { source: None })?;
+            for decision in message.decisions {
+                decisions.push(parse_decision(decision)?);
+            }
+            if message.is_last {
+                return Ok(TriageChanges { cursor: message.cursor, is_full: message.is_full, decisions });
+            }
+        }
+    }
+}
+
+fn parse_decision(wire: v1::TriageDecision) -> Result<(Decision, Vec<FindingId>), ConvertError> {
+    let state = TriageState::ALL.into_iter().find(|state| state.to_wire() == wire.state());
+    let state = state.ok_or(ConvertError::Unknown { field: "state", value: wire.state })?;
+    let findings = wire.findings.as_chunks().0.iter().copied().map(FindingId::from_bytes).collect();
+    Ok((Decision { state, note: wire.note, user: wire.user, at: Timestamp(wire.at_ms) }, findings))
+}
+
+impl TriageState {
+    pub const ALL: [Self; 4] = [Self::New, Self::InProgress, Self::Resolved, Self::FalsePositive];
+
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::New => "new",
+            Self::InProgress => "in_progress",
+            Self::Resolved => "resolved",
+            Self::FalsePositive => "false_positive",
+        }
+    }
+
+    fn to_wire(self) -> v1::TriageState {
+        match self {
+            Self::New => v1::TriageState::New,
+            Self::InProgress => v1::TriageState::InProgress,
+            Self::Resolved => v1::TriageState::Resolved,
+            Self::FalsePositive => v1::TriageState::FalsePositive,
+        }
+    }
+}
+
+impl fmt::Display for TriageState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl FromStr for TriageState {
+    type Err = UnknownTriageState;
+
+    /// Accepts a hyphen in place of the underscore.
+    fn from_str(text: &str) -> Result<Self, UnknownTriageState> {
+        let text = text.replace('-', "_");
+        Self::ALL.into_iter().find(|state| state.as_str() == text).ok_or(UnknownTriageState)
+    }
+}

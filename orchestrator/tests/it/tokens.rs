@@ -1,0 +1,101 @@
+//! Tests who may create, see, revoke and look up API tokens, against a real process that requires certificates.
+
+use protocol::{
+    Channel,
+    v1::{self, tokens_client::TokensClient},
+};
+use tonic::Code;
+use types::Digest;
+
+use crate::{
+    access::TestCa,
+    cluster::eventually,
+    forwarding::{audit_records, on_behalf_of},
+};
+
+const ANALYST: &str = "spiffe://test.local/ns/red/analyst/analyst";
+const VIEWER: &str = "spiffe://test.local/ns/red/viewer/viewer";
+const ADMIN: &str = "spiffe://test.local/ns/red/admin/admin";
+const DAY_MS: u64 = 24 * 3_600_000;
+
+/// A web server. Each token's name is also its text.
+struct WebServer(TokensClient<Channel>);
+
+impl WebServer {
+    async fn create(&mut self, user: &str, name: &str, role: &str, lifetime_ms: u64) -> Result<v1::ApiToken, Code> {
+        let (tenant, sha256) = ("red".to_owned(), sha256(name));
+        let request = v1::CreateTokenRequest { tenant, sha256, name: name.into(), role: role.into(), lifetime_ms };
+        let response = self.0.create_token(on_behalf_of(user, request)).await;
+        response.map(|it| it.into_inner().token.unwrap()).map_err(|status| status.code())
+    }
+
+    async fn list(&mut self, user: &str) -> Vec<String> {
+        let response = self.0.list_tokens(on_behalf_of(user, v1::ListTokensRequest::default())).await.unwrap();
+        let mut names: Vec<_> = response.into_inner().tokens.into_iter().map(|token| token.name).collect();
+        names.sort();
+        names
+    }
+
+    async fn revoke(&mut self, user: &str, token: &v1::ApiToken) -> Result<(), Code> {
+        let request = v1::RevokeTokenRequest { tenant: String::new(), id: token.id.clone() };
+        self.0.revoke_token(on_behalf_of(user, request)).await.map(drop).map_err(|status| status.code())
+    }
+
+    async fn look_up(&mut self, tenant: &str, text: &str) -> Option<v1::ApiToken> {
+        let request = v1::LookUpTokenRequest { tenant: tenant.to_owned(), sha256: sha256(text) };
+        self.0.look_up_token(request).await.unwrap().into_inner().token
+    }
+}
+
+fn sha256(text: &str) -> Vec<u8> {
+    Digest::of(text.as_bytes()).as_bytes().to_vec()
+}
+
+#[tokio::test]
+async fn tokens_are_confined_to_their_owner_role_tenant_and_lifetime() {
+    let ca = TestCa::new();
+    let cluster = ca.start(1, "strict").await;
+    let mut web = WebServer(TokensClient::new(ca.dialer("router/web").channel(cluster.address(0)).unwrap()));
+    let export = web.create(ANALYST, "export", "", DAY_MS).await.unwrap();
+    let report = web.create(ANALYST, "report", "viewer", DAY_MS).await.unwrap();
+    web.create(VIEWER, "wall", "", DAY_MS).await.unwrap();
+    assert_eq!([&export.owner, &export.role, &report.role], ["analyst", "analyst", "viewer"]);
+    assert_eq!(export.expires_at_ms, export.created_at_ms + DAY_MS);
+    assert_eq!(web.look_up("red", "export").await.as_ref(), Some(&export));
+    assert_eq!([web.look_up("blue", "export").await, web.look_up("red", "unknown").await], [None, None]);
+
+    let with_token = format!("{ANALYST} with token {}", export.id);
+    let stranger = "spiffe://test.local/ns/blue/admin/analyst";
+    for (user, role, lifetime_ms, code) in [
+        (ANALYST, "curator", DAY_MS, Code::PermissionDenied),
+        (with_token.as_str(), "viewer", DAY_MS, Code::PermissionDenied),
+        (stranger, "viewer", DAY_MS, Code::PermissionDenied),
+        (ADMIN, "router", DAY_MS, Code::InvalidArgument),
+        (ADMIN, "", 367 * DAY_MS, Code::InvalidArgument),
+        (ADMIN, "", 0, Code::InvalidArgument),
+    ] {
+        assert_eq!(web.create(user, "refused", role, lifetime_ms).await, Err(code), "{user} {role} {lifetime_ms}");
+    }
+
+    web.create(ANALYST, "brief", "", 1).await.unwrap();
+    eventually("the token expires", async || web.look_up("red", "brief").await.is_none().then_some(())).await;
+    assert_eq!(web.list(ADMIN).await, ["export", "report", "wall"]);
+    assert_eq!(web.list(ANALYST).await, ["export", "report"]);
+    assert_eq!(web.list(&with_token).await, ["export"]);
+    assert_eq!(web.list(stranger).await, [""; 0]);
+
+    for user in [VIEWER, &with_token, stranger] {
+        assert_eq!(web.revoke(user, &report).await, Err(Code::NotFound), "{user}");
+    }
+    web.revoke(ADMIN, &report).await.unwrap();
+    web.revoke(&with_token, &export).await.unwrap();
+    assert_eq!([web.look_up("red", "export").await, web.look_up("red", "report").await], [None, None]);
+
+    let records = audit_records(&cluster).await;
+    let last = records.iter().rfind(|record| record.call == "Tokens/RevokeToken").unwrap();
+    assert_eq!(last.caller, format!("{with_token} via spiffe://test.local/router/web"));
+    assert_eq!(
+        [&last.tenant, &last.about, &last.change],
+        ["red", &export.id, r#"revoked; name "export"; owner analyst"#]
+    );
+}

@@ -10,7 +10,7 @@ use types::Tenant;
 use crate::{
     commands::{
         approval, audit, cluster, completions, corpus, dataset, findings, hunt, identity, lint, login, man, receipt,
-        rules, scan, sql, tenant, yara,
+        rules, scan, sql, tenant, token, triage, yara,
     },
     parse,
 };
@@ -99,6 +99,9 @@ pub enum Command {
     Hunt(hunt::Command),
     /// Show findings with their rule, file, offset and matched bytes
     Findings(findings::Args),
+    /// Set and list the states and notes of findings
+    #[command(subcommand)]
+    Triage(triage::Command),
     /// Show a coverage report that accounts for every file
     Receipt(receipt::Args),
     /// Query the cluster's current state with SQL
@@ -126,6 +129,9 @@ Examples:
     Audit(audit::Args),
     /// Get a client certificate for your current kubectl user
     Login(login::Args),
+    /// Create, list and revoke tokens for the HTTP API
+    #[command(subcommand)]
+    Token(token::Command),
     /// Create a certificate authority (CA) and issue mTLS certificates
     #[command(subcommand)]
     Identity(identity::Command),
@@ -154,7 +160,9 @@ impl Command {
             | Self::Receipt(_)
             | Self::Sql(_)
             | Self::Status
-            | Self::Tenant(_) => true,
+            | Self::Tenant(_)
+            | Self::Token(_)
+            | Self::Triage(_) => true,
             Self::Completions(_)
             | Self::Dataset(_)
             | Self::Identity(_)

@@ -18,6 +18,8 @@ pub mod scan;
 pub mod sql;
 mod status;
 pub mod tenant;
+pub mod token;
+pub mod triage;
 pub mod yara;
 
 use std::sync::Arc;
@@ -75,6 +77,8 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Rules(command) => Box::pin(rules::run(command, &mut ctx)).await,
         Command::Hunt(command) => Box::pin(hunt::run(command, &mut ctx)).await,
         Command::Findings(args) => Box::pin(findings::run(args, &mut ctx)).await,
+        Command::Triage(command) => Box::pin(triage::run(command, &mut ctx)).await,
+        Command::Token(command) => Box::pin(token::run(command, &mut ctx)).await,
         Command::Receipt(args) => Box::pin(receipt::run(args, &mut ctx)).await,
         Command::Sql(args) => Box::pin(sql::run(args, &mut ctx)).await,
         Command::Status => Box::pin(status::run(&mut ctx)).await,

@@ -18,14 +18,14 @@ use super::RULE;
 use crate::cluster::{dragnet, free_port, stderr, stdout, wait_for};
 
 /// A router, a controller, and two cells without workers.
-struct SecuredSite {
-    dir: TempDir,
-    router: String,
+pub(crate) struct SecuredSite {
+    pub(crate) dir: TempDir,
+    pub(crate) router: String,
     processes: Vec<Child>,
 }
 
 impl SecuredSite {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let port = free_port(3);
         let [router, a, b] = [0, 1, 2].map(|offset| format!("127.0.0.1:{}", port + offset));
         let mut site = Self { dir: tempfile::tempdir().unwrap(), router: router.clone(), processes: Vec::new() };
@@ -57,11 +57,11 @@ impl SecuredSite {
         site
     }
 
-    fn issue(&self, subject: &str, dir: &str) {
+    pub(crate) fn issue(&self, subject: &str, dir: &str) {
         self.ok(&format!("identity issue {subject} --ca ca --out {dir}"));
     }
 
-    fn spawn(&mut self, line: &str) {
+    pub(crate) fn spawn(&mut self, line: &str) {
         let mut command = dragnet(&line.split_whitespace().collect::<Vec<_>>());
         self.processes.push(command.current_dir(self.dir.path()).stdout(Stdio::null()).spawn().unwrap());
     }
@@ -72,14 +72,14 @@ impl SecuredSite {
     }
 
     #[track_caller]
-    fn ok(&self, line: &str) -> String {
+    pub(crate) fn ok(&self, line: &str) -> String {
         let output = self.run(line);
         assert!(output.status.success(), "{line}: {}", stderr(&output));
         stdout(&output)
     }
 
     #[track_caller]
-    fn fails(&self, line: &str, reason: &str) {
+    pub(crate) fn fails(&self, line: &str, reason: &str) {
         let output = self.run(line);
         assert!(!output.status.success() && stderr(&output).contains(reason), "{line}: {}", stderr(&output));
     }
@@ -94,6 +94,14 @@ impl SecuredSite {
         let call = async { ScanClient::new(dialer.channel(&self.router).unwrap()).list_rulesets(request).await };
         let response = tokio::runtime::Runtime::new().unwrap().block_on(call).map_err(|status| status.code())?;
         Ok(response.into_inner().rulesets.into_iter().map(|ruleset| ruleset.key.unwrap().tenant).collect())
+    }
+
+    /// Returns the owner of a token, as a web server with this identity would find it.
+    fn token_owner(&self, identity: &str, token: &str) -> Result<Option<String>, client::ErrorKind> {
+        let dialer = Dialer::mtls(Credentials::read(&self.dir.path().join(identity)).unwrap());
+        let cluster = client::Cluster::new(vec![self.router.clone()], Default::default()).with_dialer(dialer);
+        let found = tokio::runtime::Runtime::new().unwrap().block_on(cluster.look_up_token(&token.parse().unwrap()));
+        found.map(|token| token.map(|token| token.owner)).map_err(|error| error.kind())
     }
 }
 
@@ -117,6 +125,11 @@ fn callers_have_exactly_their_own_rights() {
     assert_eq!(site.list_rulesets("ada", "blue", None), Err(Code::PermissionDenied));
     assert_eq!(site.list_rulesets("ada", "blue", Some("anyone")), Err(Code::PermissionDenied));
     assert!(!site.ok("tenant list --identity ada").contains("blue"));
+
+    let token = site.ok("token create export --identity boss --tenant red");
+    assert_eq!(site.token_owner("front", token.trim()), Ok(Some("boss".to_owned())));
+    assert_eq!(site.token_owner("front", &token.trim().replace("_red_", "_pink_")), Ok(None));
+    assert_eq!(site.token_owner("boss", token.trim()), Err(client::ErrorKind::PermissionDenied));
 
     site.fails("rules list", "certificate");
     site.fails("status --identity scanner", "must connect to a cell");

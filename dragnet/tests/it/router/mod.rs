@@ -1,9 +1,10 @@
 //! Tests `dragnet router` and `dragnet up --cells` with real cells.
 
-mod certificates;
+pub(crate) mod certificates;
 mod commands;
 mod grpc;
 mod outages;
+mod triage;
 mod up;
 
 use std::{
@@ -19,7 +20,7 @@ use crate::cluster::{Cluster, wait_for};
 const RULE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
 
 /// Starts a site with the cells `a` and `b`.
-fn start_site() -> Cluster {
+pub(crate) fn start_site() -> Cluster {
     let mut site = Cluster::unstarted(free_site_port());
     let port = site.port.to_string();
     site.up(&["--cells", "2", "--port", &port, "--scanners", "1"]);
@@ -27,7 +28,7 @@ fn start_site() -> Cluster {
 }
 
 /// Returns the first of 60 free ports, which a site needs. They are below those of `free_port`.
-fn free_site_port() -> u16 {
+pub(crate) fn free_site_port() -> u16 {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     loop {
         let own = u16::try_from(std::process::id() % 16).unwrap() * 8;

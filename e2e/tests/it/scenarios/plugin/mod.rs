@@ -53,6 +53,7 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("corpus set small --max-archive-depth 4", "small"),
         ("corpus list", "files-7"),
         ("corpus show small", "/files/0"),
+        ("rules test own.yar --corpus files-0", "full hunt"),
         ("rules push own.yar --corpus small --corpus files-0", "own"),
         ("hunt watch own --until-caught-up --timeout 2m", "own"),
         ("hunt list", "caught up"),
@@ -74,10 +75,16 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
         ("approval add s3://dragnet/shared", "is approved"),
         ("approval list", "s3://dragnet/shared"),
         ("approval revoke s3://dragnet/shared", "revoked the approval"),
+        ("triage set resolved 0123456789abcdef0123456789abcdef --note checked", "set 1 finding to resolved"),
+        ("triage list", "checked"),
         ("audit", "Scan/DeleteCorpus"),
     ] {
         user.expect_output(line, expected)?;
     }
+    let token = user.objects("token create export --role viewer")?.pop().context("no token was printed")?;
+    let id = token["id"].as_str().context("the token has no ID")?;
+    user.expect_output("token list", id)?;
+    user.expect_output(&format!("token revoke {id}"), "revoked token")?;
     Ok(())
 }
 

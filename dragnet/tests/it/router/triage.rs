@@ -1,0 +1,49 @@
+//! Tests that triage and tokens outlive ruleset versions, restarts and moves.
+
+use std::{fs::File, process::Stdio};
+
+use serde_json::{Value, json};
+
+use super::{RULE, add_tenant, move_tenant, start_site};
+use crate::cluster::{Cluster, stderr};
+
+fn objects(site: &Cluster, line: &str) -> Vec<Value> {
+    site.objects(&line.split(' ').chain(["--tenant", "red"]).collect::<Vec<_>>())
+}
+
+/// Returns the ID of the finding of the rule `needle`.
+fn finding_id(site: &Cluster) -> String {
+    objects(site, "findings --rule needle")[0]["rules"][0]["id"].as_str().unwrap().to_owned()
+}
+
+fn triage(site: &Cluster) -> Value {
+    objects(site, "triage list").iter().map(|row| json!([row["id"], row["state"], row["note"]])).collect()
+}
+
+#[test]
+fn triage_and_tokens_survive_a_new_version_a_restart_and_a_move() {
+    let mut site = start_site();
+    add_tenant(&site, "red", "a");
+    let id = finding_id(&site);
+    objects(&site, &format!("triage set in-progress {id} --note signed"));
+    let input = site.write_dir("input", &[("ids", &format!("# checked\r\n{id}\r\n"))]).join("ids");
+    let mut from_stdin = site.command(&["triage", "set", "false_positive", "-", "--tenant", "red"]);
+    let output = from_stdin.stdin(Stdio::from(File::open(input).unwrap())).output().unwrap();
+    assert!(output.status.success(), "{}", stderr(&output));
+    let token = objects(&site, "token create export --role analyst").remove(0);
+    let secret = token["secret"].as_str().unwrap();
+
+    let edited = format!("{} rule other {{ condition: false }}", RULE.replace("\"needle\"", "\"a needle\""));
+    let rules = site.write_dir("words", &[("words.yar", &edited)]);
+    site.ok(&["rules", "push", rules.to_str().unwrap(), "--tenant", "red"]);
+    site.ok(&["hunt", "watch", "--until-caught-up", "--tenant", "red"]);
+    assert!(site.stop().success());
+    site.up(&["--scanners", "1"]);
+    move_tenant(&site, "red", "b");
+
+    assert_eq!(triage(&site), json!([[finding_id(&site), "false_positive", "signed"]]));
+    assert_eq!(objects(&site, "token list")[0]["id"], token["id"]);
+    assert_eq!(objects(&site, &format!("token revoke {secret}"))[0]["id"], token["id"]);
+    objects(&site, &format!("triage set new {id} --note="));
+    assert_eq!((triage(&site), objects(&site, "token list")), (json!([]), Vec::new()));
+}

@@ -30,10 +30,10 @@ export default defineConfig({
     timezoneId: "UTC",
     contextOptions: { reducedMotion: "reduce" },
     screenshot: "only-on-failure",
-    launchOptions: { executablePath: findChromium(), args: ["--disable-gpu", "--disable-quic"] },
+    launchOptions: { executablePath: findChromium(), args: ["--disable-gpu", "--disable-quic", "--disable-lcd-text"] },
   },
   projects: [
     { name: "chromium", testMatch: "*.spec.ts" },
-    { name: "screenshot", testMatch: "screenshot.ts" },
+    { name: "screenshot", testMatch: "screenshot.ts", use: { viewport: { width: 1440, height: 784 } } },
   ],
 });

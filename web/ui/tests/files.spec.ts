@@ -28,7 +28,7 @@ test("shows a file's hashes, matches, dataset values and paths, and downloads it
   await expect(bytes).toContainText("$callback (xor 0x2e)");
   await checkAccessibility();
   await page.getByRole("button", { name: "Text" }).click();
-  await expect(bytes.getByRole("mark").first()).toHaveText("\\\\.\\pipe\\status_");
+  await expect(bytes.locator("mark").first()).toHaveText("\\\\.\\pipe\\status_");
   await expect(bytes).toContainText("status_4f1c");
 
   const download = page.waitForEvent("download");

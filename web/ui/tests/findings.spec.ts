@@ -2,8 +2,9 @@ import { readFileSync } from "node:fs";
 
 import type { Page } from "@playwright/test";
 
+import { newTenant } from "./support/editor";
 import { CONTENT, HOSTILE_NAMES, IMPLANT, series, sha256 } from "./support/samples";
-import { expect, test } from "./support/test";
+import { CSRF_HEADER, expect, test } from "./support/test";
 
 const rows = (page: Page) =>
   page
@@ -19,6 +20,8 @@ test("filters, pages, groups and exports findings", async ({ page, signIn }) => 
   await expect(pages(page)).toContainText("1–50 of 66");
   await page.getByRole("button", { name: "Next page" }).click();
   await expect(pages(page)).toContainText("51–66 of 66");
+  await page.keyboard.press("[");
+  await expect(pages(page)).toContainText("1–50 of 66");
 
   await facet(page, "critical 10").check();
   await facet(page, "endpoints 4").check();
@@ -65,7 +68,7 @@ test("filters, pages, groups and exports findings", async ({ page, signIn }) => 
 test("shows hostile names, metadata and bytes as text", async ({ page, signIn, checkAccessibility }) => {
   await signIn({ path: "/findings?rule=Markup_In_Metadata" });
   await expect(rows(page)).toHaveCount(5);
-  await expect(rows(page).filter({ hasText: "fdp.exe" })).toContainText("invoice\\u{202e}fdp.exe");
+  await expect(rows(page).filter({ hasText: "fdp.exe" })).toContainText("invoice\\xe2\\x80\\xaefdp.exe");
   await rows(page).filter({ hasText: HOSTILE_NAMES.markup }).getByRole("link").click();
   const pane = page.getByRole("region", { name: "Finding", exact: true });
   for (const text of [
@@ -96,7 +99,7 @@ test("triages by keyboard and in bulk, across a leader change", async ({
   signIn,
   checkAccessibility,
 }) => {
-  const tenant = "triage";
+  const tenant = newTenant();
   cluster.addCorpus(tenant, "hosts", series(60, "host-#/miner.json", CONTENT.miner));
   cluster.pushRules(tenant, "intrusions");
   cluster.waitForHunts(tenant);
@@ -117,7 +120,16 @@ test("triages by keyboard and in bulk, across a leader change", async ({
   await page.getByRole("checkbox", { name: "Select this page" }).check();
   await page.getByRole("button", { name: "Select all 57 that match" }).click();
   await page.getByRole("group", { name: "Selection" }).getByRole("button", { name: "Resolved" }).click();
+
+  // If the count changes before the user confirms, nothing is updated and the dialog shows the new count.
+  const api = `/api/v1/tenants/${tenant}/findings`;
+  const { items } = await (await page.request.get(`${api}?state=new&limit=1`)).json();
+  const data = { ids: [items[0].id], state: "resolved" };
+  await expect(page.getByRole("button", { name: "Update 57 findings" })).toBeVisible();
+  await expect(await page.request.post(`${api}/triage`, { data, headers: CSRF_HEADER })).toBeOK();
   await page.getByRole("button", { name: "Update 57 findings" }).click();
+  await expect(page.getByRole("dialog").getByRole("alert")).toContainText("56");
+  await page.getByRole("button", { name: "Update 56 findings" }).click();
   await expect(page.getByText("No findings match these filters")).toBeVisible();
   await expect(facet(page, "Resolved 57")).toBeVisible();
   await expect(facet(page, "In progress 1")).toBeVisible();

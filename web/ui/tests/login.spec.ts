@@ -1,3 +1,4 @@
+import { newTenant } from "./support/editor";
 import { CONTENT, series } from "./support/samples";
 import { expect, test } from "./support/test";
 
@@ -24,7 +25,7 @@ test("a login link returns to the requested page, works once, and ends with logo
 });
 
 test("an expired session keeps the page and its unsaved note", async ({ page, cluster, signIn }) => {
-  const tenant = "expiry";
+  const tenant = newTenant();
   const logInAgain = async (session: string) => {
     await page.getByLabel("Login link").fill(cluster.loginLink({ tenant, session }));
     await page.getByLabel("Login link").press("Enter");

@@ -1,3 +1,4 @@
+import { newTenant } from "./support/editor";
 import { CONTENT, HOSTILE_NAMES } from "./support/samples";
 import { expect, test } from "./support/test";
 
@@ -7,7 +8,7 @@ test("scans chosen and dropped files, and stores only on request", async ({
   signIn,
   checkAccessibility,
 }) => {
-  const tenant = "uploads";
+  const tenant = newTenant();
   cluster.pushRules(tenant, "intrusions");
   await signIn({ role: "curator", tenant, path: "/scan" });
 

@@ -4,7 +4,7 @@ import { statSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import { CONTENT, IMPLANT, series, writeFiles } from "./support/samples";
-import { expect, test } from "./support/test";
+import { CSRF_HEADER, expect, test } from "./support/test";
 
 const OUTPUT = fileURLToPath(new URL("../../../docs/images/findings.png", import.meta.url));
 const MAX_BYTES = 250_000;
@@ -38,7 +38,9 @@ test("findings inbox", async ({ page, cluster, signIn }) => {
   let written = 0;
   for (const wave of WAVES) {
     for (const end = written + wave; written < end; written++) {
-      const [corpus, pattern, content] = KINDS[(written + Math.floor(written / 11)) % KINDS.length] ?? KINDS[0];
+      // Mixes the kinds, and makes the first ones the most frequent.
+      const kind = Math.floor(((written * 0.618) % 1) ** 1.6 * KINDS.length);
+      const [corpus, pattern, content] = KINDS[kind] ?? KINDS[0];
       writeFiles(directories[corpus], series(1, pattern, content, written + 1));
     }
     await expect.poll(total, { intervals: [200] }).toBe(written);
@@ -53,9 +55,7 @@ test("findings inbox", async ({ page, cluster, signIn }) => {
     { filter: { rule: ["Webshell_PHP_*"] }, state: "in_progress" },
     { filter: { rule: ["Beacon_*"] }, state: "in_progress", note: "Laptop isolated. Waiting for the memory image." },
   ]) {
-    await expect(
-      await page.request.post(`${findings}/triage`, { data, headers: { "X-Requested-With": "dragnet" } }),
-    ).toBeOK();
+    await expect(await page.request.post(`${findings}/triage`, { data, headers: CSRF_HEADER })).toBeOK();
   }
 
   await page.goto("/findings");

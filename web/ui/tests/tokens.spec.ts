@@ -1,7 +1,9 @@
+import { newTenant } from "./support/editor";
 import { expect, test } from "./support/test";
 
 test("creates a token that works until it is revoked", async ({ page, request, signIn, checkAccessibility }) => {
-  await signIn({ role: "analyst", tenant: "research", path: "/tokens" });
+  const tenant = newTenant();
+  await signIn({ role: "analyst", tenant, path: "/tokens" });
   await expect(page.getByText("No tokens yet")).toBeVisible();
   await page.getByRole("button", { name: "New token" }).click();
   await expect(page.getByLabel("Role").getByRole("option")).toHaveText(["viewer", "analyst"]);
@@ -10,7 +12,7 @@ test("creates a token that works until it is revoked", async ({ page, request, s
 
   const secret = await page.getByText(/^dgnt_/).innerText();
   const headers = { Authorization: `Bearer ${secret}` };
-  const status = async () => (await request.get("/api/v1/tenants/research/findings", { headers })).status();
+  const status = async () => (await request.get(`/api/v1/tenants/${tenant}/findings`, { headers })).status();
   expect(await status()).toBe(200);
   await page.getByRole("button", { name: "Done" }).click();
   await expect(page.getByRole("row", { name: "siem-export" })).toContainText("in 90d");

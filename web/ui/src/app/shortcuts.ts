@@ -9,6 +9,8 @@ export const SHORTCUTS: { title: string; shortcuts: [string, string][] }[] = [
     shortcuts: [
       ["j", "Next row"],
       ["k", "Previous row"],
+      ["]", "Next page"],
+      ["[", "Previous page"],
       ["Enter", "Open the row"],
       ["o", "Open the file"],
       ["x", "Select the row"],

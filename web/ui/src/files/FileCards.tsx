@@ -37,25 +37,25 @@ export function RulesCard({
             </tr>
           </thead>
           <tbody>
-            {findings.map(({ id, severity, rule, ruleset, path, member, triage }) => (
-              <tr key={id} aria-current={id === currentId || undefined}>
+            {findings.map((finding) => (
+              <tr key={finding.id} aria-current={finding.id === currentId || undefined}>
                 <td>
-                  <Severity value={severity} />
+                  <Severity value={finding.severity} />
                 </td>
                 <td>
                   <Link
                     className="file-rule truncate"
-                    title={`Ruleset ${ruleset}`}
-                    to={joinUrl(location.pathname, withParams(params, { finding: id }))}
+                    title={`Ruleset ${finding.ruleset}`}
+                    to={joinUrl(location.pathname, withParams(params, { finding: finding.id }))}
                   >
-                    {rule}
+                    {finding.rule}
                   </Link>
                 </td>
                 <td className="fill">
-                  <FilePath path={path} member={member?.path} />
+                  <FilePath finding={finding} />
                 </td>
                 <td>
-                  <TriageState state={triage.state} />
+                  <TriageState state={finding.triage.state} />
                 </td>
               </tr>
             ))}

@@ -8,7 +8,7 @@ import { useTenant } from "../session/tenant";
 import { Card, EmptyState, Notice, Query, Segmented, Text } from "../ui";
 import { MATCH_FORMATS, MatchView } from "./MatchView";
 
-export function MatchCard({ finding: { id, rule } }: { finding: Schemas["FindingSummary"] }) {
+export function MatchCard({ finding: { id, rule, member } }: { finding: Schemas["FindingSummary"] }) {
   const { tenant } = useTenant();
   const [params, update] = useUrlParams();
   const format = params.get("view") === "text" ? "text" : "hex";
@@ -21,7 +21,16 @@ export function MatchCard({ finding: { id, rule } }: { finding: Schemas["Finding
   });
   return (
     <Card
-      title={`Matches of ${rule}`}
+      title={
+        <>
+          Matches of {rule}{" "}
+          {member && (
+            <span className="muted">
+              in <Text value={member.path.join(" › ")} />
+            </span>
+          )}
+        </>
+      }
       flush
       actions={
         <Segmented

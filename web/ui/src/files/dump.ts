@@ -68,8 +68,15 @@ export function hex(value: number, digits = 2): string {
   return value.toString(16).padStart(digits, "0");
 }
 
+const isPrintable = (byte: number) => byte >= 0x20 && byte < 0x7f;
+
 /** Returns printable ASCII as it is, and a dot for any other byte. With `lines`, line breaks and tabs are kept. */
 export function ascii(bytes: number[], lines = false): string {
-  const printable = (byte: number) => (byte >= 0x20 && byte < 0x7f) || (lines && (byte === 0x0a || byte === 0x09));
-  return bytes.map((byte) => (printable(byte) ? String.fromCharCode(byte) : "·")).join("");
+  const keep = (byte: number) => isPrintable(byte) || (lines && (byte === 0x0a || byte === 0x09));
+  return bytes.map((byte) => (keep(byte) ? String.fromCharCode(byte) : "·")).join("");
+}
+
+/** Returns printable ASCII as it is, and `\xNN` for any other byte. */
+export function escapeBytes(bytes: number[]): string {
+  return bytes.map((byte) => (isPrintable(byte) ? String.fromCharCode(byte) : `\\x${hex(byte)}`)).join("");
 }

@@ -1,9 +1,18 @@
 // Shows where a finding is.
 
+import { useQuery } from "@tanstack/react-query";
+
 import type { Schemas } from "../api/client";
+import { corporaQuery } from "../overview/queries";
+import { useTenant } from "../session/tenant";
 import { Text } from "../ui";
 
-type Finding = Schemas["FindingSummary"];
+/** A stored file, or an archive member inside one. */
+interface FileLocation {
+  corpus: string;
+  path: string;
+  member?: { path: string[] } | null;
+}
 
 /** Joins a stored file's path and the names of the archive members inside it. */
 export function fullPath(path: string, member: readonly string[] = []): string {
@@ -17,12 +26,23 @@ export function fileName(path: string, member: readonly string[] = []): string {
 }
 
 /** Returns the page of the content that matched, which is the archive member if there is one. */
-export function fileLink({ id, sha256, member }: Finding): string {
+export function fileLink({ id, sha256, member }: Schemas["FindingSummary"]): string {
   return `/files/${member?.sha256 ?? sha256}?finding=${id}`;
 }
 
-/** Shows a file's name and then its directory or archive, on one line. */
-export function FilePath({ path, member }: { path: string; member?: readonly string[] }) {
+/** Returns a file's path relative to its corpus, or the whole path if the corpus is unknown. */
+export function useRelativePath({ corpus, path }: FileLocation): string {
+  const { tenant } = useTenant();
+  const { data } = useQuery({ ...corporaQuery(tenant), refetchInterval: false, staleTime: 60_000 });
+  const url = data?.find(({ name }) => name === corpus)?.url;
+  const root = url?.replace(/^file:\/\//, "").replace(/\/?$/, "/");
+  return root && path.startsWith(root) ? path.slice(root.length) : path;
+}
+
+/** Shows a file's name and then its directory or archive, on one line. `stored` leaves out the archive member. */
+export function FilePath({ finding, stored }: { finding: FileLocation; stored?: boolean }) {
+  const path = useRelativePath(finding);
+  const member = stored ? [] : finding.member?.path;
   const name = fileName(path, member);
   const parent = fullPath(path, member)
     .slice(0, -name.length)

@@ -12,7 +12,7 @@ import type { Filter } from "./filter";
 import { FindingRow } from "./FindingRow";
 import { focusRow, Pager, stepRow, useKeyedState } from "./paging";
 import { useFindings, useTriage } from "./queries";
-import { useSelection } from "./selection";
+import { selectionOf, useSelectionState } from "./selection";
 import { SelectionBar } from "./SelectionBar";
 import { TriageDialog } from "./TriageDialog";
 import { type State, STATE_NAMES } from "./TriageState";
@@ -24,14 +24,14 @@ export function FindingList({ filter }: { filter: Filter }) {
   const table = useRef<HTMLTableElement>(null);
   const [dialog, setDialog] = useState<{ state: State; ids: string[] | "all" }>();
   const [cursors, setCursors] = useKeyedState<string[]>(JSON.stringify(filter), []);
-  const query = useFindings(filter, cursors.at(-1), !dialog);
+  const pageKey = JSON.stringify([filter, cursors]);
+  const [selected, setSelected] = useSelectionState(pageKey);
+  // New findings would push selected rows off the page, and change the count that a dialog shows.
+  const query = useFindings(filter, cursors.at(-1), !dialog && selected.ids.length === 0);
   const triage = useTriage();
   const items = query.data?.items ?? [];
-  const pageKey = JSON.stringify([filter, cursors]);
-  const selection = useSelection(
-    pageKey,
-    items.map(({ id }) => id),
-  );
+  const ids = items.map(({ id }) => id);
+  const selection = selectionOf(ids, selected, setSelected);
 
   // The current row is the open finding, or else the row that last had the focus.
   const [focusedId, setFocusedId] = useState<string>();

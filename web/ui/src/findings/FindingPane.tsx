@@ -3,17 +3,26 @@
 import { ArrowRight, X } from "lucide-react";
 
 import type { Schemas } from "../api/client";
-import { ascii, hex, parseHex } from "../files/dump";
+import { MatchList } from "../files/MatchList";
 import { formatBytes } from "../lib/format";
-import { Badge, Facts, Hash, IconButton, Link, LinkButton, Notice, Query, Severity, Text, Time } from "../ui";
+import {
+  Badge,
+  CopyButton,
+  Facts,
+  Hash,
+  IconButton,
+  Link,
+  LinkButton,
+  Notice,
+  Query,
+  Severity,
+  Text,
+  Time,
+} from "../ui";
 import { DatasetValues } from "./DatasetValues";
-import { fileLink, fullPath } from "./FilePath";
+import { fileLink, fullPath, useRelativePath } from "./FilePath";
 import { useFinding } from "./queries";
 import { TriageForm } from "./TriageForm";
-
-const MAX_MATCHES = 8;
-
-type Props = { finding: Schemas["FindingDetail"] };
 
 export function FindingPane({ id, onClose }: { id: string; onClose: () => void }) {
   const query = useFinding(id);
@@ -30,9 +39,10 @@ export function FindingPane({ id, onClose }: { id: string; onClose: () => void }
   );
 }
 
-function Details({ finding }: Props) {
+function Details({ finding }: { finding: Schemas["FindingDetail"] }) {
   const description = finding.metadata.find(({ name }) => name === "description");
   const metadata = finding.metadata.filter((entry) => entry !== description && entry.name !== "severity");
+  const path = useRelativePath(finding);
   const content = finding.member ?? finding;
   return (
     <>
@@ -62,7 +72,13 @@ function Details({ finding }: Props) {
         </div>
         <Facts
           items={[
-            ["Path", <Text value={fullPath(finding.path, finding.member?.path)} />],
+            [
+              "Path",
+              <span className="hash">
+                <Text value={fullPath(path, finding.member?.path)} />
+                <CopyButton value={finding.path} label="Copy the full path" />
+              </span>,
+            ],
             ["SHA-256", <Hash value={content.sha256} />],
             ["Size", formatBytes(content.size)],
             ["Corpus", finding.corpus],
@@ -70,7 +86,10 @@ function Details({ finding }: Props) {
           ]}
         />
       </div>
-      <Matches finding={finding} />
+      <div className="finding-section">
+        <h3>Matches</h3>
+        <MatchList matches={finding.matches} truncated={finding.matches_truncated} />
+      </div>
       {finding.datasets.length > 0 && (
         <div className="finding-section">
           <h3>Dataset values</h3>
@@ -91,37 +110,5 @@ function Details({ finding }: Props) {
         />
       </div>
     </>
-  );
-}
-
-function Matches({ finding: { matches, matches_truncated } }: Props) {
-  const more = matches.length > MAX_MATCHES || matches_truncated;
-  return (
-    <div className="finding-section">
-      <h3>Matches</h3>
-      {matches.length === 0 && <p className="muted">The rule's condition matched without a pattern.</p>}
-      <ul className="finding-matches mono">
-        {matches.slice(0, MAX_MATCHES).map((match, index) => (
-          <li key={index}>
-            <div className="row muted">
-              <span className="finding-pattern truncate spacer">{match.pattern}</span>
-              <span>0x{match.offset.toString(16)}</span>
-            </div>
-            <Text value={match.text} />
-            {match.xor_key ? <Decoded data={match.hex} xorKey={match.xor_key} /> : null}
-          </li>
-        ))}
-      </ul>
-      {more && <p className="muted small">There are more matches. Open the file to see them in context.</p>}
-    </div>
-  );
-}
-
-function Decoded({ data, xorKey }: { data: string; xorKey: number }) {
-  return (
-    <div>
-      <span className="muted">xor 0x{hex(xorKey)}: </span>
-      <Text value={ascii(parseHex(data).map((byte) => byte ^ xorKey))} />
-    </div>
   );
 }

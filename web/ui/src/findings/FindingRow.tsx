@@ -54,7 +54,7 @@ export function FindingRow({ finding, to, current, selected, onSelect, onFocus, 
       </td>
       <td>
         <div className="row">
-          <FilePath path={path} member={member?.path} />
+          <FilePath finding={finding} />
           {finding.gone && <Badge>Deleted</Badge>}
         </div>
       </td>

@@ -9,12 +9,12 @@ import { joinUrl, useGo, useUrlParams, withParams } from "../lib/url";
 import { Link, Query, Severity, Time } from "../ui";
 import { Coverage, NoFindings } from "./Coverage";
 import { FilePath } from "./FilePath";
-import type { Filter } from "./filter";
+import type { Filter, GroupBy } from "./filter";
 import { focusRow, Pager, stepRow, useKeyedState } from "./paging";
 import { useGroups } from "./queries";
 import { STATE_NAMES, STATES } from "./TriageState";
 
-export function GroupList({ filter, by }: { filter: Filter; by: Schemas["GroupBy"] }) {
+export function GroupList({ filter, by }: { filter: Filter; by: GroupBy }) {
   const go = useGo();
   const [params] = useUrlParams();
   const table = useRef<HTMLTableElement>(null);
@@ -74,7 +74,7 @@ export function GroupList({ filter, by }: { filter: Filter; by: Schemas["GroupBy
                       )}
                       <td>
                         <Link className="row-link truncate" to={link(latest)}>
-                          {by === "rule" ? latest.rule : <FilePath path={latest.path} />}
+                          {by === "rule" ? latest.rule : <FilePath finding={latest} stored />}
                         </Link>
                       </td>
                       <td className="findings-corpus muted truncate">

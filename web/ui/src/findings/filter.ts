@@ -1,6 +1,7 @@
 // Converts between the URL and the filter of the findings API, which use the same parameter names.
 
 import type { Schemas } from "../api/client";
+import type { operations } from "../api/schema";
 import type { ParamChanges } from "../lib/url";
 
 export const FACETS = {
@@ -14,7 +15,8 @@ export const FACETS = {
 export type FacetName = keyof typeof FACETS;
 export const FACET_NAMES = Object.keys(FACETS) as FacetName[];
 
-export type Filter = Schemas["FindingFilter"];
+export type Filter = NonNullable<operations["get_finding_facets"]["parameters"]["query"]>;
+export type GroupBy = operations["list_finding_groups"]["parameters"]["query"]["by"];
 
 const FILTER_PARAMS = [...FACET_NAMES, "since", "until", "sha256", "path", "gone"];
 

@@ -4,6 +4,7 @@ import { ChevronLeft, ChevronRight } from "lucide-react";
 import { useState } from "react";
 
 import { formatCount } from "../lib/format";
+import { useHotkeys } from "../lib/hotkeys";
 import { IconButton } from "../ui";
 import { PAGE_SIZE } from "./queries";
 
@@ -25,6 +26,9 @@ interface PagerProps {
 
 export function Pager({ cursors, onChange, page: { items, total, next_cursor }, loading }: PagerProps) {
   const skipped = cursors.length * PAGE_SIZE;
+  const previous = () => onChange(cursors.slice(0, -1));
+  const next = () => next_cursor && !loading && onChange([...cursors, next_cursor]);
+  useHotkeys({ "[": previous, "]": next });
   if (items.length === 0 && skipped === 0) return null;
   return (
     <nav className="findings-pager row" aria-label="Pages">
@@ -32,18 +36,8 @@ export function Pager({ cursors, onChange, page: { items, total, next_cursor }, 
         {items.length > 0 &&
           `${formatCount(skipped + 1)}–${formatCount(skipped + items.length)} of ${formatCount(total)}`}
       </span>
-      <IconButton
-        icon={ChevronLeft}
-        label="Previous page"
-        disabled={skipped === 0}
-        onClick={() => onChange(cursors.slice(0, -1))}
-      />
-      <IconButton
-        icon={ChevronRight}
-        label="Next page"
-        disabled={!next_cursor}
-        onClick={() => next_cursor && !loading && onChange([...cursors, next_cursor])}
-      />
+      <IconButton icon={ChevronLeft} label="Previous page" disabled={skipped === 0} onClick={previous} />
+      <IconButton icon={ChevronRight} label="Next page" disabled={!next_cursor} onClick={next} />
     </nav>
   );
 }

@@ -6,16 +6,15 @@ import { api, queryClient, type Schemas, unwrap } from "../api/client";
 import { plural } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { toast } from "../ui";
-import type { Filter } from "./filter";
+import type { Filter, GroupBy } from "./filter";
 import { STATES } from "./TriageState";
 
 export const PAGE_SIZE = 50;
 
-/** Polls quickly while findings are missing from the response, and slowly otherwise. */
-function pollInterval({ state }: { state: { data?: { coverage: Schemas["FindingsCoverage"] } } }): number {
-  const coverage = state.data?.coverage;
-  if (coverage?.pending) return 1000;
-  return coverage?.warnings.length ? 3000 : 10_000;
+/** Polls quickly while a response is empty or incomplete, and slowly otherwise. */
+function pollInterval({ state: { data } }: { state: { data?: Pick<Schemas["FindingPage"], "total" | "coverage"> } }) {
+  if (data?.coverage.pending) return 1000;
+  return data?.total === 0 || data?.coverage.warnings.length ? 2000 : 10_000;
 }
 
 /** Returns one page of findings. It changes by itself only if `live` is set. */
@@ -31,7 +30,7 @@ export function useFindings(filter: Filter, cursor: string | undefined, live: bo
   });
 }
 
-export function useGroups(filter: Filter, by: Schemas["GroupBy"], cursor: string | undefined) {
+export function useGroups(filter: Filter, by: GroupBy, cursor: string | undefined) {
   const { tenant } = useTenant();
   const params = { path: { tenant }, query: { ...filter, by, cursor, limit: PAGE_SIZE } };
   return useQuery({

@@ -11,11 +11,15 @@ interface SelectionState {
   anchor?: string;
 }
 
-export type Selection = ReturnType<typeof useSelection>;
+export type Selection = ReturnType<typeof selectionOf>;
 
-/** Returns the selection among `rows`. It is cleared when `key` changes, and rows that leave the page leave it too. */
-export function useSelection(key: string, rows: string[]) {
-  const [state, setState] = useKeyedState<SelectionState>(key, { ids: [] });
+/** Returns the state of a selection, which is cleared when `key` changes. */
+export function useSelectionState(key: string) {
+  return useKeyedState<SelectionState>(key, { ids: [] });
+}
+
+/** Returns the selection among `rows`, and the functions that change it. */
+export function selectionOf(rows: string[], state: SelectionState, setState: (state: SelectionState) => void) {
   const ids = state.all ? rows : state.ids.filter((id) => rows.includes(id));
   return {
     ids,

@@ -3,7 +3,7 @@
 import { LoaderCircle } from "lucide-react";
 
 import type { Schemas } from "../api/client";
-import { MatchView } from "../files/MatchView";
+import { MatchList } from "../files/MatchList";
 import { formatBytes, plural } from "../lib/format";
 import { Badge, Button, Card, ErrorNotice, Facts, Hash, Link, Notice, Severity, severityLevel, Text } from "../ui";
 import type { Scan } from "./scans";
@@ -89,7 +89,7 @@ function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: st
           <Text value={problem} />
         </Notice>
       ))}
-      {findings.map(({ rule, ruleset, severity, member, matches }, index) => (
+      {findings.map(({ rule, ruleset, severity, member, matches, matches_truncated }, index) => (
         <details key={index} className="scan-finding" open={findings.length <= MAX_EXPANDED}>
           <summary className="row">
             <Severity value={severity} />
@@ -97,11 +97,12 @@ function Result({ result, corpus }: { result: Schemas["ScanResult"]; corpus?: st
             <span className="muted spacer truncate">{member && <Text value={member.path.join(" › ")} truncate />}</span>
             <span className="muted">{ruleset}</span>
           </summary>
-          {matches.length > 0 ? (
-            <MatchView windows={matches} format="hex" />
-          ) : (
-            <p className="file-note muted">The rule's condition matched without a pattern.</p>
-          )}
+          <div className="scan-matches stack">
+            <MatchList
+              matches={matches.map((match) => ({ ...match, offset: match.match_offset, hex: match.data_hex }))}
+              truncated={matches_truncated}
+            />
+          </div>
         </details>
       ))}
     </>

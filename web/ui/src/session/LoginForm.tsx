@@ -36,7 +36,7 @@ export function LoginForm({ returnTo, onLogin }: { returnTo: string; onLogin: ()
         label="Login link"
         hint={
           <>
-            To get a link, run <code>dragnet web login</code>. Each link works once.
+            Run <code>dragnet web login</code> to get a single-use link.
           </>
         }
       >

@@ -21,8 +21,13 @@ export default async function setup() {
   const dir = mkdtempSync(join(tmpdir(), "dragnet-"));
   let up: ChildProcess | undefined;
   async function stop() {
+    // The data is discarded, so a second interrupt skips the clean shutdown once the first has been acknowledged.
+    up?.stderr
+      ?.unpipe()
+      .once("data", () => up?.kill("SIGINT"))
+      .resume();
     if (up?.kill("SIGINT")) await once(up, "exit");
-    rmSync(dir, { recursive: true, force: true });
+    rmSync(dir, { recursive: true, force: true, maxRetries: 5 });
   }
 
   try {
@@ -38,8 +43,9 @@ export default async function setup() {
     ];
     up = spawn(DRAGNET, ["up", "--json", "--orchestrators", "3", "--scanners", "2", ...flags], {
       env: environment(dir),
-      stdio: ["ignore", "pipe", "inherit"],
+      stdio: ["ignore", "pipe", "pipe"],
     });
+    up.stderr?.pipe(process.stderr);
     const ready = await readyLine(up);
     const cluster = new Cluster(ready.web.replace(/\/$/, ""), dir, ready.cluster.join(","));
     seed(cluster);

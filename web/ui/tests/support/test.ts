@@ -9,6 +9,9 @@ import { Cluster, type Login } from "./cluster";
 
 export { expect };
 
+/** The header that the server requires on changes from a browser session. */
+export const CSRF_HEADER = { "X-Requested-With": "dragnet" };
+
 interface Fixtures {
   cluster: Cluster;
   /** Logs in and opens `path`, which is the overview by default. */
@@ -60,7 +63,7 @@ export const test = base.extend<Fixtures>({
       const token = new URL(cluster.loginLink(login)).hash.slice(1);
       const response = await page.request.post("/api/v1/auth/link", {
         data: { token },
-        headers: { "X-Requested-With": "dragnet" },
+        headers: CSRF_HEADER,
       });
       await expect(response).toBeOK();
       await page.goto(path);

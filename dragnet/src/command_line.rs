@@ -25,6 +25,7 @@ fn programs() -> Vec<clap::Command> {
         scan_worker::config::Args::command(),
         shadow::config::Args::command(),
         site_program::command(),
+        web::config::Args::command(),
     ]
 }
 

@@ -23,6 +23,7 @@ fn parse_error(words: &[String]) -> Option<String> {
         Some("site") => crate::site_program::command().try_get_matches_from(words_of(1)).err(),
         Some("scan-worker") => scan_worker::config::Args::try_parse_from(words_of(1)).err(),
         Some("shadow") => shadow::config::Args::try_parse_from(words_of(1)).err(),
+        Some("web") => web::config::Args::try_parse_from(words_of(1)).err(),
         _ => command_line().try_get_matches_from(words_of(0)).err(),
     };
     rejected.filter(clap::Error::use_stderr).map(|error| format!("{}\n{error}", words.join(" ")))

@@ -28,13 +28,14 @@ use std::{
 type EntryPoint = fn(Vec<OsString>) -> ExitCode;
 
 /// The programs other than the CLI.
-const PROGRAMS: [(&str, EntryPoint); 6] = [
+const PROGRAMS: [(&str, EntryPoint); 7] = [
     ("kv-server", kv_server::program::run),
     ("orchestrator", orchestrator::program::run),
     ("router", router::program::run),
     ("scan-worker", scan_worker::program::run),
     ("shadow", shadow::program::run),
     ("site", site_program::run),
+    ("web", web::program::run),
 ];
 
 fn main() -> ExitCode {

@@ -1,8 +1,8 @@
-//! `dragnet up --demo`: a scripted tour that runs a local cluster on real files and then exits.
+//! `dragnet up --demo`: a scripted tour that runs a local cluster on real files, and ends with the web UI.
 //!
 //! ```text
 //! dataset of packages ──► start ──► corpora ──► rules ──► scan ──► findings, receipts ──► next version ──► new files
-//!       ──► full sweep; meanwhile the leader is killed and the dataset replaced ──► summary ──► stop
+//!       ──► full sweep; meanwhile the leader is killed and the dataset replaced ──► summary ──► web UI
 //! ```
 //!
 //! Nothing is simulated: the demo runs the same processes as `up` and reads its numbers from the cluster. It verifies
@@ -19,7 +19,13 @@ mod results;
 mod steps;
 mod sweep;
 
-use std::sync::{Arc, mpsc::sync_channel};
+use std::{
+    io::{IsTerminal as _, stdin},
+    sync::{
+        Arc,
+        mpsc::{TrySendError, sync_channel},
+    },
+};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use cli::{
@@ -31,12 +37,18 @@ use client::Cluster;
 use tokio::time::Instant;
 use types::Tenant;
 
-use self::{corpus_dirs::DirSelection, inputs::Examples, memory::MemoryTracker, steps::Demo};
+use self::{
+    corpus_dirs::DirSelection,
+    inputs::Examples,
+    memory::MemoryTracker,
+    steps::{Demo, Summary},
+};
 use crate::up::{
     self, DEFAULT_PORT, StatusCallback,
     cluster::{ClusterConfig, LocalCluster},
     kv::KvConfig,
     layout::{Layout, Settings},
+    web::LocalWeb,
 };
 
 /// Maximum number of queued process notices. Further ones are dropped; a demo produces only a few.
@@ -49,6 +61,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         cells: _,
         scanners,
         port,
+        web,
         datasets,
         kv_servers,
         kv,
@@ -106,7 +119,11 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
     up::prepare(&layout, &settings, &KvConfig::default()).await?;
 
     let (notices, receive_notices) = sync_channel(MAX_NOTICES);
-    let on_status: StatusCallback = Arc::new(move |line: &str| drop(notices.try_send(line.to_owned())));
+    let on_status: StatusCallback = Arc::new(move |line: &str| {
+        if let Err(TrySendError::Disconnected(line)) = notices.try_send(line.to_owned()) {
+            up::print_status(&line);
+        }
+    });
     let cluster = Cluster::new(settings.addresses(), Tenant::default()).with_notice_handler(print_notice);
     let config = ClusterConfig {
         layout: layout.clone(),
@@ -115,6 +132,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         kv: KvConfig::default(),
     };
     let mut local = LocalCluster::new(config, on_status);
+    let mut web = LocalWeb::new(web, Arc::new(up::print_status));
     let mut stop = StopSignals::listen()?;
     let memory = MemoryTracker::default();
     let started = Instant::now();
@@ -132,8 +150,33 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         result = demo.run(&mut local) => result,
         () = stop.recv() => Err(anyhow!("the demo was interrupted")),
     };
+    drop(demo);
+    let result = match result {
+        Ok(summary) => finish(summary, &local, &mut web, &mut stop, out).await,
+        Err(error) => Err(error.context(format!("the demo failed; logs are in {}", layout.logs().display()))),
+    };
+    let flushed = out.flush();
+    up::shut_down(&local, &web, &mut stop).await;
+    result.and(flushed)
+}
+
+/// Prints the summary and a login link. In a terminal, serves the web UI until a signal arrives.
+async fn finish(
+    summary: Summary,
+    local: &LocalCluster,
+    web: &mut LocalWeb,
+    stop: &mut StopSignals,
+    out: &mut Out,
+) -> Result<()> {
+    let layout = &local.config().layout;
+    summary.print(out, layout)?;
     out.flush()?;
-    up::shut_down(&local, &mut stop).await;
-    let result = result.with_context(|| format!("the demo failed; logs are in {}", layout.logs().display()));
-    result.and_then(|summary| summary.print(out, &layout))
+    let Some(access) = web.start(local.config()).await else { return Ok(()) };
+    out.line("")?;
+    access.print(layout, out)?;
+    if !out.is_terminal() || !stdin().is_terminal() {
+        return out.line("\nThis is not a terminal, so the demo stops now. Restart its cluster to use the link.");
+    }
+    out.line("\nCtrl-C stops the demo.")?;
+    up::serve(local, web, stop, out).await
 }

@@ -8,6 +8,8 @@
 //! D/kv-server-1..N/           dataset versions that each key-value server has fetched
 //! D/topology.json             hash slots of the key-value servers
 //! D/worked-out/               the worker's cache of analyzed rulesets, which speeds up restarts
+//! D/web/                      the web server's key and findings index
+//! D/uploads/TENANT/           files uploaded through the web server
 //! D/logs/NAME.log             output of each process
 //! ```
 //!
@@ -239,6 +241,10 @@ impl Layout {
 
     pub(crate) fn topology(&self) -> PathBuf {
         self.root.join("topology.json")
+    }
+
+    pub(crate) fn uploads(&self) -> PathBuf {
+        self.root.join("uploads")
     }
 
     pub(crate) fn logs(&self) -> PathBuf {

@@ -1,8 +1,8 @@
 //! `dragnet up`: runs a local cluster in the foreground.
 //!
 //! ```text
-//! ports free? ──► orchestrator 1 (bootstrap, once) ──► the others join ──► kv-servers ──► scan-worker ──► summary
-//! Ctrl-C ──► scan-worker drains ──► kv-servers ──► followers ──► leader  (a second Ctrl-C kills)
+//! ports free? ──► orchestrator 1 (bootstrap, once) ──► the others join ──► kv-servers ──► scan-worker ──► web
+//! Ctrl-C ──► web ──► scan-worker drains ──► kv-servers ──► followers ──► leader  (a second Ctrl-C kills)
 //! ```
 //!
 //! Each component is a separate process, as in a real cluster, so the others keep running if one is killed. State
@@ -18,6 +18,7 @@ mod ports;
 mod process;
 mod site;
 mod specs;
+pub(crate) mod web;
 
 use std::{
     path::{Path, PathBuf},
@@ -41,6 +42,7 @@ use self::{
     cluster::{ClusterConfig, LocalCluster},
     kv::KvConfig,
     layout::{Layout, MEMBER_COUNTS, Settings},
+    web::{LocalWeb, WebAccess},
 };
 
 pub(crate) const DEFAULT_PORT: u16 = 7601;
@@ -49,13 +51,13 @@ const ORPHAN_DRAIN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-Starts orchestrators and a scan worker. Ctrl-C stops them cleanly, and the next start continues with the same data. \
-Everything listens on 127.0.0.1 only and accepts only your user and root. --group also allows a group, whose members \
-can then read any file that you can.
+Starts orchestrators, a scan worker and the web UI. Ctrl-C stops them cleanly, and the next start continues with the \
+same data. Everything listens on 127.0.0.1 only. The web UI requires a login link, and the rest accepts only your user \
+and root. --group also allows a group, whose members can then read any file that you can.
 
 Examples:
   dragnet up                                  3 orchestrators, and one scanner per core
-  dragnet up --demo                           run a guided tour with this machine's files, then exit
+  dragnet up --demo                           run a guided tour with this machine's files
   dragnet up --demo --corpus-dir /usr/sbin    run the tour on a directory of your choice
   dragnet up --orchestrators 1 --scanners 2   a smaller cluster
   dragnet up --cells 2                        two cells behind a router, with tenants that can move
@@ -81,6 +83,8 @@ pub(crate) struct Args {
     /// Port of the first orchestrator, or of the router; the others use the following ports [default: 7601]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..65_000))]
     pub(crate) port: Option<u16>,
+    #[command(flatten)]
+    pub(crate) web: web::Args,
     /// Dataset to serve locally for use by corpora: file:///DIR or s3://BUCKET/PREFIX. May be repeated. Remembered
     /// across restarts until others are given
     #[arg(long = "dataset", value_name = "URL")]
@@ -109,7 +113,8 @@ pub(crate) struct Args {
     /// Revoke the access granted with --group
     #[arg(long, conflicts_with = "group")]
     pub(crate) no_group: bool,
-    /// Run a guided demo that scans this machine's programs, changes rules, kills the leader, and exits
+    /// Run a guided demo that scans this machine's programs, changes rules and kills the leader. In a terminal, it
+    /// then serves the web UI until Ctrl-C
     #[arg(long)]
     pub(crate) demo: bool,
     /// Directory of rules and samples for the demo, laid out like `examples` in the source tree [default: the bundled
@@ -142,6 +147,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
         cells,
         scanners: requested_scanners,
         port,
+        web,
         datasets,
         kv_servers,
         kv,
@@ -176,16 +182,24 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     let mut stop = StopSignals::listen()?;
     let config = ClusterConfig { layout, settings, scanners: scanner_count(requested_scanners), kv };
     let mut cluster = LocalCluster::new(config, Arc::new(print_status));
+    let mut web = LocalWeb::new(web, Arc::new(print_status));
+    let start = async {
+        cluster.start().await?;
+        anyhow::Ok(web.start(cluster.config()).await)
+    };
     let started = tokio::select! {
-        started = cluster.start() => Some(started),
+        started = start => Some(started),
         () = stop.recv() => None,
     };
     let result = match started {
         None => Ok(()),
         Some(Err(error)) => Err(error),
-        Some(Ok(())) => serve(&cluster, &mut stop, out).await,
+        Some(Ok(access)) => match print_summary(cluster.config(), access.as_ref(), out) {
+            Ok(()) => serve(&cluster, &web, &mut stop, out).await,
+            Err(error) => Err(error),
+        },
     };
-    shut_down(&cluster, &mut stop).await;
+    shut_down(&cluster, &web, &mut stop).await;
     result
 }
 
@@ -200,34 +214,40 @@ pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig)
     permissions::create_dirs(layout, settings)
 }
 
-async fn serve(cluster: &LocalCluster, stop: &mut StopSignals, out: &mut Out) -> Result<()> {
-    print_summary(cluster.config(), out)?;
+/// Flushes the output, and waits for a signal or for the cluster to fail.
+pub(crate) async fn serve(cluster: &LocalCluster, web: &LocalWeb, stop: &mut StopSignals, out: &mut Out) -> Result<()> {
     out.flush()?;
     tokio::select! {
         error = cluster.failed() => Err(error),
+        never = web.monitor() => match never {},
         () = stop.recv() => Ok(()),
     }
 }
 
 /// Stops the processes in order. A second signal kills them immediately.
-pub(crate) async fn shut_down(cluster: &LocalCluster, stop: &mut StopSignals) {
+pub(crate) async fn shut_down(cluster: &LocalCluster, web: &LocalWeb, stop: &mut StopSignals) {
     print_status("stopping the worker, then the servers; press Ctrl-C again to kill them");
+    let stop_all = async {
+        web.stop().await;
+        cluster.stop().await;
+    };
     let killed = tokio::select! {
-        () = cluster.stop() => false,
+        () = stop_all => false,
         () = stop.recv() => true,
     };
     if killed {
+        web.kill().await;
         cluster.kill().await;
     }
     print_status("stopped");
 }
 
 /// Prints a status line. Ignores write errors, so that a closed terminal does not prevent shutdown.
-fn print_status(line: &str) {
+pub(crate) fn print_status(line: &str) {
     eprint_line(format!("dragnet up: {line}"));
 }
 
-fn print_summary(config: &ClusterConfig, out: &mut Out) -> Result<()> {
+fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, out: &mut Out) -> Result<()> {
     let ClusterConfig { layout, settings, scanners, kv } = config;
     let (addresses, cells) = (settings.addresses(), settings.local_cells());
     if out.is_json() {
@@ -238,6 +258,10 @@ fn print_summary(config: &ClusterConfig, out: &mut Out) -> Result<()> {
         });
         if settings.is_site() {
             summary["cells"] = cells.iter().map(|cell| (cell.name.clone(), cell.address())).collect();
+        }
+        if let Some(WebAccess { url, login_link }) = web {
+            summary["web"] = url.origin().ascii_serialization().into();
+            summary["login"] = login_link.as_str().into();
         }
         return out.object(&summary);
     }
@@ -258,6 +282,10 @@ fn print_summary(config: &ClusterConfig, out: &mut Out) -> Result<()> {
             "datasets {}, on {servers}: use them with `dragnet corpus add .. --dataset`\n",
             dataset_names(kv).join(", ")
         ))?;
+    }
+    if let Some(web) = web {
+        web.print(layout, out)?;
+        out.line("")?;
     }
     out.line("In another terminal:")?;
     for hint in hints(&addresses).into_iter().chain(site::hints(&cells)) {

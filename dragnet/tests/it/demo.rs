@@ -46,6 +46,7 @@ fn demo_runs_every_step_and_passes_its_checks() {
     assert_line("the sweep completes", &["the sweep finished after", "nothing lost"]);
     assert_line("the killed member rejoins", &["rejoined as node"]);
     assert_line("a summary is printed", &["total time"]);
+    assert_line("a login link is printed", &["http://127.0.0.1:", "/login#"]);
     if Path::new("/var/lib/dpkg/status").is_file() {
         assert_line("a dataset is built from this machine's packages", &["dataset packages 000001-", "in 2 shards"]);
         assert_line("findings include package data", &[PACKAGED, "  packages: "]);

@@ -27,7 +27,6 @@ pub(crate) const PREFIX: &str = "/api/v1";
 pub(crate) struct FeatureArgs {
     #[command(flatten)]
     pub(crate) files: files::Args,
-    // args
 }
 
 /// The state that features keep between requests.
@@ -36,7 +35,6 @@ pub(crate) struct Features {
     pub(crate) files: files::Files,
     pub(crate) rule_compiler: rules::Compiler,
     pub(crate) hunts: hunts::Hunts,
-    // fields
 }
 
 impl Features {
@@ -47,7 +45,6 @@ impl Features {
             files: files::Files::new(&args.files, state_dir)?,
             rule_compiler: rules::Compiler::default(),
             hunts: hunts::Hunts::default(),
-            // init
         })
     }
 }
@@ -64,7 +61,6 @@ fn routes() -> OpenApiRouter<AppState> {
         hunts::routes(),
         overview::routes(),
         audit::routes(),
-        // routes
     ];
     features.into_iter().fold(OpenApiRouter::new(), OpenApiRouter::merge)
 }

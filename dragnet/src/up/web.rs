@@ -1,0 +1,145 @@
+//! Runs the web server of a local cluster. The cluster works without it, so its failures are only warnings.
+
+use std::{ffi::OsString, fs, os::unix::fs::DirBuilderExt as _, time::Duration};
+
+use anyhow::{Context as _, Result};
+use cli::render::{Out, shell_quote};
+use tokio::time::{sleep, timeout};
+use url::Url;
+use web::{
+    StateDir,
+    login_command::{LINK_LIFETIME, admin_link},
+};
+
+use super::{
+    cluster::{ClusterConfig, POLL_INTERVAL},
+    group::ProcessGroup,
+    layout::Layout,
+    process::{ProcessSpec, StatusCallback},
+};
+
+const NAME: &str = "web";
+const DEFAULT_PORT: u16 = 7680;
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+/// Shutdown grace period for the server, which finishes its requests within 10 s.
+const GRACE_PERIOD: Duration = Duration::from_secs(15);
+
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[group(id = "web")]
+pub(crate) struct Args {
+    /// Port of the web UI and the HTTP API, or 0 for any. If it is in use, another one is chosen [default: 7680]
+    #[arg(long, value_name = "PORT")]
+    web_port: Option<u16>,
+    /// Do not start the web server
+    #[arg(long, conflicts_with = "web_port")]
+    no_web: bool,
+}
+
+/// The process of the web server, which is supervised apart from those of the cluster.
+pub(crate) struct LocalWeb {
+    args: Args,
+    processes: ProcessGroup,
+}
+
+/// The location of a running web server.
+pub(crate) struct WebAccess {
+    pub(super) url: Url,
+    pub(super) login_link: String,
+}
+
+impl LocalWeb {
+    pub(crate) fn new(args: Args, on_status: StatusCallback) -> Self {
+        Self { args, processes: ProcessGroup::new(on_status) }
+    }
+
+    /// Starts the server and waits until it listens. Returns `None` if it is disabled or fails to start.
+    pub(crate) async fn start(&mut self, config: &ClusterConfig) -> Option<WebAccess> {
+        let dir = StateDir::of_local_cluster(config.layout.root());
+        // The file would otherwise name the server of an earlier run.
+        _ = fs::remove_file(dir.url_file());
+        if self.args.no_web {
+            return None;
+        }
+        match self.try_start(config, &dir).await {
+            Ok(access) => Some(access),
+            Err(error) => {
+                self.processes.kill_all().await;
+                self.processes.report(&format!("warning: continuing without the web UI: {error:#}"));
+                None
+            }
+        }
+    }
+
+    async fn try_start(&mut self, config: &ClusterConfig, dir: &StateDir) -> Result<WebAccess> {
+        let port = self.args.web_port.unwrap_or(DEFAULT_PORT);
+        self.processes.spawn(spec(config, dir, port)?);
+        let url = timeout(START_TIMEOUT, self.processes.wait_for(wait_url(dir), NAME)).await.with_context(|| {
+            let log = config.layout.log(NAME);
+            format!("the web server did not start within {} s; its log is {}", START_TIMEOUT.as_secs(), log.display())
+        })??;
+        if self.args.web_port.is_some_and(|port| port != 0 && url.port_or_known_default() != Some(port)) {
+            self.processes.report(&format!("warning: the web UI is at {url}, and not on port {port}"));
+        }
+        Ok(WebAccess { url, login_link: admin_link(dir)? })
+    }
+
+    /// Reports it if the server fails permanently. Never completes.
+    pub(crate) async fn monitor(&self) -> std::convert::Infallible {
+        loop {
+            let error = self.processes.failed().await;
+            self.processes.report(&format!("warning: continuing without the web UI: {error:#}"));
+        }
+    }
+
+    pub(super) async fn stop(&self) {
+        self.processes.stop(&[NAME.to_owned()]).await;
+    }
+
+    pub(super) async fn kill(&self) {
+        self.processes.kill_all().await;
+    }
+}
+
+fn spec(config: &ClusterConfig, dir: &StateDir, port: u16) -> Result<ProcessSpec> {
+    let ClusterConfig { layout, settings, .. } = config;
+    // Both are private even with --group, because the key allows logging in under any name.
+    for path in [dir.path(), &layout.uploads()] {
+        let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
+        created.with_context(|| format!("failed to create {}", path.display()))?;
+    }
+    let uploads = Url::from_file_path(layout.uploads()).ok().context("failed to convert the path to a URL")?;
+    let mut args: Vec<OsString> = vec!["--port-fallback".into()];
+    let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
+    flag("--cluster", settings.addresses().join(",").into());
+    flag("--listen", format!("127.0.0.1:{port}").into());
+    flag("--state-dir", dir.path().into());
+    flag("--key-file", dir.key_file().into());
+    flag("--uploads", uploads.as_str().into());
+    Ok(ProcessSpec { name: NAME.to_owned(), program: "web", args, log: layout.log(NAME), grace_period: GRACE_PERIOD })
+}
+
+async fn wait_url(dir: &StateDir) -> Url {
+    loop {
+        match dir.read_url() {
+            Ok(url) => return url,
+            Err(_) => sleep(POLL_INTERVAL / 4).await,
+        }
+    }
+}
+
+impl WebAccess {
+    /// Prints the login link, and the command that prints another.
+    pub(crate) fn print(&self, layout: &Layout, out: &mut Out) -> Result<()> {
+        let root = layout.root().to_string_lossy();
+        let is_default =
+            Layout::default_root().and_then(|it| Ok(it.canonicalize()?)).is_ok_and(|it| it == layout.root());
+        let dir = if is_default {
+            String::new()
+        } else {
+            format!(" --dir {}", shell_quote(&root).as_deref().unwrap_or("DIR"))
+        };
+        let minutes = LINK_LIFETIME.as_secs() / 60;
+        out.line(format!("Open the web UI:\n  {}", self.login_link))?;
+        out.line(format!("  The link works once, for {minutes} minutes. `dragnet web login{dir}` prints another."))
+    }
+}

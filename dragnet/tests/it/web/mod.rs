@@ -1,0 +1,72 @@
+//! Tests `dragnet web` over HTTP, with real clusters.
+
+mod client;
+mod files;
+mod findings;
+mod guards;
+mod guide;
+mod hunts;
+mod login;
+mod overview;
+mod rules;
+mod secured;
+mod tokens;
+mod up;
+
+use serde_json::Value;
+
+pub(crate) use self::client::Client;
+use crate::cluster::Cluster;
+
+/// A cluster and the web server that `dragnet up` starts for it.
+pub(crate) struct Web {
+    pub(crate) cluster: Cluster,
+    pub(crate) url: String,
+}
+
+impl Web {
+    /// Starts a cluster with one orchestrator.
+    pub(crate) fn start() -> Self {
+        Self::start_with(&["--orchestrators", "1"])
+    }
+
+    pub(crate) fn start_with(flags: &[&str]) -> Self {
+        Self::of(Cluster::start_with(&[flags, &["--web-port", "0"]].concat()))
+    }
+
+    pub(crate) fn of(cluster: Cluster) -> Self {
+        let url = summary(&cluster)["web"].as_str().map(str::to_owned);
+        Self { url: url.unwrap_or_else(|| panic!("there is no web server: {}", cluster.up_output())), cluster }
+    }
+
+    pub(crate) fn anonymous(&self) -> Client {
+        Client::new(&self.url)
+    }
+
+    /// Logs in as an admin of all tenants, whose name is `admin`.
+    pub(crate) fn admin(&self) -> Client {
+        self.login("admin", None)
+    }
+
+    /// Logs in as a user who is named after the role. Without a tenant, the role is for all tenants.
+    pub(crate) fn login(&self, role: &str, tenant: Option<&str>) -> Client {
+        let mut flags = vec!["--user", role, "--role", role];
+        flags.extend(tenant.into_iter().flat_map(|tenant| ["--tenant", tenant]));
+        self.anonymous().log_in(&self.link(&flags))
+    }
+
+    pub(crate) fn with_token(&self, token: &str) -> Client {
+        self.anonymous().with_header("authorization", &format!("Bearer {token}"))
+    }
+
+    /// Returns the link that `dragnet web login` prints with these flags.
+    pub(crate) fn link(&self, flags: &[&str]) -> String {
+        self.cluster.ok(&[&["web", "login", "--dir", self.cluster.data().to_str().unwrap()], flags].concat())
+    }
+}
+
+/// Returns the object that `dragnet up --json` prints when the cluster is ready.
+fn summary(cluster: &Cluster) -> Value {
+    let output = cluster.up_output();
+    serde_json::from_str(output.lines().find(|line| line.contains("\"ready\":true")).unwrap()).unwrap()
+}

@@ -1,0 +1,62 @@
+//! Tests the web server as a part of `dragnet up`.
+
+use std::{fs, net::TcpListener};
+
+use serde_json::json;
+
+use super::{Web, login::tenants, summary};
+use crate::{
+    cluster::{Cluster, processes_using},
+    router::start_site,
+};
+
+#[test]
+fn busy_port_is_avoided_and_sessions_survive_a_restart() {
+    let busy = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = busy.local_addr().unwrap().port().to_string();
+    let mut web = Web::of(Cluster::start_with(&["--orchestrators", "1", "--web-port", &port]));
+    assert!(web.cluster.up_output().contains(&format!("not on port {port}")), "{}", web.cluster.up_output());
+    let link = summary(&web.cluster)["login"].as_str().unwrap().to_owned();
+    let admin = web.anonymous().log_in(&link);
+
+    // An event stream ends cleanly, and does not hold up the shutdown.
+    let events = admin.events("/tenants/default/hunts/events");
+    assert!(web.cluster.stop().success());
+    events.for_each(drop);
+    assert!(!fs::read_to_string(web.cluster.data().join("logs/web.log")).unwrap().contains("timed out"));
+
+    web.cluster.up(&["--web-port", web.url.rsplit_once(':').unwrap().1]);
+    admin.get("/tenants/default/corpora").ok();
+    assert!(web.anonymous().open_link(&link).error(401).contains("already used"));
+}
+
+#[test]
+fn cluster_runs_without_the_web_server() {
+    let mut cluster = Cluster::start_in(&["--orchestrators", "1"], |dir| {
+        fs::create_dir_all(dir.join("data/web")).unwrap();
+        fs::write(dir.join("data/web/key"), "short").unwrap();
+    });
+    let output = cluster.up_output();
+    assert!(output.contains("continuing without the web UI") && output.contains("fewer than 32 bytes"), "{output}");
+    cluster.ok(&["status"]);
+    assert!(cluster.stop().success());
+
+    cluster.up(&["--no-web"]);
+    assert!(summary(&cluster)["web"].is_null() && !cluster.up_output().contains("warning"));
+    assert!(processes_using(&cluster.data().join("web")).is_empty());
+}
+
+#[test]
+fn site_serves_users_through_its_router() {
+    let web = Web::of(start_site());
+    let corpus = json!({"url": web.cluster.write_dir("samples", &[])});
+    for (tenant, cell) in [("red", "a"), ("blue", "b")] {
+        web.cluster.ok(&["tenant", "pin", tenant, cell]);
+        let path = format!("/tenants/{tenant}/corpora/samples");
+        web.login("viewer", Some(tenant)).put(&path, &corpus).error(403);
+        web.login("curator", Some(tenant)).put(&path, &corpus).ok();
+    }
+    assert_eq!(tenants(&web.admin()), ["blue", "default", "red"]);
+    let audit = web.admin().get("/tenants/blue/audit").text();
+    assert!(audit.contains("/ns/blue/curator/curator via account "), "{audit}");
+}

@@ -1,0 +1,21 @@
+/** Names the audited calls. The log also has refused calls of any other kind, which are shown as they are. */
+export const CALLS = new Map([
+  ["Scan/PutRuleset", "Deploy rules"],
+  ["Rules/Save", "Deploy rules in the editor"],
+  ["Rules/Test", "Test rules"],
+  ["Scan/SetRulesetState", "Change ruleset state"],
+  ["Scan/HuntAgain", "Rescan"],
+  ["Scan/PutCorpus", "Add or change corpus"],
+  ["Scan/DeleteCorpus", "Remove corpus"],
+  ["Approvals/Approve", "Approve location"],
+  ["Approvals/Revoke", "Revoke approval"],
+  ["Scan/ListFindings", "List findings"],
+  ["Scan/ReadFindings", "Read findings"],
+  ["Receipts/ReadExceptions", "Read receipt"],
+  ["Triage/SetTriage", "Triage findings"],
+  ["OnDemand/ScanFile", "Scan or upload file"],
+  ["Files/Inspect", "Inspect file"],
+  ["Files/Download", "Download file"],
+  ["Tokens/CreateToken", "Create API token"],
+  ["Tokens/RevokeToken", "Revoke API token"],
+]);

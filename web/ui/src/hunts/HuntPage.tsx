@@ -1,0 +1,177 @@
+// One hunt: its progress, its receipt and the files of the selected part.
+
+import { Braces, RotateCw, SearchX } from "lucide-react";
+import { useState } from "react";
+
+import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../lib/format";
+import { useUrlParams } from "../lib/url";
+import { Button, Card, ConfirmDialog, EmptyState, LinkButton, Notice, Page, Query, Stat, Text, Time } from "../ui";
+import { isPart, PartCard } from "./PartCard";
+import { progress, receiptParts } from "./outcomes";
+import { type Hunt, useLiveHunts, useRescan } from "./queries";
+import { Receipt } from "./Receipt";
+import { HuntBadge, LiveStatus } from "./Status";
+
+const CRUMBS = [{ label: "Hunts", to: "/hunts" }];
+
+export function HuntPage({ ruleset, corpus }: { ruleset: string; corpus: string }) {
+  const { hunts, connection } = useLiveHunts();
+  const hunt = hunts.data?.find((hunt) => hunt.ruleset === ruleset && hunt.corpus === corpus);
+  const meta = hunt && (
+    <>
+      <span className="muted num">v{hunt.version}</span>
+      <HuntBadge state={hunt.state} />
+    </>
+  );
+  const actions = (
+    <>
+      <LiveStatus connection={connection} />
+      {hunt && <Actions hunt={hunt} />}
+    </>
+  );
+  const missing = (
+    <EmptyState
+      icon={SearchX}
+      title="This hunt does not exist"
+      action={<LinkButton to="/hunts">Show all hunts</LinkButton>}
+    >
+      The ruleset may no longer select this corpus, or the corpus was removed.
+    </EmptyState>
+  );
+  return (
+    <Page title={`${ruleset} in ${corpus}`} crumbs={CRUMBS} meta={meta} actions={actions}>
+      <Query query={hunts}>{() => (hunt ? <Details hunt={hunt} /> : missing)}</Query>
+    </Page>
+  );
+}
+
+function Actions({ hunt }: { hunt: Hunt }) {
+  const [confirming, setConfirming] = useState(false);
+  const { allowed, rescan } = useRescan(hunt);
+  const close = () => setConfirming(false);
+  return (
+    <>
+      <LinkButton icon={Braces} to={`/rules/${hunt.ruleset}`}>
+        Open rules
+      </LinkButton>
+      {allowed && (
+        <Button icon={RotateCw} onClick={() => setConfirming(true)}>
+          Rescan all
+        </Button>
+      )}
+      {confirming && (
+        <ConfirmDialog
+          title="Rescan every file?"
+          action="Rescan all"
+          variant="primary"
+          request={rescan}
+          onConfirm={() => rescan.mutate("all", { onSuccess: close })}
+          onClose={close}
+        >
+          Every rule runs again on {plural(hunt.files, "file")} ({formatBytes(hunt.bytes)}). Findings stay visible until
+          new ones replace them.
+        </ConfirmDialog>
+      )}
+    </>
+  );
+}
+
+function Details({ hunt }: { hunt: Hunt }) {
+  const [params, update] = useUrlParams();
+  const wanted = params.get("outcome") ?? "";
+  const part = isPart(wanted) ? wanted : receiptParts(hunt)[0]?.outcome;
+  const select = (outcome: string) => update({ outcome }, { replace: true });
+  return (
+    <>
+      {hunt.warnings.map((warning) => (
+        <Notice key={warning} tone="warning">
+          <Text value={warning} />
+        </Notice>
+      ))}
+      <Progress hunt={hunt} />
+      <Card title="Receipt" actions={<span className="hunts-total muted num">{plural(hunt.files, "file")}</span>}>
+        <Receipt hunt={hunt} selected={part} onSelect={select} />
+        {hunt.files === 0 && <p className="muted">No files have been listed in this corpus yet.</p>}
+        <Footnotes hunt={hunt} onShowPartial={() => select("partial")} />
+      </Card>
+      {part && <PartCard key={part} hunt={hunt} part={part} />}
+    </>
+  );
+}
+
+function Progress({ hunt }: { hunt: Hunt }) {
+  const { bytes_per_second: rate, files_per_second: fileRate, eta_seconds: eta, waiting_reason: waiting } = hunt;
+  const started = (
+    <>
+      Started <Time value={hunt.started_at} />
+    </>
+  );
+  return (
+    <div className="stats">
+      <Stat
+        label="Progress"
+        value={formatPercent(progress(hunt))}
+        hint={`${formatBytes(hunt.done_bytes)} of ${formatBytes(hunt.bytes)}`}
+      />
+      <Stat label="Findings" value={formatCount(hunt.findings)} hint={`in ${plural(hunt.outcomes.matched, "file")}`} />
+      <Stat
+        label="Rate"
+        value={hunt.state !== "running" ? "Idle" : rate === null ? "–" : `${formatBytes(rate)}/s`}
+        hint={
+          waiting ? (
+            <Text value={waiting} />
+          ) : fileRate === null ? (
+            RATE_HINTS[hunt.state]
+          ) : (
+            `${formatCount(fileRate)} files/s`
+          )
+        }
+      />
+      {hunt.state === "caught_up" ? (
+        <Stat label="Caught up" value={<Time value={hunt.caught_up_at} />} hint={started} />
+      ) : (
+        <Stat label="Time left" value={eta === null ? "–" : formatDuration(eta)} hint={started} />
+      )}
+    </div>
+  );
+}
+
+const RATE_HINTS = {
+  running: "Measuring",
+  caught_up: "New files are scanned as they arrive",
+  paused: "The ruleset is paused",
+  retired: "The ruleset is retired",
+};
+
+/** Names the files that the bar counts although their scan was incomplete, and the entries that it does not count. */
+function Footnotes({
+  hunt: { partial_files, skipped, archives },
+  onShowPartial,
+}: {
+  hunt: Hunt;
+  onShowPartial: () => void;
+}) {
+  const uncounted = [
+    skipped.unreadable > 0 && plural(skipped.unreadable, "unreadable entry", "unreadable entries"),
+    skipped.symlinks > 0 && plural(skipped.symlinks, "symbolic link"),
+    skipped.special > 0 && plural(skipped.special, "special file"),
+    skipped.vanished > 0 && plural(skipped.vanished, "vanished entry", "vanished entries"),
+    skipped.filtered > 0 && plural(skipped.filtered, "excluded file"),
+  ].filter(Boolean);
+  if (partial_files + uncounted.length + (archives?.files ?? 0) === 0) return null;
+  return (
+    <p className="hunts-footnotes muted small">
+      {partial_files > 0 && (
+        <button type="button" className="link" onClick={onShowPartial}>
+          {plural(partial_files, "file was", "files were")} only partly scanned
+        </button>
+      )}
+      {archives && archives.files > 0 && (
+        <span>
+          Includes {plural(archives.files, "archive")} with {plural(archives.members, "scanned member")}
+        </span>
+      )}
+      {uncounted.length > 0 && <span>Skipped and not counted: {uncounted.join(", ")}</span>}
+    </p>
+  );
+}

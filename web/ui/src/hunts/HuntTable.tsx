@@ -1,0 +1,74 @@
+// Lists hunts with their progress.
+
+import { TriangleAlert } from "lucide-react";
+
+import { formatBytes, formatCount, formatDuration, formatPercent } from "../lib/format";
+import { Link, Time } from "../ui";
+import { exceptions, progress } from "./outcomes";
+import { type Hunt, huntPath } from "./queries";
+import { ReceiptBar } from "./Receipt";
+import { HuntBadge } from "./Status";
+
+export function HuntTable({ hunts }: { hunts: Hunt[] }) {
+  return (
+    <table className="table table-links hunts-table" aria-label="Hunts">
+      <thead>
+        <tr>
+          <th>Ruleset</th>
+          <th>Corpus</th>
+          <th>State</th>
+          <th className="hunts-receipt">Receipt</th>
+          <th className="num">Files</th>
+          <th className="num">Findings</th>
+          <th className="num">Exceptions</th>
+          <th className="num hunts-activity">Activity</th>
+        </tr>
+      </thead>
+      <tbody>
+        {hunts.map((hunt) => (
+          <HuntRow key={huntPath(hunt)} hunt={hunt} />
+        ))}
+      </tbody>
+    </table>
+  );
+}
+
+function HuntRow({ hunt }: { hunt: Hunt }) {
+  const count = (value: number) => <td className={value > 0 ? "num" : "num muted"}>{formatCount(value)}</td>;
+  return (
+    <tr>
+      <th scope="row">
+        <Link className="row-link" to={huntPath(hunt)} aria-label={`${hunt.ruleset} in ${hunt.corpus}`}>
+          {hunt.ruleset}
+        </Link>{" "}
+        <span className="muted small">v{hunt.version}</span>
+      </th>
+      <td>{hunt.corpus}</td>
+      <td>
+        <div className="row">
+          <HuntBadge state={hunt.state} />
+          {hunt.warnings.length > 0 && <TriangleAlert className="hunts-warning" role="img" aria-label="Has warnings" />}
+        </div>
+      </td>
+      <td>
+        <div className="row">
+          <ReceiptBar hunt={hunt} />
+          <span className="hunts-percent muted small">{formatPercent(progress(hunt))}</span>
+        </div>
+      </td>
+      {count(hunt.files)}
+      {count(hunt.findings)}
+      {count(exceptions(hunt))}
+      <td className="num muted">
+        <Activity hunt={hunt} />
+      </td>
+    </tr>
+  );
+}
+
+function Activity({ hunt: { state, bytes_per_second, eta_seconds, caught_up_at, waiting_reason } }: { hunt: Hunt }) {
+  if (state !== "running") return <Time value={caught_up_at} />;
+  const rate = bytes_per_second ? `${formatBytes(bytes_per_second)}/s` : "";
+  const left = eta_seconds === null ? "" : `${formatDuration(eta_seconds)} left`;
+  return [rate, left].filter(Boolean).join(" · ") || (waiting_reason ? "Waiting" : "–");
+}

@@ -1,0 +1,34 @@
+// Shows the state of a hunt and of the event stream.
+
+import { Badge } from "../ui";
+import type { Connection, Hunt } from "./queries";
+
+const STATES = {
+  running: { tone: "accent", label: "Running" },
+  caught_up: { tone: "success", label: "Caught up" },
+  paused: { tone: "warning", label: "Paused" },
+  retired: { tone: "neutral", label: "Retired" },
+} as const;
+
+const CONNECTIONS = {
+  connecting: { tone: "neutral", label: "Connecting" },
+  live: { tone: "success", label: "Live" },
+  reconnecting: { tone: "warning", label: "Reconnecting" },
+};
+
+export function HuntBadge({ state }: { state: Hunt["state"] }) {
+  return (
+    <Badge tone={STATES[state].tone} dot>
+      {STATES[state].label}
+    </Badge>
+  );
+}
+
+export function LiveStatus({ connection }: { connection: Connection }) {
+  return (
+    <span className="hunts-live row muted small" role="status" aria-label="Updates">
+      <span className={`dot tone-${CONNECTIONS[connection].tone}`} />
+      {CONNECTIONS[connection].label}
+    </span>
+  );
+}

@@ -1,0 +1,45 @@
+// The parts of a receipt.
+
+import type { Hunt } from "./queries";
+
+export type Outcome = keyof Hunt["outcomes"];
+
+/** The outcomes in the order of the bar. */
+export const OUTCOMES: Record<Outcome, { label: string; meaning: string }> = {
+  matched: { label: "Matched", meaning: "At least one rule matched these files." },
+  clean: { label: "Clean", meaning: "All rules ran on these files, and none matched." },
+  timed_out: {
+    label: "Timed out",
+    meaning: "The scan exceeded the time limit. Look for slow rules before you rescan.",
+  },
+  crashed: { label: "Crashed", meaning: "These files crashed the scanner." },
+  too_large: {
+    label: "Too large",
+    meaning: `These files exceed the corpus's size limit. To scan them, raise it with "dragnet corpus add --max-file-size".`,
+  },
+  unreadable: { label: "Unreadable", meaning: "The workers could not read these files. Fix the cause, then rescan." },
+  gone: { label: "Gone", meaning: "These files were deleted or changed before they were scanned." },
+  abandoned: { label: "Abandoned", meaning: "The job that contained these files failed repeatedly." },
+  pending: { label: "Pending", meaning: "These files have not been scanned with this version yet." },
+};
+
+export function outcomeLabel(outcome: string): string {
+  return Object.entries(OUTCOMES).find(([key]) => key === outcome)?.[1].label ?? "Partly scanned";
+}
+
+/** Returns the outcomes that have files. Their counts add up to the hunt's files. */
+export function receiptParts({ outcomes }: Hunt) {
+  return (Object.keys(OUTCOMES) as Outcome[])
+    .map((outcome) => ({ outcome, count: outcomes[outcome], label: OUTCOMES[outcome].label }))
+    .filter(({ count }) => count > 0);
+}
+
+/** Returns the number of files whose scan failed or was skipped. */
+export function exceptions({ files, outcomes }: Hunt): number {
+  return files - outcomes.matched - outcomes.clean - outcomes.pending;
+}
+
+/** Returns the fraction of files that have an outcome. */
+export function progress({ files, outcomes, state }: Hunt): number {
+  return files > 0 ? 1 - outcomes.pending / files : Number(state === "caught_up");
+}

@@ -1,0 +1,82 @@
+// Adds a directory or a bucket prefix as a corpus.
+
+import { useMutation } from "@tanstack/react-query";
+import { useState } from "react";
+
+import { api, queryClient, unwrap } from "../api/client";
+import { NAME_INPUT, suggestName } from "../lib/names";
+import { useTenant } from "../session/tenant";
+import { Button, Dialog, ErrorNotice, Field, toast } from "../ui";
+
+function lines(text: string): string[] {
+  return text.split("\n").flatMap((line) => line.trim() || []);
+}
+
+export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
+  const { tenant, role } = useTenant();
+  const [url, setUrl] = useState("");
+  const [typedName, setTypedName] = useState<string>();
+  const [include, setInclude] = useState("");
+  const [exclude, setExclude] = useState("");
+  const name = typedName ?? suggestName(url.split("/").findLast(Boolean) ?? "");
+
+  const add = useMutation({
+    mutationFn: () => {
+      const body = { url: url.trim(), create_only: true, include: lines(include), exclude: lines(exclude) };
+      return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
+    },
+    onSuccess: async () => {
+      await queryClient.invalidateQueries({ queryKey: [tenant, "corpora"] });
+      toast(`Added ${name}`);
+      onClose();
+    },
+  });
+
+  const footer = (
+    <>
+      <Button onClick={onClose}>Cancel</Button>
+      <Button type="submit" variant="primary" busy={add.isPending}>
+        Add corpus
+      </Button>
+    </>
+  );
+  const approval = role === "analyst" ? " A curator must have approved it." : "";
+  return (
+    <Dialog title="Add a corpus" onClose={onClose} onSubmit={() => add.isPending || add.mutate()} footer={footer}>
+      <Field label="Location" hint={`A directory on the workers, or an s3://, gs:// or az:// prefix.${approval}`}>
+        <input
+          required
+          spellCheck={false}
+          placeholder="/srv/samples"
+          value={url}
+          onChange={(event) => setUrl(event.target.value)}
+        />
+      </Field>
+      <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
+        <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
+      </Field>
+      <details className="overview-filters">
+        <summary className="muted">Scan only some of its files</summary>
+        <div className="stack">
+          <Field label="Include" hint="One pattern per line. Default: all files.">
+            <textarea
+              className="mono"
+              placeholder="**/*.exe"
+              value={include}
+              onChange={(event) => setInclude(event.target.value)}
+            />
+          </Field>
+          <Field label="Exclude">
+            <textarea
+              className="mono"
+              placeholder="tmp/**"
+              value={exclude}
+              onChange={(event) => setExclude(event.target.value)}
+            />
+          </Field>
+        </div>
+      </details>
+      <ErrorNotice error={add.error} />
+    </Dialog>
+  );
+}

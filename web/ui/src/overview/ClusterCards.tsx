@@ -1,0 +1,87 @@
+// Shows the workers, members, cells and datasets that serve the tenant.
+
+import type { ReactNode } from "react";
+
+import type { Schemas } from "../api/client";
+import { formatCount, plural } from "../lib/format";
+import { Badge, Card, Text, type Tone } from "../ui";
+
+const ROLES = { leader: "Leader", follower: "Follower", learner: "Learner" };
+
+interface Item {
+  name: string;
+  tone: Tone;
+  detail: ReactNode;
+  problems?: string[];
+}
+
+export function ClusterCards({ overview: { workers, members, cells, datasets } }: { overview: Schemas["Overview"] }) {
+  return (
+    <>
+      <StatusCard
+        title="Workers"
+        items={workers.map(workerItem)}
+        empty="No worker is connected, so nothing is scanned."
+      />
+      {members && <StatusCard title="Members" items={members.map(memberItem)} empty="The cluster has no members." />}
+      {cells && <StatusCard title="Cells" items={cells.map(cellItem)} empty="The site has no cells." />}
+      <StatusCard
+        title="Datasets"
+        items={datasets.map(datasetItem)}
+        empty="No corpus enriches its findings with a dataset."
+      />
+    </>
+  );
+}
+
+function workerItem({ name, jobs, files_per_second }: Schemas["OverviewWorker"]): Item {
+  const detail = jobs > 0 ? `${plural(jobs, "job")} · ${formatCount(files_per_second)} files/s` : "Idle";
+  return { name, tone: "success", detail };
+}
+
+function memberItem({ address, role, healthy, lag }: Schemas["OverviewMember"]): Item {
+  // A healthy follower is often a few entries behind.
+  const behind = lag && lag > 100 ? ` · ${plural(lag, "entry", "entries")} behind` : "";
+  return {
+    name: address,
+    tone: healthy ? "success" : "danger",
+    detail: role === "leader" ? <Badge tone="accent">Leader</Badge> : ROLES[role] + behind,
+    problems: healthy ? [] : ["Not responding"],
+  };
+}
+
+function cellItem({ name, kind, error, tenants }: Schemas["OverviewCell"]): Item {
+  const detail = `${plural(tenants.length, "tenant")} · ${kind}`;
+  return { name, tone: error ? "danger" : "success", detail, problems: error ? [error] : [] };
+}
+
+function datasetItem({ name, corpora, warnings }: Schemas["OverviewDataset"]): Item {
+  return { name, tone: warnings.length > 0 ? "warning" : "success", detail: corpora.join(", "), problems: warnings };
+}
+
+function StatusCard({ title, items, empty }: { title: string; items: Item[]; empty: string }) {
+  return (
+    <Card title={title} actions={<span className="overview-count muted num">{formatCount(items.length)}</span>} flush>
+      {items.length === 0 ? (
+        <p className="card-body muted">{empty}</p>
+      ) : (
+        <ul className="overview-status" tabIndex={items.length > 4 ? 0 : undefined}>
+          {items.map(({ name, tone, detail, problems }, index) => (
+            <li key={index} className={`tone-${tone}`}>
+              <div className="row">
+                <span className="dot" />
+                <Text value={name} truncate />
+                <span className="overview-detail muted small num truncate">{detail}</span>
+              </div>
+              {problems?.map((problem) => (
+                <p key={problem} className="small">
+                  <Text value={problem} />
+                </p>
+              ))}
+            </li>
+          ))}
+        </ul>
+      )}
+    </Card>
+  );
+}

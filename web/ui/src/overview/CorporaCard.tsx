@@ -1,0 +1,119 @@
+// Lists the tenant's corpora, and removes them.
+
+import { useMutation } from "@tanstack/react-query";
+import { Plus, Trash2 } from "lucide-react";
+import { useState } from "react";
+
+import { api, queryClient, type Schemas, unwrap } from "../api/client";
+import type { Hunt } from "../hunts/queries";
+import { formatBytes, formatCount } from "../lib/format";
+import { useTenant } from "../session/tenant";
+import { Badge, Card, ConfirmDialog, IconButton, Link, LinkButton, Text, Time, toast } from "../ui";
+
+type Corpus = Schemas["Corpus"];
+
+export function CorporaCard({ corpora, hunts }: { corpora: Corpus[]; hunts: Hunt[] }) {
+  const { can } = useTenant();
+  const [removing, setRemoving] = useState<string>();
+  const removable = can("Scan/DeleteCorpus");
+  const add = can("Scan/PutCorpus") && (
+    <LinkButton size="small" icon={Plus} to="/?add=corpus">
+      Add corpus
+    </LinkButton>
+  );
+  return (
+    <Card title="Corpora" actions={add} flush>
+      {corpora.length === 0 ? (
+        <p className="card-body muted">There are no corpora.</p>
+      ) : (
+        <table className="table overview-corpora" aria-label="Corpora">
+          <thead>
+            <tr>
+              <th>Name</th>
+              <th className="fill">Location</th>
+              <th className="num">Files</th>
+              <th className="num">Size</th>
+              <th className="num">Hunts</th>
+              <th className="num">Listed</th>
+              {removable && (
+                <th>
+                  <span className="sr-only">Actions</span>
+                </th>
+              )}
+            </tr>
+          </thead>
+          <tbody>
+            {corpora.map((corpus) => (
+              <CorpusRow
+                key={corpus.name}
+                corpus={corpus}
+                hunts={hunts.filter((hunt) => hunt.corpus === corpus.name).length}
+                onRemove={removable ? () => setRemoving(corpus.name) : undefined}
+              />
+            ))}
+          </tbody>
+        </table>
+      )}
+      {removing && <RemoveDialog name={removing} onClose={() => setRemoving(undefined)} />}
+    </Card>
+  );
+}
+
+function CorpusRow({ corpus, hunts, onRemove }: { corpus: Corpus; hunts: number; onRemove?: () => void }) {
+  const { name, url, files, bytes, listing_error: error, last_listed_at: listed } = corpus;
+  return (
+    <tr>
+      <th scope="row">
+        <Link to={`/hunts?corpus=${name}`}>{name}</Link>
+      </th>
+      <td className="fill muted">
+        <Text value={url.replace(/^file:\/\//, "")} truncate />
+        {error && (
+          <div className="overview-error small">
+            <Text value={error} />
+          </div>
+        )}
+      </td>
+      <td className="num">{formatCount(files)}</td>
+      <td className="num muted">{formatBytes(bytes)}</td>
+      <td className="num muted">{formatCount(hunts)}</td>
+      <td className="num muted">
+        {error ? (
+          <Badge tone="danger">Failed</Badge>
+        ) : listed ? (
+          <Time value={listed} />
+        ) : (
+          <Badge tone="accent">Listing</Badge>
+        )}
+      </td>
+      {onRemove && (
+        <td className="overview-action">
+          <IconButton icon={Trash2} label={`Remove ${name}`} onClick={onRemove} />
+        </td>
+      )}
+    </tr>
+  );
+}
+
+function RemoveDialog({ name, onClose }: { name: string; onClose: () => void }) {
+  const { tenant } = useTenant();
+  const remove = useMutation({
+    mutationFn: () => unwrap(api.DELETE("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } } })),
+    onSuccess: async ({ suspended }) => {
+      await queryClient.invalidateQueries({ queryKey: [tenant, "corpora"] });
+      toast(`Removed ${name}${suspended.length > 0 ? `, which suspends ${suspended.join(", ")}` : ""}`);
+      onClose();
+    },
+  });
+  return (
+    <ConfirmDialog
+      title={`Remove ${name}?`}
+      action="Remove corpus"
+      request={remove}
+      onConfirm={remove.mutate}
+      onClose={onClose}
+    >
+      Its hunts end, and its receipts and findings are no longer shown. The files themselves are not deleted.
+    </ConfirmDialog>
+  );
+}

@@ -1,0 +1,119 @@
+// Summarizes the tenant and the cluster, as far as the user's role allows.
+
+import "./overview.css";
+
+import { useQuery } from "@tanstack/react-query";
+import { useState } from "react";
+
+import type { Schemas } from "../api/client";
+import { RecentAudit } from "../audit/RecentAudit";
+import { exceptions } from "../hunts/outcomes";
+import { type Hunt, useLiveHunts } from "../hunts/queries";
+import { LiveStatus } from "../hunts/Status";
+import { formatBytes, formatCount, plural } from "../lib/format";
+import { useUrlParams } from "../lib/url";
+import { type Ruleset, rulesetsQuery } from "../rules/queries";
+import { useTenant } from "../session/tenant";
+import { Card, LinkButton, Notice, Page, Query, Stat, Text } from "../ui";
+import { AddCorpusDialog } from "./AddCorpusDialog";
+import { ClusterCards } from "./ClusterCards";
+import { CorporaCard } from "./CorporaCard";
+import { corporaQuery, overviewQuery } from "./queries";
+import { RecentFindings } from "./RecentFindings";
+import { SetupGuide } from "./SetupGuide";
+
+export function OverviewPage() {
+  const { tenant, can } = useTenant();
+  const [params, update] = useUrlParams();
+  const { hunts, connection } = useLiveHunts();
+  const corpora = useQuery(corporaQuery(tenant));
+  const rulesets = useQuery(rulesetsQuery(tenant));
+  const overview = useQuery(overviewQuery(tenant));
+  const queries = [hunts, corpora, rulesets];
+  const all = {
+    data: hunts.data &&
+      corpora.data &&
+      rulesets.data && { hunts: hunts.data, corpora: corpora.data, rulesets: rulesets.data },
+    error: queries.find(({ error }) => error)?.error ?? null,
+    refetch: () => [...queries, overview].forEach((query) => void query.refetch()),
+  };
+  return (
+    <Page title="Overview" actions={<LiveStatus connection={connection} />}>
+      {overview.data?.warnings.map((warning) => (
+        <Notice key={warning} tone="warning">
+          <Text value={warning} />
+        </Notice>
+      ))}
+      <Query query={all}>{(data) => <Tenant {...data} backlog={overview.data?.backlog} />}</Query>
+      {all.data && (
+        <div className="overview-cards">
+          <Query query={{ ...overview, error: all.error ? null : overview.error }}>
+            {(data) => <ClusterCards overview={data} />}
+          </Query>
+        </div>
+      )}
+      {all.data && can("Scan/ListAudit") && <RecentAudit />}
+      {params.get("add") === "corpus" && can("Scan/PutCorpus") && (
+        <AddCorpusDialog onClose={() => update({ add: null }, { replace: true })} />
+      )}
+    </Page>
+  );
+}
+
+interface TenantProps {
+  hunts: Hunt[];
+  corpora: Schemas["Corpus"][];
+  rulesets: Ruleset[];
+  backlog: Schemas["OverviewBacklog"] | undefined;
+}
+
+function sum<T>(items: T[], value: (item: T) => number): number {
+  return items.reduce((total, item) => total + value(item), 0);
+}
+
+function Tenant({ hunts, corpora, rulesets, backlog }: TenantProps) {
+  const { can } = useTenant();
+  const current = hunts.filter(({ state }) => state !== "retired");
+  const findings = sum(hunts, (hunt) => hunt.findings);
+  // Once shown, the guide stays until the user leaves the page, so that its last step can be seen to finish.
+  const [guided] = useState(findings === 0);
+  const unscanned = sum(current, exceptions);
+  const running = current.filter(({ state }) => state === "running").length;
+  const active = rulesets.filter(({ state }) => state === "active");
+  const all = (
+    <LinkButton variant="ghost" size="small" to="/findings">
+      Show all findings
+    </LinkButton>
+  );
+  return (
+    <>
+      {guided && <SetupGuide rulesets={active} corpora={corpora} hunts={hunts} findings={findings} />}
+      {hunts.length > 0 && (
+        <div className="stats">
+          <Stat label="Findings" value={formatCount(findings)} hint={plural(active.length, "active ruleset")} />
+          <Stat
+            label="Files"
+            value={formatCount(sum(corpora, ({ files }) => files))}
+            hint={`${formatBytes(sum(corpora, ({ bytes }) => bytes))} in ${plural(corpora.length, "corpus", "corpora")}`}
+          />
+          <Stat
+            label="Hunts"
+            value={formatCount(current.length)}
+            hint={`${running > 0 ? formatCount(running) : "None"} running · ${plural(unscanned, "exception")}`}
+          />
+          <Stat
+            label="Backlog"
+            value={backlog ? (backlog.files > 0 ? formatBytes(backlog.bytes) : "None") : "–"}
+            hint={backlog && `${backlog.files > 0 ? plural(backlog.files, "file") : "No files"} waiting for a worker`}
+          />
+        </div>
+      )}
+      {findings > 0 && can("Scan/ListFindings") && (
+        <Card title="Recent findings" actions={all} flush>
+          <RecentFindings expected={findings} limit={5} />
+        </Card>
+      )}
+      {(corpora.length > 0 || !guided) && <CorporaCard corpora={corpora} hunts={current} />}
+    </>
+  );
+}

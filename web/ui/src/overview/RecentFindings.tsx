@@ -1,0 +1,76 @@
+// Lists the newest findings, each with a link to the inbox.
+
+import { useQuery } from "@tanstack/react-query";
+
+import { api, unwrap } from "../api/client";
+import { FilePath } from "../findings/FilePath";
+import { joinUrl, withParams } from "../lib/url";
+import { useTenant } from "../session/tenant";
+import { Link, Loading, Query, Severity, Time } from "../ui";
+
+interface RecentFindingsProps {
+  filter?: { ruleset: string[]; corpus: string[] };
+  /** The number of findings that the hunts report. The list is reloaded sooner while the index has fewer. */
+  expected: number;
+  limit: number;
+}
+
+export function RecentFindings({ filter, expected, limit }: RecentFindingsProps) {
+  const { tenant } = useTenant();
+  const params = { path: { tenant }, query: { ...filter, limit } };
+  const findings = useQuery({
+    queryKey: [tenant, "findings", "recent", params.query],
+    queryFn: ({ signal }) => unwrap(api.GET("/tenants/{tenant}/findings", { params, signal })),
+    refetchInterval: ({ state }) => ((state.data?.total ?? 0) < expected ? 2000 : 10_000),
+  });
+  return (
+    <Query query={findings}>
+      {({ items, coverage }) => {
+        if (items.length === 0) {
+          return coverage.pending > 0 ? (
+            <Loading />
+          ) : (
+            <p className="card-body muted">There are no current findings to show.</p>
+          );
+        }
+        return (
+          <table className="table table-links overview-findings" aria-label="Recent findings">
+            <thead>
+              <tr>
+                <th>Severity</th>
+                <th>Rule</th>
+                <th className="fill">File</th>
+                {!filter && <th>Corpus</th>}
+                <th className="num">Found</th>
+              </tr>
+            </thead>
+            <tbody>
+              {items.map((finding) => (
+                <tr key={finding.id}>
+                  <td>
+                    <Severity value={finding.severity} />
+                  </td>
+                  <th scope="row">
+                    <Link
+                      className="row-link truncate"
+                      to={joinUrl("/findings", withParams("", { ...filter, finding: finding.id }))}
+                    >
+                      {finding.rule}
+                    </Link>
+                  </th>
+                  <td className="fill">
+                    <FilePath finding={finding} />
+                  </td>
+                  {!filter && <td className="muted">{finding.corpus}</td>}
+                  <td className="num muted">
+                    <Time value={finding.first_found} />
+                  </td>
+                </tr>
+              ))}
+            </tbody>
+          </table>
+        );
+      }}
+    </Query>
+  );
+}

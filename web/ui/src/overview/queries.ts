@@ -1,0 +1,25 @@
+// Reads the corpora and the state of the cluster.
+
+import { queryOptions } from "@tanstack/react-query";
+
+import { api, unwrap } from "../api/client";
+
+const REFRESH_MS = 5000;
+
+export function corporaQuery(tenant: string) {
+  return queryOptions({
+    queryKey: [tenant, "corpora"],
+    queryFn: async () => (await unwrap(api.GET("/tenants/{tenant}/corpora", { params: { path: { tenant } } }))).items,
+    // A new corpus is usually listed within a second.
+    refetchInterval: ({ state }) =>
+      state.data?.some((corpus) => !corpus.last_listed_at && !corpus.listing_error) ? 1000 : REFRESH_MS,
+  });
+}
+
+export function overviewQuery(tenant: string) {
+  return queryOptions({
+    queryKey: [tenant, "overview"],
+    queryFn: () => unwrap(api.GET("/tenants/{tenant}/overview", { params: { path: { tenant } } })),
+    refetchInterval: REFRESH_MS,
+  });
+}

@@ -1,0 +1,160 @@
+// Reviews a draft and deploys it as a new version.
+
+import { useMutation, useQuery, useQueryClient } from "@tanstack/react-query";
+import { useState } from "react";
+
+import { api, ApiError, type Schemas, unwrap } from "../api/client";
+import { corporaQuery } from "../overview/queries";
+import { useTenant } from "../session/tenant";
+import { Button, Dialog, ErrorNotice, Field, Notice } from "../ui";
+import { Changes } from "./Changes";
+import type { Check } from "./check";
+import { type Ruleset, rulesetQuery, sourcesQuery } from "./queries";
+import { PRIORITIES } from "./StateBadge";
+import type { Workspace } from "./workspace";
+
+const PRIORITY_HINTS = {
+  sweep: "Scans new files first, then existing ones.",
+  background: "Runs mostly when there is no other work.",
+  urgent: "Runs before all other work.",
+};
+
+interface DeployDialogProps {
+  ruleset: Ruleset | undefined;
+  workspace: Workspace;
+  check: Check;
+  onDeployed: (saved: Schemas["SavedRuleset"]) => void;
+  onClose: () => void;
+}
+
+export function DeployDialog({ ruleset, workspace, check, onDeployed, onClose }: DeployDialogProps) {
+  const { name, deployed, sources, changes, outdated } = workspace;
+  const { tenant, role } = useTenant();
+  const client = useQueryClient();
+  // Settings that the user leaves alone are not sent, so that they keep another user's change.
+  const [chosenCorpora, setCorpora] = useState<string[] | "all">();
+  const [chosenPriority, setPriority] = useState<Ruleset["priority"]>();
+  const [overwrites, setOverwrites] = useState<number>();
+  const corpora = chosenCorpora ?? (ruleset?.corpora.length ? ruleset.corpora : "all");
+  const priority = chosenPriority ?? ruleset?.priority ?? "sweep";
+
+  const reload = () => client.invalidateQueries({ queryKey: [tenant, "rulesets"] });
+  const deploy = useMutation({
+    mutationFn: async () => {
+      const body = {
+        sources,
+        base_version: deployed.version,
+        corpora: chosenCorpora === "all" ? [] : chosenCorpora,
+        priority: chosenPriority,
+      };
+      const request = { params: { path: { tenant, name } }, body };
+      const saved = await unwrap(api.PUT("/tenants/{tenant}/rulesets/{name}", request));
+      await client.prefetchQuery(sourcesQuery(tenant, name, saved.ruleset.version));
+      return saved;
+    },
+    onSuccess: async (saved) => {
+      client.setQueryData(rulesetQuery(tenant, name).queryKey, saved.ruleset);
+      await reload();
+      workspace.discard();
+      onDeployed(saved);
+      onClose();
+    },
+    // After a conflict, this loads the newer version for review.
+    onError: reload,
+  });
+
+  const invalid = check.current && !check.result?.ok;
+  const blocked = invalid || corpora.length === 0 || (outdated && overwrites !== deployed.version);
+  const conflict = deploy.error instanceof ApiError && deploy.error.status === 409;
+  // The dialog stays open during the request, because success discards the draft.
+  const close = () => deploy.isPending || onClose();
+  const submit = () => blocked || deploy.isPending || deploy.mutate();
+  const footer = (
+    <>
+      <Button onClick={close}>Cancel</Button>
+      <Button type="submit" variant="primary" busy={deploy.isPending} disabled={blocked}>
+        {changes.length > 0 ? `Deploy version ${deployed.version + 1}` : "Deploy"}
+      </Button>
+    </>
+  );
+  return (
+    <Dialog title={`Deploy ${name}`} wide onClose={close} onSubmit={submit} footer={footer}>
+      {invalid && <Notice tone="danger">The rules do not compile. Fix the errors in the editor first.</Notice>}
+      {outdated && !deploy.isPending && (
+        <Notice tone="warning" title={`Version ${deployed.version} was deployed while you were editing`}>
+          <p>The red lines below would be lost. To keep some, cancel and revert them with Compare in the editor.</p>
+          <label className="rules-option rules-label">
+            <input
+              type="checkbox"
+              checked={overwrites === deployed.version}
+              onChange={(event) => setOverwrites(event.target.checked ? deployed.version : undefined)}
+            />
+            Replace version {deployed.version} with my draft
+          </label>
+        </Notice>
+      )}
+      {ruleset && ruleset.state !== "active" && (
+        <Notice>Deploying makes this {ruleset.state} ruleset active again.</Notice>
+      )}
+      <ErrorNotice error={conflict && outdated ? null : deploy.error} />
+      <div className="rules-settings">
+        <CorpusChoice value={corpora} onChange={setCorpora} />
+        <Field label="Priority" hint={PRIORITY_HINTS[priority]}>
+          <select value={priority} onChange={(event) => setPriority(event.target.value as Ruleset["priority"])}>
+            {Object.entries(PRIORITIES).map(([value, label]) => (
+              <option key={value} value={value} disabled={value === "urgent" && role !== "admin"}>
+                {label}
+              </option>
+            ))}
+          </select>
+        </Field>
+      </div>
+      {deployed.version > 0 && (
+        <div className="rules-review">
+          <h3 className="rules-label">Changes since version {deployed.version}</h3>
+          <Changes before={deployed.sources} after={sources} />
+        </div>
+      )}
+    </Dialog>
+  );
+}
+
+function CorpusChoice({ value, onChange }: { value: string[] | "all"; onChange: (value: string[] | "all") => void }) {
+  const existing = useQuery(corporaQuery(useTenant().tenant)).data?.map(({ name }) => name);
+  const chosen = value === "all" ? [] : value;
+  const names = [...new Set([...(existing ?? []), ...chosen])].sort();
+  const hint =
+    value !== "all"
+      ? "Choose at least one."
+      : existing?.length === 0
+        ? "There is no corpus yet. The hunt starts when you add one."
+        : "Includes corpora that are added later.";
+  return (
+    <div>
+      <Field label="Corpora" hint={hint}>
+        <select
+          value={value === "all" ? "all" : "some"}
+          onChange={(event) => onChange(event.target.value === "all" ? "all" : [])}
+        >
+          <option value="all">All corpora</option>
+          <option value="some" disabled={names.length === 0}>
+            Selected corpora
+          </option>
+        </select>
+      </Field>
+      {value !== "all" &&
+        names.map((name) => (
+          <label key={name} className="rules-option">
+            <input
+              type="checkbox"
+              checked={chosen.includes(name)}
+              onChange={(event) =>
+                onChange(event.target.checked ? [...chosen, name] : chosen.filter((other) => other !== name))
+              }
+            />
+            {name}
+          </label>
+        ))}
+    </div>
+  );
+}

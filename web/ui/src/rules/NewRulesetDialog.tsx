@@ -1,0 +1,129 @@
+// Starts the draft of a new ruleset from a template, an example or the user's files.
+
+import "./rules.css";
+
+import { useMutation, useQuery } from "@tanstack/react-query";
+import { FileUp } from "lucide-react";
+import { useState } from "react";
+
+import { plural } from "../lib/format";
+import { NAME_INPUT, suggestName } from "../lib/names";
+import { useGo } from "../lib/url";
+import { useTenant } from "../session/tenant";
+import { Button, Dialog, ErrorNotice, Field, Query, Segmented, Text } from "../ui";
+import { useDrafts } from "./drafts";
+import { useFileDrop } from "./drop";
+import { examplesQuery, rulesetsQuery } from "./queries";
+import { readSources, type Source, template, withoutExtension } from "./sources";
+
+const ORIGINS = [
+  { value: "template", label: "Template" },
+  { value: "example", label: "Example" },
+  { value: "files", label: "Files" },
+] as const;
+
+type Origin = (typeof ORIGINS)[number]["value"];
+
+export function NewRulesetDialog({ from = "template", onClose }: { from?: Origin; onClose: () => void }) {
+  const { tenant } = useTenant();
+  const go = useGo();
+  const [drafts, store] = useDrafts();
+  const rulesets = useQuery(rulesetsQuery(tenant));
+  const [origin, setOrigin] = useState(from);
+  const [typedName, setTypedName] = useState<string>();
+  const [example, setExample] = useState<{ name: string; sources: Source[] }>();
+  const [error, setError] = useState<string>();
+  const files = useMutation({ mutationFn: readSources, onMutate: () => setOrigin("files") });
+  const drop = useFileDrop(files.mutate);
+
+  const suggested = { template: "", example: example?.name, files: withoutExtension(files.data?.[0]?.path ?? "") };
+  const name = typedName ?? suggestName(suggested[origin] ?? "");
+  const sources = { template: [template(name)], example: example?.sources, files: files.data }[origin];
+
+  function create() {
+    if (!sources?.length) return setError(origin === "files" ? "Choose at least one file." : "Choose an example.");
+    if ([...(rulesets.data ?? []), ...drafts].some((ruleset) => ruleset.name === name)) {
+      return setError(`A ruleset or draft named ${name} already exists. Choose another name.`);
+    }
+    store({ name, baseVersion: 0, changes: sources });
+    go(`/rules/${name}`);
+  }
+
+  const footer = (
+    <>
+      <Button onClick={onClose}>Cancel</Button>
+      <Button type="submit" variant="primary">
+        Open in editor
+      </Button>
+    </>
+  );
+  return (
+    <Dialog title="New ruleset" wide onClose={onClose} onSubmit={create} footer={footer}>
+      <div className="stack" {...drop} onInput={() => setError(undefined)}>
+        <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
+          <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
+        </Field>
+        <div className="row">
+          <span className="rules-label spacer">Start from</span>
+          <Segmented label="Start from" value={origin} options={ORIGINS} onChange={setOrigin} />
+        </div>
+        {origin === "template" && <pre className="rules-template">{template(name || "my-rules").text}</pre>}
+        {origin === "example" && <Examples selected={example?.name} onSelect={setExample} />}
+        {origin === "files" && <FilePicker sources={files.data} onPick={files.mutate} />}
+        <ErrorNotice error={(origin === "files" && files.error) || error} />
+      </div>
+    </Dialog>
+  );
+}
+
+interface ExamplesProps {
+  selected: string | undefined;
+  onSelect: (example: { name: string; sources: Source[] }) => void;
+}
+
+function Examples({ selected, onSelect }: ExamplesProps) {
+  return (
+    <Query query={useQuery(examplesQuery)}>
+      {(examples) => (
+        <div className="rules-examples" role="radiogroup" aria-label="Examples">
+          {examples.map((example) => (
+            <label key={example.name}>
+              <input
+                type="radio"
+                name="example"
+                checked={example.name === selected}
+                onChange={() => onSelect(example)}
+              />
+              <span className="rules-label">{example.name}</span>
+              <span className="muted truncate" title={example.description}>
+                {example.description}
+              </span>
+              <span className="muted small num">{plural(example.rules, "rule")}</span>
+            </label>
+          ))}
+        </div>
+      )}
+    </Query>
+  );
+}
+
+function FilePicker({ sources = [], onPick }: { sources?: Source[]; onPick: (files: File[]) => void }) {
+  return (
+    <label className="rules-picker">
+      <input
+        type="file"
+        multiple
+        className="sr-only"
+        aria-label="Rule files"
+        onChange={(event) => onPick([...(event.target.files ?? [])])}
+      />
+      <FileUp />
+      <span className="rules-label">
+        {sources.length > 0 ? plural(sources.length, "file") : "Drop YARA files here, or click to choose"}
+      </span>
+      <span className="muted small">
+        <Text value={sources.map(({ path }) => path).join(", ") || "Each file becomes a namespace."} truncate />
+      </span>
+    </label>
+  );
+}

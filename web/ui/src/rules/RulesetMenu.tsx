@@ -1,0 +1,72 @@
+// Pauses, resumes and retires a ruleset, and discards its draft.
+
+import { useMutation, useQueryClient } from "@tanstack/react-query";
+import { Archive, Ellipsis, Inbox, Pause, Play, Radar, Undo2 } from "lucide-react";
+import { useState } from "react";
+
+import { api, unwrap } from "../api/client";
+import { useGo } from "../lib/url";
+import { useTenant } from "../session/tenant";
+import { ConfirmDialog, Menu, toast } from "../ui";
+import type { Ruleset } from "./queries";
+import type { Workspace } from "./workspace";
+
+const DONE = { active: "Resumed", paused: "Paused", retired: "Retired" };
+
+export function RulesetMenu({ ruleset, workspace }: { ruleset: Ruleset | undefined; workspace: Workspace }) {
+  const { name } = workspace;
+  const { tenant } = useTenant();
+  const client = useQueryClient();
+  const go = useGo();
+  const [confirming, setConfirming] = useState<"retire" | "discard">();
+  const close = () => setConfirming(undefined);
+
+  const setState = useMutation({
+    mutationFn: (state: Ruleset["state"]) =>
+      unwrap(api.PATCH("/tenants/{tenant}/rulesets/{name}", { params: { path: { tenant, name } }, body: { state } })),
+    onSuccess: async ({ state }) => {
+      await client.invalidateQueries({ queryKey: [tenant, "rulesets"] });
+      toast(`${DONE[state]} ${name}`);
+      close();
+    },
+    onError: (error, state) => state !== "retired" && toast(error.message),
+  });
+
+  function discard() {
+    workspace.discard();
+    close();
+    if (!ruleset) go("/rules", { replace: true });
+  }
+
+  const state = ruleset?.state;
+  const items = [
+    ruleset && { label: "Show hunts", icon: Radar, onSelect: () => go(`/hunts?ruleset=${name}`) },
+    ruleset && { label: "Show findings", icon: Inbox, onSelect: () => go(`/findings?ruleset=${name}`) },
+    state === "active" && { label: "Pause", icon: Pause, onSelect: () => setState.mutate("paused") },
+    state === "paused" && { label: "Resume", icon: Play, onSelect: () => setState.mutate("active") },
+    state && state !== "retired" && { label: "Retire", icon: Archive, onSelect: () => setConfirming("retire") },
+    workspace.changes.length > 0 && { label: "Discard draft", icon: Undo2, onSelect: () => setConfirming("discard") },
+  ].flatMap((item) => item || []);
+
+  return (
+    <>
+      <Menu label="Ruleset actions" trigger={<Ellipsis />} items={items} />
+      {confirming === "retire" && (
+        <ConfirmDialog
+          title={`Retire ${name}?`}
+          action="Retire"
+          request={setState}
+          onConfirm={() => setState.mutate("retired")}
+          onClose={close}
+        >
+          Its hunts end, and new files are no longer scanned with its rules. Deploying it again reactivates it.
+        </ConfirmDialog>
+      )}
+      {confirming === "discard" && (
+        <ConfirmDialog title="Discard your draft?" action="Discard draft" onConfirm={discard} onClose={close}>
+          The changes that you have not deployed will be lost.
+        </ConfirmDialog>
+      )}
+    </>
+  );
+}

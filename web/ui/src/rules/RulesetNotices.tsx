@@ -1,0 +1,73 @@
+// Reports a deployment, a conflict with a newer version, and skipped rules above the editor.
+
+import { useQuery } from "@tanstack/react-query";
+
+import type { Schemas } from "../api/client";
+import { plural } from "../lib/format";
+import { useUrlParams } from "../lib/url";
+import { corporaQuery } from "../overview/queries";
+import { useTenant } from "../session/tenant";
+import { Button, LinkButton, Notice, Text } from "../ui";
+import type { Ruleset } from "./queries";
+import type { Workspace } from "./workspace";
+
+interface RulesetNoticesProps {
+  ruleset: Ruleset | undefined;
+  workspace: Workspace;
+  /** The result of the last deployment from this page. */
+  saved: Schemas["SavedRuleset"] | undefined;
+}
+
+export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProps) {
+  const [, update] = useUrlParams();
+  const { name, deployed, changes, outdated } = workspace;
+  const fresh =
+    saved && changes.length === 0 && ruleset?.state === "active" && saved.ruleset.version === ruleset.version;
+  const hasCorpora = useQuery(corporaQuery(useTenant().tenant)).data?.length !== 0;
+  const next = (
+    <LinkButton size="small" to={hasCorpora ? `/hunts?ruleset=${name}` : "/"}>
+      {hasCorpora ? "Watch the hunt" : "Add files"}
+    </LinkButton>
+  );
+  return (
+    <div className="rules-notices">
+      {fresh && (
+        <Notice tone={saved.missing_corpora.length > 0 ? "warning" : "success"} action={next}>
+          Version {saved.ruleset.version} is deployed.
+          {saved.missing_corpora.length > 0 && ` These corpora do not exist yet: ${saved.missing_corpora.join(", ")}.`}
+        </Notice>
+      )}
+      {outdated && (
+        <Notice
+          tone="warning"
+          action={
+            <Button size="small" onClick={() => update({ tab: null, compare: "true" })}>
+              Compare
+            </Button>
+          }
+        >
+          Version {deployed.version} was deployed while you were editing. Your draft would overwrite its changes to the
+          files that you edited.
+        </Notice>
+      )}
+      {deployed.skipped.length > 0 && <Skipped skipped={deployed.skipped} />}
+    </div>
+  );
+}
+
+function Skipped({ skipped }: { skipped: Schemas["SkippedRule"][] }) {
+  return (
+    <Notice>
+      <details className="rules-skipped">
+        <summary>{plural(skipped.length, "rule or file", "rules or files")} did not compile and will not run.</summary>
+        <div tabIndex={0}>
+          {skipped.map(({ path, line, rule, message }, index) => (
+            <div key={index}>
+              <Text value={`${path}:${line}${rule ? ` ${rule}` : ""}: ${message}`} mono />
+            </div>
+          ))}
+        </div>
+      </details>
+    </Notice>
+  );
+}

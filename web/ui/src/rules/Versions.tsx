@@ -1,0 +1,125 @@
+// Lists the versions of a ruleset and compares two of them.
+
+import { useQuery } from "@tanstack/react-query";
+import { History } from "lucide-react";
+import { useState } from "react";
+
+import type { Schemas } from "../api/client";
+import { formatBytes, formatCount, plural } from "../lib/format";
+import { useUrlParams } from "../lib/url";
+import { useTenant } from "../session/tenant";
+import { Badge, Button, ConfirmDialog, Query, Time, toast } from "../ui";
+import { Changes } from "./Changes";
+import { type Ruleset, sourcesQuery } from "./queries";
+import type { Source } from "./sources";
+import type { Workspace } from "./workspace";
+
+interface VersionListProps {
+  versions: Schemas["RulesetVersion"][];
+  selected?: number;
+  onSelect?: (version: number) => void;
+}
+
+export function VersionList({ versions, selected, onSelect }: VersionListProps) {
+  return (
+    <ol className="rules-versions" aria-label="Versions">
+      {versions.map(({ version, created_at, source_bytes, units_new, units_reused }, index) => {
+        const content = (
+          <>
+            <span className="row">
+              <span className="rules-label">Version {version}</span>
+              {index === 0 && <Badge tone="success">Current</Badge>}
+              <span className="spacer" />
+              <span className="muted small">
+                <Time value={created_at} />
+              </span>
+            </span>
+            <span className="muted small">
+              {plural(units_new, "rule")} changed · {formatCount(units_reused)} reused · {formatBytes(source_bytes)}
+            </span>
+          </>
+        );
+        return (
+          <li key={version}>
+            {onSelect ? (
+              <button type="button" aria-current={version === selected} onClick={() => onSelect(version)}>
+                {content}
+              </button>
+            ) : (
+              <div>{content}</div>
+            )}
+          </li>
+        );
+      })}
+    </ol>
+  );
+}
+
+export function Versions({ ruleset, workspace }: { ruleset: Ruleset; workspace: Workspace }) {
+  const { tenant } = useTenant();
+  const [params, update] = useUrlParams();
+  const [confirming, setConfirming] = useState(false);
+  const numbers = ruleset.versions.map(({ version }) => version);
+  const version = numbers.find((number) => String(number) === params.get("version")) ?? ruleset.version;
+  // Comparing with version 0 shows the whole text.
+  const earlier = [...numbers.filter((number) => number < version), 0];
+  const against = earlier.find((number) => String(number) === params.get("against")) ?? earlier[0] ?? 0;
+  const before = useQuery(sourcesQuery(tenant, ruleset.name, against));
+  const after = useQuery(sourcesQuery(tenant, ruleset.name, version));
+
+  function restore(sources: Source[]) {
+    workspace.setSources(sources);
+    update({ tab: null, version: null, against: null });
+    toast(`Version ${version} is now your draft. Deploy it to make it current.`);
+  }
+
+  return (
+    <div className="rules-history">
+      <VersionList
+        versions={ruleset.versions}
+        selected={version}
+        onSelect={(version) => update({ version: String(version), against: null })}
+      />
+      <section className="stack" aria-label={`Version ${version}`}>
+        <div className="row wrap">
+          <h2>Version {version}</h2>
+          {earlier.length > 1 && (
+            <select
+              aria-label="Compare with"
+              value={against}
+              onChange={(event) => update({ against: event.target.value })}
+            >
+              {earlier.map((number) => (
+                <option key={number} value={number}>
+                  {number > 0 ? `Changes since version ${number}` : "Whole text"}
+                </option>
+              ))}
+            </select>
+          )}
+          <span className="spacer" />
+          {version !== ruleset.version && after.data && (
+            <Button
+              icon={History}
+              onClick={() => (workspace.changes.length > 0 ? setConfirming(true) : restore(after.data.sources))}
+            >
+              Restore as draft
+            </Button>
+          )}
+        </div>
+        <Query query={after}>
+          {({ sources }) => <Query query={before}>{(old) => <Changes before={old.sources} after={sources} />}</Query>}
+        </Query>
+      </section>
+      {confirming && after.data && (
+        <ConfirmDialog
+          title="Replace your draft?"
+          action="Replace draft"
+          onConfirm={() => restore(after.data.sources)}
+          onClose={() => setConfirming(false)}
+        >
+          Version {version} will replace the changes that you have not deployed.
+        </ConfirmDialog>
+      )}
+    </div>
+  );
+}

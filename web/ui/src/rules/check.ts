@@ -1,0 +1,56 @@
+// Compiles the sources on the server while the user types.
+
+import { useEffect, useState } from "react";
+
+import { api, ApiError, type Schemas, unwrap } from "../api/client";
+import { useTenant } from "../session/tenant";
+import type { Source } from "./sources";
+
+const DEBOUNCE_MS = 350;
+const RETRY_MS = 3000;
+
+export interface Check {
+  /** The latest result, which may be for earlier sources. */
+  result?: Schemas["RuleCheck"];
+  /** True if `result` is for the present sources. */
+  current: boolean;
+  /** The reason why the present sources could not be checked. */
+  error?: Error;
+}
+
+export function useCheck(sources: Source[]): Check {
+  const { tenant } = useTenant();
+  const [checked, setChecked] = useState<{ sources: Source[]; result: Schemas["RuleCheck"] }>();
+  const [failed, setFailed] = useState<{ sources: Source[]; error: Error }>();
+
+  useEffect(() => {
+    const abort = new AbortController();
+    let timer = setTimeout(check, DEBOUNCE_MS);
+    async function check() {
+      try {
+        const request = { params: { path: { tenant } }, body: { sources }, signal: abort.signal };
+        setChecked({ sources, result: await unwrap(api.POST("/tenants/{tenant}/rules/check", request)) });
+      } catch (error) {
+        if (abort.signal.aborted || !(error instanceof Error)) return;
+        setFailed({ sources, error });
+        if (!rejected(error)) timer = setTimeout(check, RETRY_MS);
+      }
+    }
+    return () => {
+      clearTimeout(timer);
+      abort.abort();
+    };
+  }, [tenant, sources]);
+
+  const current = checked?.sources === sources;
+  return {
+    result: checked?.result,
+    current,
+    error: !current && failed?.sources === sources ? failed.error : undefined,
+  };
+}
+
+/** Returns true if repeating the request cannot succeed. */
+function rejected(error: Error): boolean {
+  return error instanceof ApiError && [400, 403, 413].includes(error.status);
+}

@@ -1,0 +1,22 @@
+// Keeps the changes that have not been deployed.
+
+import { useDraft } from "../lib/draft";
+import type { Change } from "./sources";
+
+/** A draft holds only the changed files, so it stays small and leaves other users' changes to other files intact. */
+export interface Draft {
+  name: string;
+  /** The version that was current when editing began, or 0 for a new ruleset. */
+  baseVersion: number;
+  changes: Change[];
+}
+
+/** Returns the tenant's drafts and a function that stores one. A draft without changes is discarded. */
+export function useDrafts() {
+  const [drafts = [], setDrafts] = useDraft<Draft[]>("rulesets");
+  function store(draft: Draft) {
+    const others = drafts.filter(({ name }) => name !== draft.name);
+    setDrafts(draft.changes.length > 0 ? [...others, draft] : others);
+  }
+  return [drafts, store] as const;
+}

@@ -1,0 +1,52 @@
+// Reads rulesets from the API.
+
+import { queryOptions } from "@tanstack/react-query";
+
+import { api, ApiError, type Schemas, unwrap } from "../api/client";
+
+export type Ruleset = Schemas["Ruleset"];
+
+const REFRESH_MS = 10_000;
+
+export function rulesetsQuery(tenant: string) {
+  return queryOptions({
+    queryKey: [tenant, "rulesets"],
+    queryFn: async () => (await unwrap(api.GET("/tenants/{tenant}/rulesets", { params: { path: { tenant } } }))).items,
+    refetchInterval: REFRESH_MS,
+  });
+}
+
+/** Reads a ruleset. The result is null if it does not exist. */
+export function rulesetQuery(tenant: string, name: string) {
+  return queryOptions({
+    queryKey: [tenant, "rulesets", name],
+    queryFn: () =>
+      unwrap(api.GET("/tenants/{tenant}/rulesets/{name}", { params: { path: { tenant, name } } })).catch((error) => {
+        if (error instanceof ApiError && error.status === 404) return null;
+        throw error;
+      }),
+    refetchInterval: REFRESH_MS,
+  });
+}
+
+/** Reads the sources of a version. Version 0 precedes the first one and has no files. */
+export function sourcesQuery(tenant: string, name: string, version: number) {
+  return queryOptions({
+    queryKey: [tenant, "ruleset-sources", name, version],
+    queryFn: async (): Promise<Schemas["RulesetSources"]> =>
+      version === 0
+        ? { name, version, digest: "", sources: [], skipped: [] }
+        : unwrap(
+            api.GET("/tenants/{tenant}/rulesets/{name}/versions/{version}", {
+              params: { path: { tenant, name, version } },
+            }),
+          ),
+    staleTime: Infinity,
+  });
+}
+
+export const examplesQuery = queryOptions({
+  queryKey: ["rule-examples"],
+  queryFn: async () => (await unwrap(api.GET("/rules/examples"))).items,
+  staleTime: Infinity,
+});

@@ -1,0 +1,109 @@
+// Runs a draft on a sample of the corpora.
+
+import "./test.css";
+
+import { useMutation, useQuery } from "@tanstack/react-query";
+import { FlaskConical, Play } from "lucide-react";
+
+import { api, unwrap } from "../../api/client";
+import { useHotkeys } from "../../lib/hotkeys";
+import { useUrlParams } from "../../lib/url";
+import { corporaQuery } from "../../overview/queries";
+import { useTenant } from "../../session/tenant";
+import { Button, EmptyState, ErrorNotice, Field, LinkButton, Loading, Notice, Query } from "../../ui";
+import { changesBetween, type Source } from "../sources";
+import { TestResult } from "./TestResult";
+
+/** Matches the names of the corpora that are suggested as known-good. */
+const KNOWN_GOOD = /(^|[-.])(good|goodware|benign|clean)($|[-.])/;
+
+/** Stands for no corpus in the URL. It is not a valid name. */
+const NONE = "-";
+
+/** `huntCorpora` are the corpora of the deployed ruleset. Empty means all. */
+export function TestPanel({ sources, huntCorpora }: { sources: Source[]; huntCorpora: string[] }) {
+  const { tenant } = useTenant();
+  const [params, update] = useUrlParams();
+  const corpora = useQuery(corporaQuery(tenant));
+  const names = corpora.data?.map(({ name }) => name) ?? [];
+  const wanted = params.get("known_good");
+  const knownGood = names.find((name) => (wanted ? name === wanted : KNOWN_GOOD.test(name)));
+  const candidates = names.filter((name) => name !== knownGood);
+  const sample = candidates.find((name) => name === params.get("sample"));
+
+  const test = useMutation({
+    mutationFn: (run: { sources: Source[]; seed: number }) => {
+      const sampled = sample ? [sample] : huntCorpora.filter((name) => candidates.includes(name));
+      const body = { ...run, corpora: sampled, known_good: knownGood };
+      return unwrap(api.POST("/tenants/{tenant}/rules/test", { params: { path: { tenant } }, body }));
+    },
+  });
+  const seed = test.variables?.seed ?? 0;
+  const run = (seed: number) => test.isPending || names.length === 0 || test.mutate({ sources, seed });
+  useHotkeys({ "mod+Enter": () => run(seed) });
+
+  const options = (list: string[]) => list.map((name) => <option key={name}>{name}</option>);
+  const content = (
+    <>
+      <div className="test-options">
+        <Field label="Sample from">
+          <select value={sample ?? ""} onChange={(event) => update({ sample: event.target.value }, { replace: true })}>
+            <option value="">
+              {huntCorpora.length > 0 ? "The ruleset's corpora" : knownGood ? "All other corpora" : "All corpora"}
+            </option>
+            {options(candidates)}
+          </select>
+        </Field>
+        <Field label="Known-good corpus">
+          <select
+            value={knownGood ?? NONE}
+            onChange={(event) => update({ known_good: event.target.value }, { replace: true })}
+          >
+            <option value={NONE}>None</option>
+            {options(names)}
+          </select>
+        </Field>
+      </div>
+      {test.isIdle && (
+        <EmptyState icon={FlaskConical} title="Test before you deploy">
+          A test runs these rules on a sample for a few seconds. It stores no findings and sends no alerts.
+        </EmptyState>
+      )}
+      {test.isPending && <Loading label="Testing" />}
+      <ErrorNotice error={test.error} />
+      {test.data && changesBetween(test.variables.sources, sources).length > 0 && (
+        <Notice>The rules have changed since this test.</Notice>
+      )}
+      {test.data && <TestResult result={test.data} onResample={() => run(seed + 1)} />}
+    </>
+  );
+  return (
+    <section className="test-panel" aria-label="Test">
+      <div className="rules-bar">
+        <h2 className="spacer">Test</h2>
+        <Button
+          size="small"
+          icon={Play}
+          title="Ctrl+Enter"
+          busy={test.isPending}
+          disabled={names.length === 0}
+          onClick={() => run(seed)}
+        >
+          Run test
+        </Button>
+      </div>
+      <div className="test-body stack" tabIndex={0}>
+        <Query query={corpora}>{({ length }) => (length > 0 ? content : <NoCorpora />)}</Query>
+      </div>
+    </section>
+  );
+}
+
+function NoCorpora() {
+  const action = <LinkButton to="/?add=corpus">Add a corpus</LinkButton>;
+  return (
+    <EmptyState icon={FlaskConical} title="No files to test on" action={action}>
+      A test runs these rules on a sample of your corpora. Your draft is kept while you add one.
+    </EmptyState>
+  );
+}

@@ -1,0 +1,114 @@
+// Summarizes a rule test: its counts, its estimate, each rule's share and the sample.
+
+import { Shuffle } from "lucide-react";
+
+import type { Schemas } from "../../api/client";
+import { formatBytes, formatCount, formatDuration, plural } from "../../lib/format";
+import { Badge, Button, Notice, Progress, Stat, Text } from "../../ui";
+import { Matches, TestSection, Unscanned } from "./TestLists";
+
+type Sample = Schemas["RuleTestSample"];
+
+function sum(samples: Sample[], field: Exclude<keyof Sample, "corpus" | "error">): number {
+  return samples.reduce((total, sample) => total + sample[field], 0);
+}
+
+export function TestResult({ result, onResample }: { result: Schemas["RuleTest"]; onResample: () => void }) {
+  const { corpora, known_good: good } = result;
+  const samples = good ? [...corpora, good] : corpora;
+  const partial = sum(samples, "sampled_files") < sum(samples, "files");
+  const unscanned = sum(samples, "unscanned_files");
+  // Without a scanned known-good file, a count of 0 would prove nothing.
+  const checked = good && good.sampled_files > good.unscanned_files;
+  return (
+    <>
+      <div className="test-stats" role="status">
+        <Stat
+          label="Matching files"
+          value={formatCount(sum(corpora, "matched_files"))}
+          hint={`of ${formatCount(sum(corpora, "sampled_files"))} sampled`}
+        />
+        <Stat
+          label="False positives"
+          value={checked || good?.matched_files ? formatCount(good.matched_files) : "–"}
+          tone={good?.matched_files ? "danger" : checked ? "success" : undefined}
+          hint={good ? `of ${formatCount(good.sampled_files)} known-good` : "No known-good corpus"}
+        />
+        <Estimate estimate={result.estimate} />
+      </div>
+      {samples.map(
+        ({ corpus, error }) =>
+          error && (
+            <Notice key={corpus} tone="warning" title={`The sample of ${corpus} is incomplete`}>
+              <Text value={error} />
+            </Notice>
+          ),
+      )}
+      {good && <Matches title="False positives" matches={result.false_positives} total={good.findings} />}
+      <Matches title="Matches" matches={result.matches} total={sum(corpora, "findings")} />
+      <Unscanned files={result.unscanned} total={unscanned} />
+      <TestSection title="Rules" items={result.rules}>
+        {(rule) => <RuleRow rule={rule} />}
+      </TestSection>
+      <TestSection title={`Sampled in ${formatDuration(result.elapsed_seconds)}`} items={samples} total={null}>
+        {(sample) => <SampleRow sample={sample} knownGood={sample === good} />}
+      </TestSection>
+      {partial && (
+        <Button icon={Shuffle} onClick={onResample}>
+          Test another sample
+        </Button>
+      )}
+    </>
+  );
+}
+
+function Estimate({ estimate }: { estimate: Schemas["RuleTest"]["estimate"] }) {
+  if (!estimate) return <Stat label="Full hunt" value="–" hint="The sample is too small for an estimate." />;
+  const { seconds, bytes, files, findings, workers } = estimate;
+  // An estimate is not precise to the second.
+  const rounded = seconds < 120 ? formatDuration(seconds) : formatDuration(Math.round(seconds / 60) * 60);
+  const time = seconds < 1 ? "Under 1s" : `About ${rounded.replace(/ 0\w$/, "")}`;
+  return (
+    <Stat
+      label={`Full hunt on ${plural(workers, "idle worker")}`}
+      value={`${time} for ${formatBytes(bytes)}`}
+      hint={`About ${plural(findings, "finding")} in ${plural(files, "file")}`}
+    />
+  );
+}
+
+function RuleRow({ rule }: { rule: Schemas["RuleTestRule"] }) {
+  return (
+    <>
+      <div className="row">
+        <Text value={rule.rule} mono truncate />
+        <span className="spacer" />
+        {rule.slow && <Badge tone="warning">Slow</Badge>}
+        {rule.false_positives > 0 && <Badge tone="danger">{plural(rule.false_positives, "false positive")}</Badge>}
+        <span className="test-count muted">{plural(rule.findings, "match", "matches")}</span>
+      </div>
+      {rule.slow && (
+        <div className="muted small">
+          Runs on <Text value={rule.slow} />: {plural(rule.ran_on_files, "file")} in {formatDuration(rule.seconds)}
+        </div>
+      )}
+    </>
+  );
+}
+
+function SampleRow({ sample, knownGood }: { sample: Sample; knownGood: boolean }) {
+  const { corpus, files, sampled_files, sampled_bytes } = sample;
+  return (
+    <>
+      <div className="row">
+        <span className="truncate">{corpus}</span>
+        {knownGood && <Badge>Known-good</Badge>}
+        <span className="spacer" />
+        <span className="test-count muted">
+          {formatCount(sampled_files)} of {plural(files, "file")} · {formatBytes(sampled_bytes)}
+        </span>
+      </div>
+      <Progress label={`Sampled share of ${corpus}`} value={sampled_files / files} tone="neutral" />
+    </>
+  );
+}

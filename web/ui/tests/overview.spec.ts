@@ -1,0 +1,74 @@
+import { join } from "node:path";
+
+import { compilerStatus, newTenant } from "./support/editor";
+import { CONTENT, series, writeFiles } from "./support/samples";
+import { expect, test } from "./support/test";
+
+test("guides a new user from an empty tenant to a first finding", async ({ page, signIn, checkAccessibility }) => {
+  await signIn({ tenant: newTenant() });
+  const guide = page.getByRole("region", { name: "Get your first finding" });
+  await expect(guide).toBeVisible();
+  await checkAccessibility();
+
+  await guide.getByRole("link", { name: "Write a rule" }).click();
+  await page.getByLabel("Name").fill("first");
+  await page.getByRole("button", { name: "Open in editor" }).click();
+  await expect(compilerStatus(page)).toHaveText("1 rule compiles");
+  await page.getByRole("button", { name: "Deploy" }).click();
+  await page.getByRole("button", { name: "Deploy version 1" }).click();
+  await page.getByRole("link", { name: "Add files" }).click();
+
+  await guide.getByRole("button", { name: "Use a sample" }).click();
+  await guide.getByRole("link", { name: "Open the findings" }).click();
+  await expect(page.getByRole("row", { name: "first_marker" })).toContainText("sample.txt");
+});
+
+test("adds and removes a corpus", async ({ page, cluster, signIn }) => {
+  const tenant = newTenant();
+  const directory = join(cluster.dir, tenant, "<b>Case Files");
+  writeFiles(directory, series(3, "notes-#.txt", CONTENT.clean));
+  await signIn({ role: "curator", tenant, path: "/?add=corpus" });
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Location").fill("relative/path");
+  await dialog.getByRole("button", { name: "Add corpus" }).click();
+  await expect(dialog.getByRole("alert")).toContainText("absolute");
+
+  await dialog.getByLabel("Location").fill(directory);
+  await expect(dialog.getByLabel("Name")).toHaveValue("b-case-files");
+  await dialog.getByText("Scan only some of its files").click();
+  await dialog.getByLabel("Exclude").fill("notes-01.txt\n");
+  await dialog.getByRole("button", { name: "Add corpus" }).click();
+  const row = page.getByRole("table", { name: "Corpora" }).getByRole("row", { name: "b-case-files" });
+  await expect(row.getByRole("cell", { name: "2", exact: true })).toBeVisible();
+
+  await row.getByRole("button", { name: "Remove b-case-files" }).click();
+  await dialog.getByRole("button", { name: "Remove corpus" }).click();
+  await expect(dialog).toBeHidden();
+  await expect(row).toBeHidden();
+});
+
+test("shows each role its part of the overview", async ({ page, signIn, checkAccessibility }) => {
+  const sections = page.getByRole("main").getByRole("heading", { level: 2 });
+  const shared = ["Corpora", "Workers", "Members", "Datasets"];
+  await signIn();
+  await expect(sections).toHaveText(["Recent findings", ...shared, "Recent activity"]);
+  await expect(page.getByRole("region", { name: "Members" }).getByRole("listitem")).toHaveCount(3);
+  await expect(page.getByRole("region", { name: "Datasets" })).toContainText("inventory");
+  await expect(page.getByRole("table", { name: "Recent findings" }).getByRole("rowheader")).toHaveCount(5);
+  await checkAccessibility();
+
+  await signIn({ role: "viewer" });
+  await expect(sections).toHaveText(shared);
+  await expect(page.getByRole("link", { name: "Add corpus" })).toBeHidden();
+  await expect(page.getByRole("button", { name: /^Remove/ })).toBeHidden();
+});
+
+test("offers to retry when the overview fails to load", async ({ page, signIn }) => {
+  const error = { code: "internal", message: "the state is unreadable" };
+  await page.route("**/corpora", (route) => route.fulfill({ status: 500, json: { error } }));
+  await signIn();
+  await expect(page.getByRole("alert")).toContainText("The state is unreadable");
+  await page.unrouteAll();
+  await page.getByRole("button", { name: "Try again" }).click();
+  await expect(page.getByRole("table", { name: "Corpora" })).toContainText("web-servers");
+});

@@ -1,0 +1,192 @@
+import { join } from "node:path";
+
+import type { Cluster } from "./support/cluster";
+import { choose, compilerStatus, editor, newTenant, replaceSource } from "./support/editor";
+import { CONTENT, HOSTILE_NAMES, series, writeFiles } from "./support/samples";
+import { expect, test } from "./support/test";
+
+function rule(name: string, text: string): string {
+  return `rule ${name} {\n  strings:\n    $a = "${text}"\n  condition:\n    $a\n}\n`;
+}
+
+/** Pushes a version of the ruleset `notes` from the command line, as another user would. */
+function push(cluster: Cluster, tenant: string, files: Record<string, string>) {
+  const directory = join(cluster.dir, tenant, "notes");
+  writeFiles(directory, files);
+  cluster.run("--tenant", tenant, "rules", "push", directory, "--name", "notes");
+}
+
+test("marks the compiler's problems while the user types", async ({ page, signIn, checkAccessibility }) => {
+  const bundles: string[] = [];
+  page.on("request", (request) => request.url().endsWith("/editor.js") && bundles.push(request.url()));
+  await signIn({ role: "analyst", path: "/rules" });
+  await page.getByRole("searchbox").fill("web");
+  await expect(page.getByRole("rowheader")).toHaveText(["webshells"]);
+  await expect(page).toHaveURL(/q=web/);
+  await checkAccessibility();
+  expect(bundles).toEqual([]);
+
+  await page.getByRole("link", { name: "webshells" }).click();
+  await expect(compilerStatus(page)).toContainText(/\d+ rules compile/);
+  await replaceSource(page, `// <img src=x onerror=alert(1)>\nrule broken { condition: /* 🦀 */ missing }\n`);
+  const problems = page.getByRole("list", { name: "Problems" });
+  await problems.getByRole("button", { name: /^Error.*missing.*webshells.yar:2/ }).click();
+  await expect(editor(page)).toBeFocused();
+  await expect(compilerStatus(page)).toHaveText("1 error");
+  await checkAccessibility();
+
+  await page.keyboard.press("ControlOrMeta+s");
+  await expect(page.getByRole("button", { name: "Deploy version 2" })).toBeDisabled();
+  await page.keyboard.press("Escape");
+
+  await replaceSource(page, 'import "math"\nrule dense { condition: math.entropy(0, filesize) > 7 }\n');
+  await expect(problems).toContainText("Slow rule");
+  await expect(compilerStatus(page)).toHaveText("1 rule compiles · 1 slow rule");
+
+  await page.keyboard.press("Tab");
+  await expect(editor(page)).toBeFocused();
+  await page.keyboard.press("Escape");
+  await page.keyboard.press("Tab");
+  await expect(problems.getByRole("button")).toBeFocused();
+});
+
+test("keeps a draft across a reload and an expired login", async ({ page, context, signIn }) => {
+  await signIn({ role: "analyst", path: "/rules/phishing" });
+  await replaceSource(page, rule("unsaved_work", "first thought"));
+  await page.reload();
+  await expect(editor(page)).toContainText("unsaved_work");
+
+  await context.clearCookies();
+  await editor(page).pressSequentially("// more");
+  await expect(page.getByRole("dialog")).toContainText(/log in/i);
+  await signIn({ role: "analyst", path: "/rules" });
+  await expect(page.getByRole("rowheader", { name: "phishing" })).toContainText("Draft");
+  await page.getByRole("link", { name: "phishing" }).click();
+  await expect(editor(page)).toContainText("unsaved_work");
+
+  await choose(page, "Ruleset actions", "Discard draft");
+  await page.getByRole("button", { name: "Discard draft" }).click();
+  await expect(editor(page)).toContainText("rule ");
+  await expect(editor(page)).not.toContainText("unsaved_work");
+});
+
+test("tests a draft on a sample and a known-good corpus", async ({ page, cluster, signIn, checkAccessibility }) => {
+  const tenant = newTenant();
+  const samples = { ...series(3, "miner-#.json", CONTENT.miner), [HOSTILE_NAMES.markup]: CONTENT.miner("markup") };
+  cluster.addCorpus(tenant, "samples", { ...samples, ...series(6, "notes-#.txt", CONTENT.clean) });
+  cluster.addCorpus(tenant, "goodware", { "manual.txt": "Block stratum+tcp at the firewall.", "empty.txt": "." });
+  push(cluster, tenant, { "notes.yar": rule("nothing", "no file has this") });
+  cluster.waitForHunts(tenant);
+
+  await signIn({ role: "analyst", tenant, path: "/rules/notes" });
+  await expect(page.getByLabel("Known-good corpus")).toHaveValue("goodware");
+  await replaceSource(page, rule("miner", "stratum+tcp"));
+  await page.keyboard.press("ControlOrMeta+Enter");
+  await expect(page.getByRole("group", { name: "Matching files" })).toHaveText(/4\s*of 10 sampled/);
+  await expect(page.getByRole("group", { name: "False positives" })).toHaveText(/1\s*of 2 known-good/);
+  await expect(page.getByRole("group", { name: "Full hunt" })).toContainText("in 10 files");
+  await expect(page.getByRole("list", { name: "Matches" })).toContainText(HOSTILE_NAMES.markup);
+  const falsePositives = page.getByRole("list", { name: "False positives" });
+  await falsePositives.getByText("manual.txt").click();
+  await expect(falsePositives.getByText("stratum+tcp")).toBeVisible();
+  await checkAccessibility();
+
+  await replaceSource(page, rule("miner", "stratum+tcp://"));
+  await expect(page.getByText("The rules have changed since this test.")).toBeVisible();
+  await page.getByRole("button", { name: "Run test" }).click();
+  await expect(page.getByRole("group", { name: "False positives" })).toHaveText(/0\s*of 2 known-good/);
+  expect(cluster.run("--tenant", tenant, "findings", "--json")).not.toContain("miner");
+});
+
+test("does not overwrite a newer version without consent", async ({ page, cluster, signIn, checkAccessibility }) => {
+  const tenant = newTenant();
+  push(cluster, tenant, { "a.yar": rule("first", "original text"), "b.yar": rule("second", "original text") });
+  await signIn({ role: "analyst", tenant, path: "/rules/notes" });
+  await replaceSource(page, rule("first", "my edit"));
+  await page.getByRole("button", { name: "Deploy" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Priority").selectOption("Background");
+
+  // The other version arrives while the request is on its way, so only the server can notice it.
+  await page.route(/\/rulesets\/notes$/, async (route) => {
+    if (route.request().method() === "PUT" && route.request().postDataJSON().base_version === 1) {
+      push(cluster, tenant, { "a.yar": rule("first", "their edit"), "b.yar": rule("second", "their other edit") });
+    }
+    await route.continue();
+  });
+  await dialog.getByRole("button", { name: "Deploy version 2" }).click();
+  await expect(dialog).toContainText("Version 2 was deployed while you were editing");
+  await expect(dialog.getByRole("textbox", { name: "Changes in a.yar" })).toContainText(/their edit.*my edit/);
+  await expect(dialog.getByRole("button", { name: "Deploy version 3" })).toBeDisabled();
+  await checkAccessibility();
+  await dialog.getByLabel("Replace version 2 with my draft").check();
+  await dialog.getByRole("button", { name: "Deploy version 3" }).click();
+  await expect(page.getByText("Version 3 is deployed.")).toBeVisible();
+  await page.getByRole("button", { name: "b.yar" }).click();
+  await expect(editor(page)).toContainText("their other edit");
+
+  await page.getByRole("button", { name: "Versions" }).click();
+  await page.getByRole("button", { name: /^Version 2/ }).click();
+  await expect(page.getByRole("textbox", { name: "Changes in b.yar" })).toContainText(/original text.*their other/);
+  await page.getByRole("button", { name: /^Version 1/ }).click();
+  await page.getByRole("button", { name: "Restore as draft" }).click();
+  await expect(editor(page)).toContainText("original text");
+
+  for (const [action, state] of [
+    ["Pause", "Paused"],
+    ["Resume", "Active"],
+  ] as const) {
+    await choose(page, "Ruleset actions", action);
+    await expect(page.getByText(state, { exact: true })).toBeVisible();
+  }
+  await choose(page, "Ruleset actions", "Retire");
+  await dialog.getByRole("button", { name: "Retire" }).click();
+  await page.getByRole("navigation", { name: "Breadcrumbs" }).getByRole("link").click();
+  await expect(page.getByRole("row", { name: "notes" })).toContainText(/Retired.*Background.*v3/);
+});
+
+test("creates rulesets from an example and from files", async ({ page, signIn }) => {
+  await signIn({ role: "analyst", tenant: newTenant(), path: "/rules" });
+  await page.getByRole("button", { name: "Start from an example" }).click();
+  await page.getByRole("radio", { name: /^miners/ }).check();
+  await page.getByRole("button", { name: "Open in editor" }).click();
+  await expect(compilerStatus(page)).toContainText(/\d+ rules compile/);
+
+  await page.goto("/rules?new=template");
+  await page.getByRole("button", { name: "Files" }).click();
+  const file = (name: string, buffer: Buffer) => ({ name, mimeType: "text/plain", buffer });
+  await page.getByLabel("Rule files").setInputFiles(file("latin1.yar", Buffer.from(rule("a", "caf\xe9"), "latin1")));
+  await expect(page.getByRole("alert")).toContainText('"latin1.yar" is not UTF-8 text');
+  const windows = `\uFEFF${rule("from_windows", "some text").replaceAll("\n", "\r\n")}`;
+  await page.getByLabel("Rule files").setInputFiles(file("Miners.yara", Buffer.from(windows)));
+  await expect(page.getByLabel("Name")).toHaveValue("miners");
+  await page.getByRole("button", { name: "Open in editor" }).click();
+  await expect(page.getByRole("alert")).toContainText("already exists");
+  await page.getByLabel("Name").fill("imported");
+  await page.getByRole("button", { name: "Open in editor" }).click();
+  await expect(compilerStatus(page)).toHaveText("1 rule compiles");
+
+  const dataTransfer = await page.evaluateHandle(
+    (text) => {
+      const transfer = new DataTransfer();
+      transfer.items.add(new File([text], "dropped.yar"));
+      return transfer;
+    },
+    rule("dropped", "other text"),
+  );
+  await editor(page).dispatchEvent("drop", { dataTransfer });
+  await expect(compilerStatus(page)).toHaveText("2 rules compile");
+  await choose(page, "File actions", "Remove file");
+  await page.getByRole("button", { name: "Remove file" }).click();
+  await expect(editor(page)).toContainText("from_windows");
+});
+
+test("shows a viewer the versions but not the rules", async ({ page, signIn }) => {
+  await signIn({ role: "viewer", path: "/rules/webshells" });
+  await expect(page.getByRole("list", { name: "Versions" })).toContainText("Version 1");
+  await expect(page.getByText("requires the analyst role")).toBeVisible();
+  await expect(page.getByRole("button", { name: "Deploy" })).toBeHidden();
+
+  await page.goto("/rules/missing");
+  await expect(page.getByText("This ruleset does not exist")).toBeVisible();
+});

@@ -1,5 +1,4 @@
-import { newTenant } from "./support/editor";
-import { expect, test } from "./support/test";
+import { expect, newTenant, test } from "./support/test";
 
 test("names the user of each change and refusal", async ({ page, cluster, signIn, checkAccessibility }) => {
   const tenant = newTenant();

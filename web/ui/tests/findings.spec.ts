@@ -2,9 +2,8 @@ import { readFileSync } from "node:fs";
 
 import type { Page } from "@playwright/test";
 
-import { newTenant } from "./support/editor";
 import { CONTENT, HOSTILE_NAMES, IMPLANT, series, sha256 } from "./support/samples";
-import { CSRF_HEADER, expect, test } from "./support/test";
+import { CSRF_HEADER, expect, newTenant, test } from "./support/test";
 
 const rows = (page: Page) =>
   page

@@ -1,6 +1,5 @@
-import { newTenant } from "./support/editor";
 import { CONTENT, HOSTILE_NAMES, series } from "./support/samples";
-import { expect, test } from "./support/test";
+import { expect, newTenant, test } from "./support/test";
 
 test("filters hunts and opens a receipt that adds up", async ({ page, signIn, checkAccessibility }) => {
   await signIn({ role: "analyst", path: "/hunts" });

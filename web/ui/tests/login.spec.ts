@@ -1,6 +1,5 @@
-import { newTenant } from "./support/editor";
 import { CONTENT, series } from "./support/samples";
-import { expect, test } from "./support/test";
+import { expect, newTenant, test } from "./support/test";
 
 test("a login link returns to the requested page, works once, and ends with logout", async ({
   page,

@@ -1,8 +1,8 @@
 import { join } from "node:path";
 
-import { compilerStatus, newTenant } from "./support/editor";
+import { compilerStatus } from "./support/editor";
 import { CONTENT, series, writeFiles } from "./support/samples";
-import { expect, test } from "./support/test";
+import { expect, newTenant, test } from "./support/test";
 
 test("guides a new user from an empty tenant to a first finding", async ({ page, signIn, checkAccessibility }) => {
   await signIn({ tenant: newTenant() });

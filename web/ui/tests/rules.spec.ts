@@ -1,9 +1,9 @@
 import { join } from "node:path";
 
 import type { Cluster } from "./support/cluster";
-import { choose, compilerStatus, editor, newTenant, replaceSource } from "./support/editor";
+import { choose, compilerStatus, editor, replaceSource } from "./support/editor";
 import { CONTENT, HOSTILE_NAMES, series, writeFiles } from "./support/samples";
-import { expect, test } from "./support/test";
+import { expect, newTenant, test } from "./support/test";
 
 function rule(name: string, text: string): string {
   return `rule ${name} {\n  strings:\n    $a = "${text}"\n  condition:\n    $a\n}\n`;

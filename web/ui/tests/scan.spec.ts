@@ -1,6 +1,5 @@
-import { newTenant } from "./support/editor";
 import { CONTENT, HOSTILE_NAMES } from "./support/samples";
-import { expect, test } from "./support/test";
+import { expect, newTenant, test } from "./support/test";
 
 test("scans chosen and dropped files, and stores only on request", async ({
   page,

@@ -1,5 +1,4 @@
-import { newTenant } from "./support/editor";
-import { expect, test } from "./support/test";
+import { expect, newTenant, test } from "./support/test";
 
 test("creates a token that works until it is revoked", async ({ page, request, signIn, checkAccessibility }) => {
   const tenant = newTenant();

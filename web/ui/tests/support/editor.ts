@@ -21,8 +21,3 @@ export async function choose(page: Page, menu: string, item: string) {
   await page.getByRole("button", { name: menu }).click();
   await page.getByRole("menuitem", { name: item }).click();
 }
-
-/** Returns the name of a tenant that no test has used. */
-export function newTenant(): string {
-  return `tenant-${crypto.randomUUID().slice(0, 8)}`;
-}

@@ -85,3 +85,8 @@ export const test = base.extend<Fixtures>({
       expect(violations).toEqual([]);
     }),
 });
+
+/** Returns the name of a tenant that no test has used. */
+export function newTenant(): string {
+  return `tenant-${crypto.randomUUID().slice(0, 8)}`;
+}

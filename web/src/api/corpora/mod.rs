@@ -1,0 +1,205 @@
+//! Lists, adds, changes and removes corpora.
+
+mod types;
+
+use ::types::Name;
+use axum::http::StatusCode;
+use client::{Cluster, names};
+use protocol::v1;
+use serde::Deserialize;
+use url::Url;
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+pub(super) use self::types::SkippedEntries;
+use self::types::{Corpus, CorpusArchives, DeletedCorpus, PutCorpus};
+use super::common::non_empty;
+use crate::{ApiError, AppState, Json, Page, Path, Scope, Time};
+
+const MAX_URL_CHARS: usize = 4096;
+const LISTING_INTERVALS_MS: std::ops::RangeInclusive<u64> = 100..=365 * 24 * 60 * 60 * 1000;
+
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new().routes(routes!(list)).routes(routes!(get, put, delete))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct CorpusPath {
+    /// The name of the corpus.
+    #[param(value_type = String, example = "samples")]
+    name: Name,
+}
+
+/// List corpora
+///
+/// Returns the tenant's corpora, sorted by name.
+#[utoipa::path(get, path = "/tenants/{tenant}/corpora", operation_id = "list_corpora", tag = "corpora",
+    responses((status = 200, description = "The corpora", body = Page<Corpus>)))]
+async fn list(scope: Scope) -> Result<Json<Page<Corpus>>, ApiError> {
+    let mut corpora: Vec<_> = scope.cluster().corpora().await?.into_iter().map(Corpus::from).collect();
+    corpora.sort_by(|a, b| a.name.cmp(&b.name));
+    Ok(Json(Page::all(corpora)))
+}
+
+/// Get a corpus
+#[utoipa::path(get, path = "/tenants/{tenant}/corpora/{name}", operation_id = "get_corpus", tag = "corpora",
+    params(CorpusPath),
+    responses(
+        (status = 200, description = "The corpus", body = Corpus),
+        (status = 404, description = "There is no such corpus"),
+    ))]
+async fn get(scope: Scope, Path(CorpusPath { name }): Path<CorpusPath>) -> Result<Json<Corpus>, ApiError> {
+    Ok(Json(find(scope.cluster(), &name).await?.ok_or(client::Error::NoSuchCorpus(name))?))
+}
+
+/// Add a corpus or change its settings
+///
+/// Workers list the location periodically, and every ruleset that hunts in the corpus scans its files. An analyst can
+/// only use an approved location. If workers cannot read the location, the corpus gets a `listing_error`.
+#[utoipa::path(put, path = "/tenants/{tenant}/corpora/{name}", operation_id = "put_corpus", tag = "corpora",
+    params(CorpusPath), request_body = PutCorpus,
+    responses(
+        (status = 200, description = "The corpus existed and has these settings", body = Corpus),
+        (status = 201, description = "The corpus was added", body = Corpus),
+        (status = 409, description = "The corpus exists and has another location, or `create_only` is set"),
+    ))]
+async fn put(
+    scope: Scope,
+    Path(CorpusPath { name }): Path<CorpusPath>,
+    Json(settings): Json<PutCorpus>,
+) -> Result<(StatusCode, Json<Corpus>), ApiError> {
+    let (cluster, create_only) = (scope.cluster(), settings.create_only);
+    let request = put_request(cluster.key(&name), settings)?;
+    // A user who may not add corpora continues, so that the cluster refuses and audits the call.
+    if create_only && scope.require("Scan/PutCorpus").is_ok() && find(cluster, &name).await?.is_some() {
+        return Err(ApiError::conflict(format!("corpus {name} already exists; choose another name")));
+    }
+    let status = if cluster.put_corpus(request).await?.created { StatusCode::CREATED } else { StatusCode::OK };
+    let removed = || ApiError::conflict(format!("corpus {name} was removed by another request"));
+    Ok((status, Json(find(cluster, &name).await?.ok_or_else(removed)?)))
+}
+
+/// Remove a corpus
+///
+/// Ends its hunts, and removes its receipts and findings. Its files are not deleted.
+#[utoipa::path(delete, path = "/tenants/{tenant}/corpora/{name}", operation_id = "delete_corpus", tag = "corpora",
+    params(CorpusPath),
+    responses(
+        (status = 200, description = "The corpus was removed", body = DeletedCorpus),
+        (status = 404, description = "There is no such corpus"),
+    ))]
+async fn delete(scope: Scope, Path(CorpusPath { name }): Path<CorpusPath>) -> Result<Json<DeletedCorpus>, ApiError> {
+    let v1::DeleteCorpusResponse { deleted, suspended } = scope.cluster().delete_corpus(&name).await?;
+    if deleted { Ok(Json(DeletedCorpus { suspended })) } else { Err(client::Error::NoSuchCorpus(name).into()) }
+}
+
+async fn find(cluster: &Cluster, name: &Name) -> Result<Option<Corpus>, ApiError> {
+    let mut corpora = cluster.corpora().await?.into_iter();
+    Ok(corpora.find(|corpus| names::has_name(corpus.key.as_ref(), name.as_str())).map(Corpus::from))
+}
+
+/// Checks what the cluster would silently adjust, and leaves the other checks to the cluster.
+fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest, ApiError> {
+    let PutCorpus { url, create_only: _, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives } =
+        settings;
+    if listing_interval_ms.is_some_and(|ms| !LISTING_INTERVALS_MS.contains(&ms)) {
+        return Err(ApiError::invalid("listing_interval_ms must be at least 100 and at most one year"));
+    }
+    Ok(v1::PutCorpusRequest {
+        key: Some(key),
+        url: corpus_url(&url)?,
+        max_file_bytes: limit("max_file_bytes", max_file_bytes)?,
+        listing_interval_ms: listing_interval_ms.unwrap_or_default(),
+        datasets: datasets.iter().map(ToString::to_string).collect(),
+        include,
+        exclude,
+        archives: archives.map(archive_setting).transpose()?,
+    })
+}
+
+fn archive_setting(archives: CorpusArchives) -> Result<v1::ArchiveSetting, ApiError> {
+    let limits = Some(v1::ArchiveLimits {
+        max_depth: limit("max_depth", archives.max_depth)?,
+        max_members: limit("max_members", archives.max_members)?,
+        max_total_bytes: limit("max_total_bytes", archives.max_total_bytes)?,
+    });
+    // The cluster ignores the limits of a setting that is not enabled.
+    v1::ArchiveSetting { enabled: true, limits }.to_limits().map_err(|it| ApiError::invalid(telemetry::chain(&it)))?;
+    Ok(v1::ArchiveSetting { enabled: archives.enabled, limits })
+}
+
+/// Converts an optional limit to the protocol's form, in which 0 selects the default.
+fn limit<T: Default + PartialEq>(field: &str, value: Option<T>) -> Result<T, ApiError> {
+    if value == Some(T::default()) {
+        return Err(ApiError::invalid(format!("{field} must be at least 1; omit it to get the default")));
+    }
+    Ok(value.unwrap_or_default())
+}
+
+/// Converts a location to the URL that `dragnet corpus add` would send, except that links are not resolved.
+fn corpus_url(location: &str) -> Result<String, ApiError> {
+    if location.chars().count() > MAX_URL_CHARS {
+        return Err(ApiError::invalid(format!("url must have at most {MAX_URL_CHARS} characters")));
+    }
+    match location.split_once("://") {
+        _ if location.starts_with('/') => Url::from_file_path(location).map(String::from).ok(),
+        Some(("file", _)) => Some(location.to_owned()),
+        Some(_) => Some(location.trim_end_matches('/').to_owned()),
+        None => None,
+    }
+    .ok_or_else(|| ApiError::invalid("url must be an absolute path, or begin with file://, s3://, gs:// or az://"))
+}
+
+impl From<v1::Corpus> for Corpus {
+    fn from(corpus: v1::Corpus) -> Self {
+        Self {
+            name: names::key_name(corpus.key.as_ref()).to_owned(),
+            url: corpus.url,
+            files: corpus.files.saturating_sub(corpus.gone_files),
+            gone_files: corpus.gone_files,
+            bytes: corpus.bytes,
+            skipped: corpus.skipped.unwrap_or_default().into(),
+            listing_now: corpus.listing_now,
+            last_listed_at: corpus.last_listed_at_ms.map(Time::from_ms),
+            listing_error: non_empty(corpus.listing_error),
+            listing_interval_ms: corpus.listing_interval_ms,
+            max_file_bytes: corpus.max_file_bytes,
+            datasets: corpus.datasets,
+            include: corpus.include,
+            exclude: corpus.exclude,
+            archives: CorpusArchives {
+                enabled: corpus.archives.is_some(),
+                max_depth: corpus.archives.map(|limits| limits.max_depth),
+                max_members: corpus.archives.map(|limits| limits.max_members),
+                max_total_bytes: corpus.archives.map(|limits| limits.max_total_bytes),
+            },
+        }
+    }
+}
+
+impl From<v1::Skipped> for SkippedEntries {
+    fn from(v1::Skipped { special, symlinks, unreadable, vanished, filtered }: v1::Skipped) -> Self {
+        Self { unreadable, special, symlinks, vanished, filtered }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn locations_become_urls() {
+        for (location, url) in [
+            ("/srv/with space%/", "file:///srv/with%20space%25"),
+            ("/srv/a://b", "file:///srv/a:/b"),
+            ("file:///", "file:///"),
+            ("s3://bucket/prefix/", "s3://bucket/prefix"),
+        ] {
+            assert_eq!(corpus_url(location).unwrap(), url);
+        }
+        for location in ["", "samples", "./samples", &"/a".repeat(MAX_URL_CHARS)] {
+            assert!(corpus_url(location).is_err(), "{location}");
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Requests and responses for hunts.
+
+use serde::{Deserialize, Serialize};
+use types::Name;
+use utoipa::{IntoParams, ToSchema};
+
+use crate::{Time, api::corpora::SkippedEntries};
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct HuntPath {
+    /// The name of the ruleset.
+    #[param(value_type = String, example = "webshells")]
+    pub(crate) ruleset: Name,
+    /// The name of the corpus.
+    #[param(value_type = String, example = "samples")]
+    pub(crate) corpus: Name,
+}
+
+/// The current version of a ruleset running over one corpus, with its receipt.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Hunt {
+    pub(crate) ruleset: String,
+    pub(crate) corpus: String,
+    /// The version of the ruleset.
+    pub(crate) version: u32,
+    /// The SHA-256 of that version's sources.
+    pub(crate) digest: String,
+    pub(crate) state: HuntState,
+    /// The number of files that were ever listed in the corpus. It equals the sum of `outcomes`.
+    pub(crate) files: u64,
+    pub(crate) outcomes: HuntOutcomes,
+    /// The total size of `files`.
+    pub(crate) bytes: u64,
+    /// The total size of the files that have an outcome.
+    pub(crate) done_bytes: u64,
+    /// The number of findings. A finding is one rule that matched one file.
+    pub(crate) findings: u64,
+    /// The number of files on which some rules failed, plus the number of archives that were not fully scanned. Each is
+    /// also counted in `outcomes`.
+    pub(crate) partial_files: u64,
+    pub(crate) skipped: SkippedEntries,
+    /// Null if the corpus does not open archives.
+    #[schema(required)]
+    pub(crate) archives: Option<HuntArchives>,
+    pub(crate) started_at: Time,
+    /// The time at which the last pending file got its outcome. Null while files are pending.
+    #[schema(required)]
+    pub(crate) caught_up_at: Option<Time>,
+    /// The progress between the server's recent readings. Null unless the hunt is running and was read at least 1 s
+    /// and at most 5 minutes earlier.
+    #[schema(required)]
+    pub(crate) bytes_per_second: Option<f64>,
+    /// Measured like `bytes_per_second`.
+    #[schema(required)]
+    pub(crate) files_per_second: Option<f64>,
+    /// The estimated time until the hunt catches up, if no other work arrives. Null if there is no estimate.
+    #[schema(required)]
+    pub(crate) eta_seconds: Option<u64>,
+    /// The reason why a running hunt is delayed, such as `no worker is connected`.
+    #[schema(required)]
+    pub(crate) waiting_reason: Option<String>,
+    /// Problems that need attention, such as a failed listing.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The state of a hunt. One that has caught up scans new files as they arrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum HuntState {
+    Running,
+    CaughtUp,
+    Paused,
+    Retired,
+}
+
+/// The number of files with each outcome. A file that could not be scanned is never counted as clean.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct HuntOutcomes {
+    pub(crate) matched: u64,
+    pub(crate) clean: u64,
+    pub(crate) timed_out: u64,
+    /// Files that crashed the scanner.
+    pub(crate) crashed: u64,
+    pub(crate) too_large: u64,
+    pub(crate) unreadable: u64,
+    /// Files that were deleted or changed before they were scanned.
+    pub(crate) gone: u64,
+    /// Files whose segment failed on every attempt.
+    pub(crate) abandoned: u64,
+    pub(crate) pending: u64,
+}
+
+/// The archives among the files that have an outcome.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct HuntArchives {
+    pub(crate) files: u64,
+    /// The number of members that were scanned, at all depths.
+    pub(crate) members: u64,
+    /// The number of archives that were not fully scanned.
+    pub(crate) incomplete: u64,
+}
+
+/// A server-sent event of `watch_hunts`.
+#[derive(ToSchema)]
+#[expect(dead_code, reason = "only describes the events in the OpenAPI document")]
+pub(crate) struct HuntEvent {
+    /// `failure` if `data` is an error response. Other events have no name.
+    event: Option<String>,
+    /// The response of `list_hunts`, or an error response, as JSON.
+    data: String,
+}
+
+/// A part of a receipt whose files can be listed. `partial` selects the files counted in `partial_files`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(try_from = "String", rename_all = "snake_case")]
+pub(crate) enum ReceiptPart {
+    TimedOut,
+    Crashed,
+    TooLarge,
+    Unreadable,
+    Gone,
+    Abandoned,
+    Partial,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct HuntFilesQuery {
+    /// The part of the receipt. Default: all files that lack a complete result.
+    #[param(inline)]
+    #[param(inline)]
+    pub(crate) outcome: Option<ReceiptPart>,
+    /// The `next_cursor` of the previous page.
+    pub(crate) cursor: Option<String>,
+    /// The maximum number of items. Default: 100.
+    #[param(minimum = 1, maximum = 1000)]
+    pub(crate) limit: Option<u32>,
+}
+
+/// One page of the files that lack a complete result.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct HuntFilePage {
+    pub(crate) items: Vec<HuntFile>,
+    /// The `cursor` parameter that requests the next page, or null on the last page.
+    #[schema(required)]
+    pub(crate) next_cursor: Option<String>,
+    /// The receipt's count for the requested outcome. Null if no outcome was requested.
+    #[schema(required)]
+    pub(crate) total: Option<u64>,
+    /// The reasons why files or their details are missing from this page.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// A file that lacks a complete result.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct HuntFile {
+    /// The path in the corpus. Backslashes, control characters and invalid UTF-8 are escaped. Null if the cluster cannot
+    /// read the segment's manifest.
+    #[schema(required)]
+    pub(crate) path: Option<String>,
+    /// The field of the receipt's `outcomes` that counts the file.
+    #[schema(example = "unreadable")]
+    pub(crate) outcome: &'static str,
+    pub(crate) reason: String,
+}
+
+/// A request to scan files again. Their findings are shown until new ones replace them.
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct RescanRequest {
+    pub(crate) scope: RescanScope,
+}
+
+/// The files to rescan: those that lack a complete result, or all.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RescanScope {
+    Exceptions,
+    All,
+}
+
+/// The effect of a request to rescan.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct RescanResponse {
+    /// The number of segments that are pending again. It is 0 if there was nothing to rescan.
+    pub(crate) segments: u64,
+}

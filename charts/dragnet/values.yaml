@@ -123,7 +123,7 @@ networkPolicy:
   # -- NetworkPolicy peers that may scrape metrics. An empty list allows none. Default: all pods
   metricsFrom:
     - namespaceSelector: {}
-  # -- NetworkPolicy peers that may connect to orchestrators and datasets. Default: pods in the same namespace
+  # -- NetworkPolicy peers that may connect to orchestrators, routers, web servers and datasets. Default: pods in the same namespace
   clientsFrom:
     - podSelector: {}
   objectStorage:

@@ -284,7 +284,7 @@ spec:
                     type: object
                 type: object
               image:
-                description: 'Container image of the router and the controller. Default: the operator''s image.'
+                description: 'Container image of the router, the controller and the web server. Default: the operator''s image.'
                 maxLength: 512
                 minLength: 1
                 nullable: true
@@ -621,6 +621,429 @@ spec:
                 x-kubernetes-list-map-keys:
                 - namespace
                 x-kubernetes-list-type: map
+              web:
+                description: 'A server for the web UI and the HTTP API, in front of the router. `{}` enables it with the defaults. Default: none.'
+                nullable: true
+                properties:
+                  ingress:
+                    description: 'An Ingress for the server. It also opens the server''s port to all sources in the NetworkPolicy. Default: none.'
+                    nullable: true
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations of the Ingress, for example for cert-manager or the size limit of requests.
+                        type: object
+                      className:
+                        description: 'Name of the IngressClass. Default: the cluster''s default class.'
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      host:
+                        description: Host name, such as `dragnet.example.com`.
+                        maxLength: 253
+                        type: string
+                        x-kubernetes-validations:
+                        - message: web.ingress.host must be a lowercase host name, without a scheme, port or wildcard
+                          rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                      tlsSecret:
+                        description: 'Secret with the host''s certificate. Default: none; if the Ingress controller serves HTTPS anyway, set `publicUrl`.'
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                    required:
+                    - host
+                    type: object
+                  oidc:
+                    description: 'Login through an OpenID Connect provider. Default: only login links and API tokens.'
+                    nullable: true
+                    properties:
+                      caSecret:
+                        description: |-
+                          Secret whose `ca.crt` key holds the provider's CA certificates in PEM format. Not needed for a publicly trusted
+                          CA.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      clientId:
+                        description: |-
+                          ID of the client that is registered with the provider. Its redirect URL is the public URL followed by
+                          `/api/v1/auth/oidc/callback`.
+                        maxLength: 512
+                        minLength: 1
+                        type: string
+                      clientSecret:
+                        description: 'Secret whose key `client-secret` holds the client''s secret. Default: the client is public.'
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      grants:
+                        description: The roles of the provider's groups. A user in none of these groups cannot log in.
+                        items:
+                          description: The role that the members of a group have in a tenant.
+                          properties:
+                            group:
+                              description: Name of the group, as it appears in the claim.
+                              maxLength: 512
+                              minLength: 1
+                              type: string
+                            role:
+                              description: Role of the group's members.
+                              enum:
+                              - viewer
+                              - analyst
+                              - curator
+                              - admin
+                              type: string
+                            tenant:
+                              description: Name of the tenant, which is the namespace of its resources, or `*` for all tenants.
+                              maxLength: 63
+                              type: string
+                              x-kubernetes-validations:
+                              - message: a grant's tenant must be the name of a namespace, or * for all tenants
+                                rule: self == '*' || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
+                          required:
+                          - group
+                          - role
+                          - tenant
+                          type: object
+                        maxItems: 500
+                        minItems: 1
+                        type: array
+                      groupsClaim:
+                        description: 'Claim that lists the user''s groups. Default: `groups`.'
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      issuer:
+                        description: The provider's issuer URL.
+                        maxLength: 1024
+                        type: string
+                        x-kubernetes-validations:
+                        - message: web.oidc.issuer must begin with https://
+                          rule: self.startsWith('https://')
+                      name:
+                        description: The provider's name on the login page.
+                        maxLength: 63
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      scopes:
+                        description: 'Scopes to request in addition to `openid`. Default: `profile` and `email`.'
+                        items:
+                          maxLength: 253
+                          minLength: 1
+                          type: string
+                        maxItems: 16
+                        nullable: true
+                        type: array
+                      userClaim:
+                        description: 'Claim from which the user''s name is derived. Default: `preferred_username`, or else `email`.'
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - clientId
+                    - grants
+                    - issuer
+                    type: object
+                  pods:
+                    default: {}
+                    description: Additional settings for the pods.
+                    properties:
+                      affinity:
+                        description: Affinity, as in a pod spec.
+                        type: object
+                        x-kubernetes-preserve-unknown-fields: true
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations to add to each pod. They cannot override Dragnet's own.
+                        type: object
+                      env:
+                        description: Environment variables to add to each container, such as `HTTPS_PROXY`. They cannot override Dragnet's own.
+                        items:
+                          properties:
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                      imagePullSecrets:
+                        description: Secrets for pulling the image.
+                        items:
+                          description: Reference to an object in the same namespace.
+                          properties:
+                            name:
+                              description: Name of the object.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 16
+                        type: array
+                      labels:
+                        additionalProperties:
+                          type: string
+                        description: Labels to add to each pod. They cannot override Dragnet's own.
+                        type: object
+                      nodeSelector:
+                        additionalProperties:
+                          type: string
+                        description: Node selector of the pods.
+                        type: object
+                      priorityClassName:
+                        description: Priority class of the pods.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      runtimeClassName:
+                        description: Runtime class of the pods, for a sandboxed runtime such as gVisor or Kata Containers.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      serviceAccountName:
+                        description: |-
+                          Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
+                          creates.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      tolerations:
+                        description: Tolerations, as in a pod spec.
+                        items:
+                          properties:
+                            effect:
+                              enum:
+                              - NoSchedule
+                              - PreferNoSchedule
+                              - NoExecute
+                              type: string
+                            key:
+                              type: string
+                            operator:
+                              enum:
+                              - Exists
+                              - Equal
+                              type: string
+                            tolerationSeconds:
+                              format: int64
+                              type: integer
+                            value:
+                              type: string
+                          type: object
+                        maxItems: 64
+                        type: array
+                      topologySpreadConstraints:
+                        description: |-
+                          Topology spread constraints, as in a pod spec. A missing `labelSelector` is filled in. Default: prefer different
+                          nodes and zones.
+                        items:
+                          properties:
+                            maxSkew:
+                              format: int32
+                              minimum: 1.0
+                              type: integer
+                            topologyKey:
+                              type: string
+                            whenUnsatisfiable:
+                              enum:
+                              - DoNotSchedule
+                              - ScheduleAnyway
+                              type: string
+                          required:
+                          - maxSkew
+                          - topologyKey
+                          - whenUnsatisfiable
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 16
+                        type: array
+                      volumeMounts:
+                        description: Additional volume mounts for each container, as in a pod spec.
+                        items:
+                          properties:
+                            mountPath:
+                              maxLength: 4096
+                              minLength: 1
+                              type: string
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - mountPath
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                      volumes:
+                        description: Additional volumes, as in a pod spec. They cannot override Dragnet's own.
+                        items:
+                          properties:
+                            name:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                          required:
+                          - name
+                          type: object
+                          x-kubernetes-preserve-unknown-fields: true
+                        maxItems: 64
+                        type: array
+                    type: object
+                  publicUrl:
+                    description: |-
+                      URL at which users reach the server, without a path. Default: derived from `ingress`, or without one
+                      `http://localhost:7680`, for `kubectl port-forward`.
+                    maxLength: 300
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: web.publicUrl must be https://host or https://host:port, without a path
+                      rule: self.matches('^https?://[-a-zA-Z0-9.]+(:[0-9]{1,5})?/?$')
+                  replicas:
+                    default: 1
+                    description: Number of pods. Each keeps its own findings index, and its own record of used login links and logouts.
+                    format: int32
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: web.replicas must be between 1 and 32
+                      rule: self >= 1 && self <= 32
+                  resources:
+                    default: {}
+                    description: 'Compute resources of each pod. Default requests: 256Mi of memory and 50m CPU.'
+                    properties:
+                      limits:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          maxLength: 32
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
+                            rule: isQuantity(string(self))
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          anyOf:
+                          - {}
+                          - {}
+                          maxLength: 32
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: must be a quantity, such as 500m or 2 for cpu and 512Mi or 4Gi for memory
+                            rule: isQuantity(string(self))
+                        maxProperties: 16
+                        type: object
+                    type: object
+                  uploads:
+                    description: |-
+                      Object storage for uploaded files. Each tenant's corpus `uploads` is at `url`/TENANT, which the workers must be
+                      able to read. Default: files can be scanned but not stored.
+                    nullable: true
+                    properties:
+                      allowHttp:
+                        description: Allows an unencrypted `http://` endpoint.
+                        nullable: true
+                        type: boolean
+                      caSecret:
+                        description: |-
+                          Secret whose `ca.crt` key holds the endpoint's CA certificates in PEM format. Not needed for a publicly trusted
+                          CA.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      credentialsSecret:
+                        description: |-
+                          Secret with the keys `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and optionally `AWS_SESSION_TOKEN`. Default:
+                          pods authenticate with their ServiceAccount.
+                        nullable: true
+                        properties:
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - name
+                        type: object
+                      endpoint:
+                        description: 'Endpoint of an S3-compatible service, such as `https://s3.example.org`. Default: AWS.'
+                        maxLength: 1024
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: endpoint must be https://host or https://host:port, without a path
+                          rule: self.matches('^https?://[^/?#]+/?$')
+                      region:
+                        description: AWS region.
+                        maxLength: 63
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      url:
+                        description: |-
+                          Location: `s3://bucket/prefix`, `gs://bucket/prefix` or `az://container@account.blob.core.windows.net/prefix`.
+                          For GCS and Azure, pods authenticate with their ServiceAccount (workload identity).
+                        maxLength: 1024
+                        type: string
+                        x-kubernetes-validations:
+                        - message: url must be s3://bucket/prefix, gs://bucket/prefix or az://container@account.blob.core.windows.net/prefix; pods share no files, so file:// cannot work
+                          rule: self.matches('^(s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]|gs://[a-z0-9][a-z0-9._-]{1,61}[a-z0-9]|az://[a-z0-9][a-z0-9-]{1,61}[a-z0-9]@[a-z0-9]{3,24}[.]blob[.]core[.]windows[.]net)(/[^?#]*)?$')
+                    required:
+                    - url
+                    type: object
+                    x-kubernetes-validations:
+                    - message: 'endpoint is unencrypted (http://); use https://, or set allowHttp: true'
+                      rule: '!has(self.endpoint) || !self.endpoint.startsWith(''http://'') || (has(self.allowHttp) && self.allowHttp)'
+                    - message: endpoint, region and credentialsSecret are for s3://; for gs:// and az://, pods authenticate as the ServiceAccount in spec.pods.serviceAccountName
+                      rule: self.url.startsWith('s3://') || !(has(self.endpoint) || has(self.region) || has(self.credentialsSecret))
+                type: object
             required:
             - cells
             - storage

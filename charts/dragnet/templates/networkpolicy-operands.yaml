@@ -164,11 +164,15 @@ spec:
   policyTypes: [Ingress, Egress]
   ingress:
     {{- if eq $component "router" }}
-    # The operator and CLI users. The Site's own policy adds the namespaces of its tenants.
+    # The web server, the operator and CLI users. The Site's own policy adds the namespaces of its tenants.
     - ports:
         - port: 7601
           protocol: TCP
       from:
+        - podSelector:
+            matchLabels:
+              {{- toYaml $labels | nindent 14 }}
+              app.kubernetes.io/component: site-web
         {{- include "dragnet.operatorPeer" $root | nindent 8 }}
         {{- with $root.Values.networkPolicy.clientsFrom }}
         {{- toYaml . | nindent 8 }}
@@ -189,6 +193,45 @@ spec:
             matchLabels:
               {{- toYaml $labels | nindent 14 }}
               app.kubernetes.io/component: orchestrator
+{{- end }}
+{{- range $component, $backend := dict "web" "orchestrator" "site-web" "router" }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: dragnet-{{ $component }}
+  namespace: {{ $namespace }}
+  {{- include "dragnet.metadata" (list $root dict dict) | nindent 2 }}
+spec:
+  podSelector:
+    matchLabels:
+      {{- toYaml $labels | nindent 6 }}
+      app.kubernetes.io/component: {{ $component }}
+  policyTypes: [Ingress, Egress]
+  ingress:
+    {{- with $root.Values.networkPolicy.clientsFrom }}
+    # With `spec.web.ingress`, the resource's own policy adds all other sources.
+    - ports:
+        - port: 7680
+          protocol: TCP
+      from:
+        {{- toYaml . | nindent 8 }}
+    {{- end }}
+    {{- include "dragnet.ingressForMetrics" (list $root 7693) | nindent 4 }}
+  egress:
+    {{- include "dragnet.egressToDns" $root | nindent 4 }}
+    {{- include "dragnet.egressToStorage" $root | nindent 4 }}
+    {{- with $root.Values.networkPolicy.extraEgress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
+    - ports:
+        - port: 7601
+          protocol: TCP
+      to:
+        - podSelector:
+            matchLabels:
+              {{- toYaml $labels | nindent 14 }}
+              app.kubernetes.io/component: {{ $backend }}
 {{- end }}
 {{- end }}
 {{- end }}

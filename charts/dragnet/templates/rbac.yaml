@@ -169,7 +169,10 @@ subjects:
   verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [networking.k8s.io]
   resources: [networkpolicies]
-  verbs: [get, create, patch]
+  verbs: [get, create, patch, delete]
+- apiGroups: [networking.k8s.io]
+  resources: [ingresses]
+  verbs: [get, list, watch, create, patch, delete]
 # Workload controllers create pods. The operator deletes them for rolling updates, and deletes volumes for a recovery.
 - apiGroups: [""]
   resources: [pods]

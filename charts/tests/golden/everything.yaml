@@ -709,6 +709,11 @@ spec:
           app.kubernetes.io/part-of: dragnet
   ingress:
   - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: site-web
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
     - namespaceSelector:
         matchLabels:
           kubernetes.io/metadata.name: dragnet-system
@@ -874,6 +879,152 @@ spec:
   podSelector:
     matchLabels:
       app.kubernetes.io/component: site-controller
+      app.kubernetes.io/managed-by: dragnet-operator
+      app.kubernetes.io/part-of: dragnet
+  policyTypes:
+  - Ingress
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  annotations:
+    owner: security@example.com
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+    team: security
+  name: dragnet-site-web
+  namespace: hunting
+spec:
+  egress:
+  - ports:
+    - port: 53
+      protocol: UDP
+    - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
+      protocol: TCP
+  - ports:
+    - port: 9000
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 10.1.0.0/16
+  - ports:
+    - port: 80
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 169.254.170.23/32
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+  - ports:
+    - port: 4317
+      protocol: TCP
+  - ports:
+    - port: 7601
+      protocol: TCP
+    to:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: router
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
+  ingress:
+  - from:
+    - podSelector: {}
+    ports:
+    - port: 7680
+      protocol: TCP
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - port: 7693
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: site-web
+      app.kubernetes.io/managed-by: dragnet-operator
+      app.kubernetes.io/part-of: dragnet
+  policyTypes:
+  - Ingress
+  - Egress
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  annotations:
+    owner: security@example.com
+  labels:
+    app.kubernetes.io/component: operator
+    app.kubernetes.io/instance: dragnet
+    app.kubernetes.io/managed-by: Helm
+    app.kubernetes.io/name: dragnet
+    app.kubernetes.io/part-of: dragnet
+    app.kubernetes.io/version: 0.1.0
+    helm.sh/chart: dragnet-0.1.0
+    team: security
+  name: dragnet-web
+  namespace: hunting
+spec:
+  egress:
+  - ports:
+    - port: 53
+      protocol: UDP
+    - port: 53
+      protocol: TCP
+    - port: 5353
+      protocol: UDP
+    - port: 5353
+      protocol: TCP
+  - ports:
+    - port: 9000
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 10.1.0.0/16
+  - ports:
+    - port: 80
+      protocol: TCP
+    to:
+    - ipBlock:
+        cidr: 169.254.170.23/32
+    - ipBlock:
+        cidr: fd00:ec2::23/128
+  - ports:
+    - port: 4317
+      protocol: TCP
+  - ports:
+    - port: 7601
+      protocol: TCP
+    to:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/component: orchestrator
+          app.kubernetes.io/managed-by: dragnet-operator
+          app.kubernetes.io/part-of: dragnet
+  ingress:
+  - from:
+    - podSelector: {}
+    ports:
+    - port: 7680
+      protocol: TCP
+  - from:
+    - namespaceSelector: {}
+    ports:
+    - port: 7693
+      protocol: TCP
+  podSelector:
+    matchLabels:
+      app.kubernetes.io/component: web
       app.kubernetes.io/managed-by: dragnet-operator
       app.kubernetes.io/part-of: dragnet
   policyTypes:
@@ -1112,6 +1263,18 @@ rules:
   - get
   - create
   - patch
+  - delete
+- apiGroups:
+  - networking.k8s.io
+  resources:
+  - ingresses
+  verbs:
+  - get
+  - list
+  - watch
+  - create
+  - patch
+  - delete
 - apiGroups:
   - ''
   resources:

@@ -90,6 +90,10 @@ fn each_component_reaches_what_it_needs_and_no_more() {
     let (site_http, to_cells) =
         (constant("operator/src/controllers/site/objects.rs", "HTTP_PORT"), sorted([&outside[..], &[grpc]].concat()));
     assert_eq!(reach("dragnet-router"), (sorted(vec![grpc, site_http]), to_cells.clone()));
+    let web = ["WEB_PORT", "HTTP_PORT"].map(|name| constant("operator/src/controllers/web/objects.rs", name));
+    for name in ["dragnet-web", "dragnet-site-web"] {
+        assert_eq!(reach(name), (web.to_vec(), to_cells.clone()));
+    }
     assert_eq!(reach("dragnet-site-controller"), (vec![site_http], to_cells));
     assert_eq!(reach("dragnet-kv-server"), (sorted(vec![redis, admin]), sorted(outside.clone())));
     assert_eq!(reach("dragnet-dataset-build"), (vec![], sorted(outside)));
@@ -144,9 +148,9 @@ fn metadata_server_is_reachable_only_on_gke() {
         ["169.254.169.252/32", "169.254.169.254/32"].map(|address| rendered.matches(address).count())
     };
     assert_eq!(reached("1.36.0", "gke=auto"), [0, 0]);
-    assert_eq!(reached("1.36.0-gke.1200", "gke=auto"), [6, 6], "for each kind of managed pod");
-    assert_eq!(reached("1.36.0-gke.1200", "gke=null"), [6, 6], "as with --reuse-values from an earlier release");
-    assert_eq!(reached("1.36.0", "gke=true"), [6, 6], "Argo CD strips the suffix");
+    assert_eq!(reached("1.36.0-gke.1200", "gke=auto"), [8, 8], "for each kind of managed pod");
+    assert_eq!(reached("1.36.0-gke.1200", "gke=null"), [8, 8], "as with --reuse-values from an earlier release");
+    assert_eq!(reached("1.36.0", "gke=true"), [8, 8], "Argo CD strips the suffix");
     assert_eq!(reached("1.36.0-gke.1200", "gke=false"), [0, 0]);
 }
 

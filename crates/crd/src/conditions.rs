@@ -9,7 +9,7 @@ pub use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 
 use ConditionType::{
     BackupHealthy, CellsHealthy, Complete, Degraded, Fresh, Listed, Paused, Progressing, QuorumHealthy, Ready,
-    RulesValid, ScalingActive, Secured, SourceBuilt, StorageHealthy,
+    RulesValid, ScalingActive, Secured, SourceBuilt, StorageHealthy, WebReady,
 };
 
 /// A kind of Dragnet custom resource.
@@ -41,6 +41,7 @@ pub enum ConditionType {
     SourceBuilt,
     Fresh,
     CellsHealthy,
+    WebReady,
     Listed,
     RulesValid,
     Complete,
@@ -61,6 +62,7 @@ impl ConditionType {
             SourceBuilt => "SourceBuilt",
             Fresh => "Fresh",
             CellsHealthy => "CellsHealthy",
+            WebReady => "WebReady",
             Listed => "Listed",
             RulesValid => "RulesValid",
             Complete => "Complete",
@@ -85,6 +87,7 @@ impl ConditionType {
             SourceBuilt => "the newest build of the source succeeded",
             Fresh => "the served version is no older than spec.maxAge or spec.build.schedule allows",
             CellsHealthy => "every cell has joined the site and responds to the router",
+            WebReady => "every pod of spec.web is ready and up to date; the message is the server's URL",
             Listed => "at least one listing of the corpus completed, and the last listing did not fail",
             RulesValid => "all rules compile",
             Complete => "every file of every corpus has a result or a recorded exception for this version",
@@ -103,11 +106,11 @@ impl Kind {
     pub fn conditions(self) -> &'static [ConditionType] {
         match self {
             Self::Orchestrator => {
-                &[Ready, Progressing, Degraded, Paused, QuorumHealthy, BackupHealthy, StorageHealthy, Secured]
+                &[Ready, Progressing, Degraded, Paused, QuorumHealthy, BackupHealthy, StorageHealthy, Secured, WebReady]
             }
             Self::ScanWorker => &[Ready, Progressing, Degraded, Paused, ScalingActive],
             Self::BatchDataset => &[Ready, Progressing, Degraded, Paused, SourceBuilt, Fresh],
-            Self::Site => &[Ready, Progressing, Degraded, Paused, CellsHealthy],
+            Self::Site => &[Ready, Progressing, Degraded, Paused, CellsHealthy, WebReady],
             Self::Corpus => &[Ready, Progressing, Degraded, Paused, Listed],
             Self::YaraRuleset => &[Ready, Progressing, Degraded, Paused, RulesValid, Complete],
         }

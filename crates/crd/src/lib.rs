@@ -21,6 +21,7 @@ mod scan_worker;
 mod schemas;
 mod shared;
 mod site;
+mod web;
 mod yara_ruleset;
 
 pub use batch_dataset::{
@@ -44,6 +45,7 @@ pub use shared::{
 pub use site::{
     MoveStatus, Site, SiteCell, SiteCellStatus, SiteComponent, SiteSpec, SiteStatus, SiteTenant, SiteTenantStatus,
 };
+pub use web::{GroupGrant, Oidc, UserRole, Web, WebIngress};
 pub use yara_ruleset::{
     ArchiveTotals, ConfigMapKey, CorpusProgress, PriorityClass, RuleSource, RulesetState, YaraRuleset, YaraRulesetSpec,
     YaraRulesetStatus,

@@ -8,7 +8,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{ObjectCredentials, PodOverrides, Resources, Span, StorageLocation, Volume, schemas};
+use crate::{ObjectCredentials, PodOverrides, Resources, Span, StorageLocation, Volume, Web, schemas};
 
 /// A Raft cluster of 1, 3 or 5 orchestrators, each with its own volume.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub struct OrchestratorSpec {
     #[serde(default = "default_replicas")]
     #[x_kube(validation = ("self in [1, 3, 5]", "replicas must be 1, 3 or 5: an even number adds no fault tolerance"))]
     pub replicas: i32,
-    /// Container image of the members. Default: the operator's image.
+    /// Container image of the members and the web server. Default: the operator's image.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -73,6 +73,9 @@ pub struct OrchestratorSpec {
     /// created before this field existed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
+    /// A server for the web UI and the HTTP API, in front of this cluster. `{}` enables it with the defaults. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub web: Option<Web>,
     /// Additional settings for the pods.
     #[serde(default)]
     pub pods: PodOverrides,

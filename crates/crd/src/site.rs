@@ -4,7 +4,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
 
-use crate::{PodOverrides, Resources, Span, StorageLocation, schemas};
+use crate::{PodOverrides, Resources, Span, StorageLocation, Web, schemas};
 
 /// Orchestrators (cells) behind a router. Each tenant lives in one cell, and can move to another without downtime.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,7 +45,7 @@ pub struct SiteSpec {
     /// Time for which a tenant must stay above `isolateAboveFiles` before it moves. Default: 10m.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub isolate_after: Option<Span>,
-    /// Container image of the router and the controller. Default: the operator's image.
+    /// Container image of the router, the controller and the web server. Default: the operator's image.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -55,6 +55,9 @@ pub struct SiteSpec {
     /// The controller, which joins cells to the site and carries out moves.
     #[serde(default)]
     pub controller: SiteComponent,
+    /// A server for the web UI and the HTTP API, in front of the router. `{}` enables it with the defaults. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub web: Option<Web>,
     /// Suspends reconciliation. Pods keep running, and moves continue.
     #[serde(default)]
     pub paused: bool,

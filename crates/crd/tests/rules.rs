@@ -240,6 +240,28 @@ fn invalid_site_is_rejected() {
 }
 
 #[test]
+fn invalid_web_server_is_rejected() {
+    let oidc = |issuer: &str, tenant: &str| {
+        let grants = json!([{ "group": "analysts", "role": "analyst", "tenant": tenant }]);
+        json!({ "oidc": { "issuer": issuer, "clientId": "dragnet", "grants": grants } })
+    };
+    let valid =
+        json!({ "publicUrl": "https://dragnet.example.com:8443", "ingress": { "host": "dragnet.example.com" } });
+    let valid = json!({ "web": merged(&valid, &oidc("https://login.example.com", "*")) });
+    let site = json!({ "storage": { "url": "s3://bucket/x" }, "cells": [{ "name": "a" }] });
+    for (web, words) in [
+        (json!({ "replicas": 0 }), "between 1 and 32"),
+        (json!({ "publicUrl": "https://example.com/dragnet" }), "without a path"),
+        (json!({ "ingress": { "host": "*.example.com" } }), "must be a lowercase host name"),
+        (oidc("http://login.example.com", "red"), "must begin with https://"),
+        (oidc("https://login.example.com", ""), "or * for all tenants"),
+    ] {
+        assert_rejects::<Orchestrator>(&merged(&orchestrator(), &valid), &json!({ "web": web }), words);
+        assert_rejects::<Site>(&merged(&site, &valid), &json!({ "web": web }), words);
+    }
+}
+
+#[test]
 fn invalid_datasets_corpora_and_rulesets_are_rejected() {
     let dataset = json!({ "versions": { "url": "s3://bucket/d" } });
     assert_rejects::<BatchDataset>(&dataset, &json!({ "shards": 0 }), "shards must be between 1 and 64");
@@ -443,6 +465,7 @@ fn all_cases() -> Vec<Case> {
     names_that_are_invalid_for_pods_are_rejected();
     invalid_scan_worker_is_rejected();
     invalid_site_is_rejected();
+    invalid_web_server_is_rejected();
     invalid_datasets_corpora_and_rulesets_are_rejected();
     numbers_out_of_range_are_rejected();
     invalid_settings_of_scheduled_builds_are_rejected();

@@ -7,6 +7,7 @@ pub(crate) mod orchestrator;
 pub mod ruleset;
 mod scan_worker;
 mod site;
+mod web;
 
 use std::sync::Arc;
 

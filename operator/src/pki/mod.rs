@@ -12,10 +12,12 @@ mod ca;
 pub(crate) mod metrics_tls;
 pub(crate) mod site;
 pub(crate) mod user_certs;
+pub(crate) mod web;
 mod workload_certs;
 
 use std::{
     collections::BTreeMap,
+    fmt::Write as _,
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -24,6 +26,7 @@ use crd::Access;
 use jiff::{SignedDuration, Timestamp};
 use kube::Client;
 use protocol::dialer::Dialer;
+use tokio_rustls::rustls::crypto::aws_lc_rs;
 use types::{Name, Tenant};
 
 use crate::{
@@ -140,6 +143,17 @@ pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
 pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
     let tenant = Some(Tenant(parse_name(namespace)?)).filter(|_| role != Role::Worker);
     Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: parse_name(name)? })
+}
+
+/// Returns 256 random bits in hex.
+pub(crate) fn random_token() -> Result<String, Error> {
+    let mut bytes = [0; 32];
+    let filled = aws_lc_rs::default_provider().secure_random.fill(&mut bytes);
+    filled.map_err(|_| Error::Other("failed to generate random bytes".to_owned()))?;
+    Ok(bytes.iter().fold(String::new(), |mut text, byte| {
+        let _ = write!(text, "{byte:02x}");
+        text
+    }))
 }
 
 fn parse_name(name: &str) -> Result<Name, Error> {

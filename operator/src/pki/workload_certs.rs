@@ -83,6 +83,8 @@ pub(crate) enum EntryGroup {
     WorkerPassword,
     /// The token and certificate of metrics endpoints.
     Metrics,
+    /// The certificate and session key of a web server.
+    Web,
 }
 
 impl SecretEntry {
@@ -201,10 +203,7 @@ impl Pki {
         owner: &K,
         entries: &[SecretEntry],
     ) -> Result<(), Error> {
-        // Include the UID, because the Secret may have been deleted along with an earlier resource of the same name.
-        let owner_id = owner.meta().uid.as_deref().unwrap_or_default();
-        let cache_key =
-            (format!("{namespace}/{secret}"), format!("{owner_id} {}", field_manager(namespace, owner, group)));
+        let cache_key = cache_key(namespace, secret, group, owner);
         let authority = self.authority().await?;
         {
             let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner);
@@ -270,6 +269,40 @@ impl Pki {
         Ok(token)
     }
 
+    /// Returns the token under `key`, if there is one. Makes no request if the group's entries were verified recently.
+    pub(super) async fn stored_token<K: Resource<DynamicType = ()>>(
+        &self,
+        group: EntryGroup,
+        owner: &K,
+        key: &str,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let namespace = owner.namespace().unwrap_or_default();
+        let cache_key = cache_key(&namespace, SECRET, group, owner);
+        let verified = self.verified.lock().unwrap_or_else(PoisonError::into_inner).get(&cache_key).cloned();
+        let entries = verified.filter(|(at, _)| at.elapsed() < RECHECK_INTERVAL).map(|(_, entries)| entries);
+        if let Some(Subject::Token(token)) = entries.into_iter().flatten().find(|it| it.key == key).map(|it| it.subject)
+        {
+            return Ok(Some(token));
+        }
+        let (mut found, _) = self.read(&namespace, SECRET, owner).await?;
+        Ok(found.remove(key).map(|token| token.0).filter(|token| token.len() >= MIN_TOKEN_LEN))
+    }
+
+    /// Deletes a group of entries from the Secret.
+    pub(super) async fn remove_group<K: Resource<DynamicType = ()>>(
+        &self,
+        group: EntryGroup,
+        owner: &K,
+    ) -> Result<(), Error> {
+        let namespace = owner.namespace().unwrap_or_default();
+        let cache_key = cache_key(&namespace, SECRET, group, owner);
+        self.verified.lock().unwrap_or_else(PoisonError::into_inner).remove(&cache_key);
+        // Pods of other groups mount the CA bundle, and this group may have been the last to write it.
+        let (mut found, _) = self.read(&namespace, SECRET, owner).await?;
+        found.retain(|key, _| key == CA_BUNDLE);
+        self.write(&namespace, SECRET, group, owner, found).await
+    }
+
     /// Returns the data of a Secret, and whether it has an owner reference to `owner`.
     async fn read<K: Resource<DynamicType = ()>>(
         &self,
@@ -317,6 +350,18 @@ impl Pki {
     }
 }
 
+/// Returns the key of an owner's entries in [`VerifiedEntries`].
+fn cache_key<K: Resource<DynamicType = ()>>(
+    namespace: &str,
+    secret: &str,
+    group: EntryGroup,
+    owner: &K,
+) -> (String, String) {
+    // Include the UID, because the Secret may have been deleted along with an earlier resource of the same name.
+    let owner_id = owner.meta().uid.as_deref().unwrap_or_default();
+    (format!("{namespace}/{secret}"), format!("{owner_id} {}", field_manager(namespace, owner, group)))
+}
+
 fn is_in<K: Resource>(namespace: &str, owner: &K) -> bool {
     owner.meta().namespace.as_deref() == Some(namespace)
 }
@@ -332,6 +377,8 @@ fn field_manager<K: Resource<DynamicType = ()>>(namespace: &str, owner: &K, grou
         EntryGroup::Host => own + "-host",
         EntryGroup::WorkerPassword => own + "-lookups",
         EntryGroup::Metrics => own + "-metrics",
+        // With a dash, this could equal the field manager of a resource whose name ends in `-web`.
+        EntryGroup::Web => own + ".web",
     }
 }
 

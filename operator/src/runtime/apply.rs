@@ -121,6 +121,22 @@ where
         .map(drop)
 }
 
+/// Deletes the object that [`apply`] would update for this metadata. An object of another owner is left alone.
+pub async fn delete_owned<K>(ctx: &Context, meta: &ObjectMeta) -> Result<(), Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+{
+    let (kind, namespace, name) = key_of::<K>(meta);
+    ctx.metrics.request("get");
+    let existing = Api::<K>::namespaced(ctx.client.clone(), &namespace).get_opt(&name).await;
+    let existing = existing.map_err(Error::api(format!("read {kind} {name}")))?;
+    ctx.applied.observe::<K>(meta, true);
+    match existing.filter(|existing| !matches!(ownership(existing.meta(), meta), Ownership::Foreign(_))) {
+        Some(existing) => delete(ctx, &existing, false).await,
+        None => Ok(()),
+    }
+}
+
 /// Deletes the object if it is unchanged since it was read. Returns whether it was deleted.
 pub async fn delete_unchanged<K>(ctx: &Context, object: &K) -> Result<bool, Error>
 where

@@ -9,6 +9,7 @@ use k8s_openapi::{
         apps::v1::{Deployment, StatefulSet},
         batch::v1::Job,
         core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Service, ServiceAccount},
+        networking::v1::Ingress,
         policy::v1::PodDisruptionBudget,
     },
 };
@@ -82,6 +83,8 @@ pub struct Children {
     pub deployments: ObjectCache<Deployment>,
     pub claims: ObjectCache<PersistentVolumeClaim>,
     pub jobs: ObjectCache<Job>,
+    /// Startup does not wait for this cache, because only web servers with an Ingress need the permission.
+    pub ingresses: ObjectCache<Ingress>,
     changes: broadcast::Sender<ChangeNotice>,
 }
 
@@ -100,6 +103,7 @@ impl Children {
             deployments: builder.cache(),
             claims: builder.cache(),
             jobs: builder.cache(),
+            ingresses: builder.cache(),
             changes: changes.clone(),
         };
         // These kinds need change notifications but no cache.
@@ -118,7 +122,7 @@ impl Children {
     /// Waits for the initial sync. Until then, an object may exist even though it is not in the cache.
     pub async fn wait_for_sync(&self) -> bool {
         let all = async {
-            let Self { pods, stateful_sets, deployments, claims, jobs, changes: _ } = self;
+            let Self { pods, stateful_sets, deployments, claims, jobs, ingresses: _, changes: _ } = self;
             synced(pods).await
                 && synced(stateful_sets).await
                 && synced(deployments).await

@@ -20,11 +20,22 @@ pub enum Component {
     DatasetBuild,
     Router,
     SiteController,
+    /// The web server of an Orchestrator.
+    Web,
+    SiteWeb,
 }
 
 impl Component {
-    pub const ALL: [Self; 6] =
-        [Self::Orchestrator, Self::ScanWorker, Self::KvServer, Self::DatasetBuild, Self::Router, Self::SiteController];
+    pub const ALL: [Self; 8] = [
+        Self::Orchestrator,
+        Self::ScanWorker,
+        Self::KvServer,
+        Self::DatasetBuild,
+        Self::Router,
+        Self::SiteController,
+        Self::Web,
+        Self::SiteWeb,
+    ];
 
     pub fn as_str(self) -> &'static str {
         match self {
@@ -34,16 +45,18 @@ impl Component {
             Self::DatasetBuild => "dataset-build",
             Self::Router => "router",
             Self::SiteController => "site-controller",
+            Self::Web => "web",
+            Self::SiteWeb => "site-web",
         }
     }
 
     /// Returns the kind of resource that owns this component.
     pub fn kind(self) -> Kind {
         match self {
-            Self::Orchestrator => Kind::Orchestrator,
+            Self::Orchestrator | Self::Web => Kind::Orchestrator,
             Self::ScanWorker => Kind::ScanWorker,
             Self::KvServer | Self::DatasetBuild => Kind::BatchDataset,
-            Self::Router | Self::SiteController => Kind::Site,
+            Self::Router | Self::SiteController | Self::SiteWeb => Kind::Site,
         }
     }
 

@@ -24,6 +24,7 @@ pub mod orchestrators;
 pub mod pods;
 pub mod runner;
 pub(crate) mod secret_files;
+pub(crate) mod stateless;
 pub mod status;
 pub(crate) mod storage;
 pub(crate) mod upgrade_limit;

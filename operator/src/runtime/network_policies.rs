@@ -81,6 +81,17 @@ where
     Ok(())
 }
 
+/// Deletes the policy of a component that `owner` no longer has.
+pub(crate) async fn remove<K>(ctx: &Context, owner: &K, component: Component) -> Result<(), Error>
+where
+    K: Resource<DynamicType = ()>,
+{
+    let policy = policy(&Peers::default(), owner, component);
+    let key = (policy.namespace().unwrap_or_default(), policy.name_any());
+    ctx.network_policies.lock().unwrap_or_else(PoisonError::into_inner).remove(&key);
+    apply::delete_owned::<NetworkPolicy>(ctx, &policy.metadata).await
+}
+
 /// Drops the cache entries of a deleted resource's policies, which are not watched.
 pub(super) fn evict(ctx: &Context, kind: Kind, (namespace, instance): &Key) {
     for component in Component::ALL.into_iter().filter(|component| component.kind() == kind) {
@@ -118,6 +129,7 @@ fn policy<K: Resource<DynamicType = ()>>(peers: &Peers, owner: &K, component: Co
         }
         Component::Router => vec![(7601, [&operator[..], clients].concat()), (7692, metrics.clone())],
         Component::SiteController => vec![(7692, metrics.clone())],
+        Component::Web | Component::SiteWeb => vec![(7680, clients.clone()), (7693, metrics.clone())],
         Component::DatasetBuild => Vec::new(),
     };
     // A rule without peers would allow all traffic.

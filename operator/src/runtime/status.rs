@@ -17,7 +17,8 @@ use super::{Context, Error, apply::FIELD_MANAGER, conditions};
 use crate::runtime::conditions::ConditionUpdate;
 
 /// Conditions whose unhealthy state produces a Warning Event.
-const WARNINGS: [&str; 6] = ["Degraded", "CellsHealthy", "QuorumHealthy", "BackupHealthy", "StorageHealthy", "Fresh"];
+const WARNINGS: [&str; 7] =
+    ["Degraded", "CellsHealthy", "QuorumHealthy", "BackupHealthy", "StorageHealthy", "Fresh", "WebReady"];
 
 /// Writes `status` if it differs from `before`, and publishes Events for changed conditions. Returns whether it wrote.
 pub async fn write<K, S>(ctx: &Context, kind: Kind, object: &K, before: Option<&S>, status: &S) -> Result<bool, Error>

@@ -10,4 +10,5 @@ mod ports;
 mod process;
 mod resources;
 mod user_certs;
+mod web;
 mod webhook;

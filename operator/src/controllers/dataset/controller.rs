@@ -2,7 +2,6 @@
 
 use std::{
     collections::BTreeMap,
-    fmt::Write as _,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -20,7 +19,6 @@ use k8s_openapi::{
 use kube::{Api, ResourceExt as _};
 use kv_admin::{Assignment, DesiredFile};
 use tokio::time::Instant;
-use tokio_rustls::rustls::crypto::aws_lc_rs;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info};
 
@@ -37,7 +35,7 @@ use super::{
     volume_resize::{ResizeStep, plan_resize},
 };
 use crate::{
-    pki::{self, EntryGroup, SecretEntry, Subject},
+    pki::{self, EntryGroup, SecretEntry, Subject, random_token},
     runtime::{
         self, Context, Error, Outcome, affinity,
         apply::apply,
@@ -423,16 +421,6 @@ async fn legacy_token(ctx: &Context, namespace: &str, secret: &str) -> Option<St
             None
         }
     }
-}
-
-fn random_token() -> Result<String, Error> {
-    let mut bytes = [0; 32];
-    let filled = aws_lc_rs::default_provider().secure_random.fill(&mut bytes);
-    filled.map_err(|_| Error::Other("failed to generate random bytes".to_owned()))?;
-    Ok(bytes.iter().fold(String::new(), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    }))
 }
 
 /// Restores the topology and the assignment from the ConfigMap, once per resource.

@@ -33,6 +33,7 @@ use kube::ResourceExt as _;
 use protocol::dialer::Dialer;
 use tokio_util::sync::CancellationToken;
 
+use super::web;
 use crate::{
     fail_point,
     pki::{EntryGroup, user_certs},
@@ -110,6 +111,7 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
     }
     let stage = access::stage(ctx, orchestrator);
     resource.status.get_or_insert_default().access = Some(stage.access.clone());
+    let web = web::Server::of_orchestrator(&resource, stage.certified_workers);
     let (dialer, certificate_error) = match issue_certificates(ctx, &resource).await {
         Ok(dialer) => (dialer, None),
         Err(error) => (Dialer::default(), Some(error)),
@@ -138,7 +140,8 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
     if let Some(next) = next {
         observed.resource.status = Some(next);
     }
-    let status = status::status(&observed, &planned, backup, failed.as_ref());
+    let mut status = status::status(&observed, &planned, backup, failed.as_ref());
+    Box::pin(web.reconcile(ctx, &mut status.conditions)).await;
     runtime::status::write(ctx, Kind::Orchestrator, orchestrator, orchestrator.status.as_ref(), &status).await?;
     if chosen {
         fail_point::hit(fail_point::AFTER_CLUSTER_ID);

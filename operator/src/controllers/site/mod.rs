@@ -21,15 +21,14 @@ use kube::ResourceExt as _;
 use protocol::v1;
 use tokio_util::sync::CancellationToken;
 
-use self::{
-    objects::Program,
-    pins::Pins,
-    router_client::RouterClient,
-    status::{Observed, Workload},
-};
+use self::{objects::Program, pins::Pins, router_client::RouterClient, status::Observed};
+use super::web;
 use crate::{
     pki::user_certs,
-    runtime::{self, Context, Error, Outcome, affinity, apply, conditions, labels, network_policies, pods},
+    runtime::{
+        self, Context, Error, Outcome, affinity, apply, conditions, labels, network_policies, pods,
+        stateless::{self, Workload},
+    },
 };
 
 /// Poll interval for the placement. Polling makes no requests to the API server.
@@ -71,7 +70,8 @@ async fn reconcile(stored: &Site, ctx: &Context) -> Result<Outcome, Error> {
         placement,
         pins,
     };
-    let status = status::status(&site, &observed, Timestamp::now());
+    let mut status = status::status(&site, &observed, Timestamp::now());
+    Box::pin(web::Server::of_site(&site).reconcile(ctx, &mut status.conditions)).await;
     runtime::status::write(ctx, Kind::Site, &site, stored.status.as_ref(), &status).await?;
     let progressing = conditions::find(&status.conditions, ConditionType::Progressing);
     match failed {
@@ -110,12 +110,12 @@ async fn execute(ctx: &Context, site: &Site, file: &str) -> Result<(), Error> {
     let namespace = site.namespace().unwrap_or_default();
     apply::apply(ctx, &objects::config_map(site, file)).await?;
     apply::apply(ctx, &objects::service(site)).await?;
-    let members: Vec<_> = objects::tenant_namespaces(site).into_iter().collect();
+    let clients: Vec<_> = objects::tenant_namespaces(site).into_iter().chain(objects::web_server(site)).collect();
     for program in Program::ALL {
         let is_new = ctx.children.deployments.get(&namespace, &program.name(site)).is_none();
-        apply::apply(ctx, &objects::account(site, program)).await?;
-        apply::apply(ctx, &objects::budget(site, program)).await?;
-        network_policies::ensure_with_clients(ctx, site, program.component(), is_new, &members).await?;
+        apply::apply(ctx, &stateless::account(site, program.component())).await?;
+        apply::apply(ctx, &stateless::budget(site, program.component())).await?;
+        network_policies::ensure_with_clients(ctx, site, program.component(), is_new, &clients).await?;
         if apply::apply(ctx, &objects::deployment(&ctx.settings, site, program)).await? && is_new {
             ctx.event(site, "Created", format!("Deployment {}", program.name(site))).await;
         }

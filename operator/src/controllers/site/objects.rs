@@ -3,18 +3,11 @@
 use crd::{Site, SiteComponent};
 use k8s_openapi::{
     api::{
-        apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment},
-        core::v1::{
-            ConfigMap, ConfigMapVolumeSource, Container, PodSpec, PodTemplateSpec, Service, ServiceAccount,
-            ServicePort, ServiceSpec, Volume,
-        },
+        apps::v1::Deployment,
+        core::v1::{ConfigMap, ConfigMapVolumeSource, Container, PodSpec, PodTemplateSpec, Service, Volume},
         networking::v1::NetworkPolicyPeer,
-        policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
     },
-    apimachinery::pkg::{
-        apis::meta::v1::{LabelSelector, LabelSelectorRequirement, ObjectMeta},
-        util::intstr::IntOrString,
-    },
+    apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement, ObjectMeta},
 };
 use kube::ResourceExt as _;
 
@@ -24,13 +17,7 @@ use crate::{
         self,
         site::{CELLS_DIR, IDENTITY_DIR},
     },
-    runtime::{
-        affinity, apply,
-        labels::{self, Component},
-        orchestrators::GRPC_PORT,
-        pods, storage,
-        upgrade_limit::TEMPLATE,
-    },
+    runtime::{affinity, labels::Component, orchestrators::GRPC_PORT, pods, stateless, storage},
 };
 
 /// Port for metrics and health checks.
@@ -60,7 +47,7 @@ impl Program {
 
     /// Returns the name of the program's Deployment and of its other objects.
     pub(super) fn name(self, site: &Site) -> String {
-        format!("{}-{}", site.name_any(), self.component().as_str())
+        stateless::name(site, self.component())
     }
 
     /// Returns the name of the spec field with the program's settings.
@@ -84,14 +71,6 @@ impl Program {
             Self::Controller => &site.spec.controller,
         }
     }
-
-    fn meta(self, site: &Site) -> ObjectMeta {
-        apply::meta(site, self.name(site), labels::labels(self.component(), &site.name_any()))
-    }
-
-    fn selector(self, site: &Site) -> LabelSelector {
-        LabelSelector { match_labels: Some(labels::selector(self.component(), &site.name_any())), ..Default::default() }
-    }
 }
 
 /// Returns the names of the cells, sorted so that reordering the spec replaces no pods.
@@ -114,39 +93,20 @@ fn config_map_name(site: &Site) -> String {
 /// Returns the ConfigMap with the site file. Pods reread it, so a change of the tenants replaces none of them.
 pub(super) fn config_map(site: &Site, file: &str) -> ConfigMap {
     ConfigMap {
-        metadata: ObjectMeta { name: Some(config_map_name(site)), ..Program::Router.meta(site) },
+        metadata: ObjectMeta { name: Some(config_map_name(site)), ..stateless::meta(site, Component::Router) },
         data: Some([(FILE_NAME.to_owned(), file.to_owned())].into()),
         ..ConfigMap::default()
     }
 }
 
 pub(super) fn service(site: &Site) -> Service {
-    let port = ServicePort {
-        name: Some("grpc".to_owned()),
-        port: GRPC_PORT,
-        target_port: Some(IntOrString::String("grpc".to_owned())),
-        ..ServicePort::default()
-    };
-    let selector = Program::Router.selector(site).match_labels;
-    Service {
-        metadata: Program::Router.meta(site),
-        spec: Some(ServiceSpec { ports: Some(vec![port]), selector, ..ServiceSpec::default() }),
-        ..Service::default()
-    }
+    stateless::service(site, Component::Router, ("grpc", GRPC_PORT))
 }
 
-pub(super) fn account(site: &Site, program: Program) -> ServiceAccount {
-    ServiceAccount { metadata: program.meta(site), automount_service_account_token: Some(false), ..Default::default() }
-}
-
-pub(super) fn budget(site: &Site, program: Program) -> PodDisruptionBudget {
-    let spec = PodDisruptionBudgetSpec {
-        max_unavailable: Some(IntOrString::Int(1)),
-        selector: Some(program.selector(site)),
-        unhealthy_pod_eviction_policy: Some("AlwaysAllow".to_owned()),
-        ..PodDisruptionBudgetSpec::default()
-    };
-    PodDisruptionBudget { metadata: program.meta(site), spec: Some(spec), status: None }
+/// Returns a NetworkPolicy peer for the site's web server, or `None` if it has none.
+pub(super) fn web_server(site: &Site) -> Option<NetworkPolicyPeer> {
+    let pod_selector = Some(stateless::selector(site, Component::SiteWeb));
+    site.spec.web.is_some().then(|| NetworkPolicyPeer { pod_selector, ..NetworkPolicyPeer::default() })
 }
 
 /// Returns a NetworkPolicy peer for the pods in the tenants' namespaces, or `None` if there are no tenants.
@@ -162,23 +122,7 @@ pub(super) fn tenant_namespaces(site: &Site) -> Option<NetworkPolicyPeer> {
 }
 
 pub(super) fn deployment(settings: &Settings, site: &Site, program: Program) -> Deployment {
-    let template = template(settings, site, program);
-    let annotations = Some([(TEMPLATE.to_owned(), pods::digest(&template))].into());
-    // An old pod stops only after its replacement is ready, so a faulty update causes no outage.
-    let rolling_update =
-        RollingUpdateDeployment { max_surge: Some(IntOrString::Int(1)), max_unavailable: Some(IntOrString::Int(0)) };
-    let spec = DeploymentSpec {
-        replicas: Some(program.settings(site).replicas),
-        selector: program.selector(site),
-        strategy: Some(DeploymentStrategy {
-            type_: Some("RollingUpdate".to_owned()),
-            rolling_update: Some(rolling_update),
-        }),
-        revision_history_limit: Some(2),
-        template,
-        ..DeploymentSpec::default()
-    };
-    Deployment { metadata: ObjectMeta { annotations, ..program.meta(site) }, spec: Some(spec), status: None }
+    stateless::deployment(site, program.component(), program.settings(site).replicas, template(settings, site, program))
 }
 
 fn template(settings: &Settings, site: &Site, program: Program) -> PodTemplateSpec {

@@ -5,7 +5,6 @@ use crd::{
     Kind, MoveStatus, Site, SiteCellStatus, SiteStatus, SiteTenantStatus, reason,
 };
 use jiff::Timestamp;
-use k8s_openapi::api::apps::v1::Deployment;
 use kube::ResourceExt as _;
 use protocol::v1::{self, MoveStage};
 
@@ -15,34 +14,11 @@ use crate::runtime::{
     conditions::{self, ConditionUpdate},
     orchestrators::Unresolved,
     pods::problem_reason,
-    upgrade_limit::is_same_template,
+    stateless::Workload,
 };
 
 /// Maximum number of tenants in a status. It exceeds the maximum of the spec, whose tenants come first.
 const MAX_TENANTS: usize = 1000;
-
-/// The state of the router's or the controller's pods.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Workload {
-    pub(super) ready: i32,
-    /// Whether exactly the desired pods exist and are ready.
-    pub(super) is_settled: bool,
-    /// Reason why a pod does not start, with a remedy.
-    pub(super) problem: Option<String>,
-}
-
-impl Workload {
-    pub(super) fn new(existing: Option<&Deployment>, desired: &Deployment) -> Self {
-        let Some((existing, status)) = existing.and_then(|it| Some((it, it.status.as_ref()?))) else {
-            return Self::default();
-        };
-        let replicas = desired.spec.as_ref().and_then(|spec| spec.replicas);
-        let is_settled = is_same_template(existing.annotations(), desired.annotations())
-            && status.observed_generation >= existing.metadata.generation
-            && [status.replicas, status.updated_replicas, status.ready_replicas] == [replicas; 3];
-        Self { ready: status.ready_replicas.unwrap_or(0), is_settled, problem: None }
-    }
-}
 
 /// The results of one reconcile.
 pub(super) struct Observed<'a> {

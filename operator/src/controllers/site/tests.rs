@@ -12,11 +12,14 @@ use super::{
     objects::{self, Program},
     pins::{PinChange, Pins},
     site_file,
-    status::{Observed, Workload, status},
+    status::{Observed, status},
 };
 use crate::{
     config::Settings,
-    runtime::conditions,
+    runtime::{
+        conditions,
+        stateless::{self, Workload},
+    },
     testing::{argo, golden},
 };
 
@@ -87,7 +90,11 @@ fn objects_match_the_golden_file() {
     let site = site(json!({}));
     let programs = Program::ALL.map(|program| {
         let deployment = objects::deployment(&settings(), &site, program);
-        json!([objects::account(&site, program), objects::budget(&site, program), deployment])
+        json!([
+            stateless::account(&site, program.component()),
+            stateless::budget(&site, program.component()),
+            deployment
+        ])
     });
     let config_map = objects::config_map(&site, &site_file::render(&site).unwrap());
     golden::check("site", &json!([config_map, objects::service(&site), objects::tenant_namespaces(&site), programs]));

@@ -1,0 +1,129 @@
+//! The web server that an Orchestrator or a Site can have.
+
+use std::collections::BTreeMap;
+
+use kube::KubeSchema;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{LocalRef, PodOverrides, Resources, StorageLocation};
+
+/// A server for the web UI and the HTTP API.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Web {
+    /// Number of pods. Each keeps its own findings index, and its own record of used login links and logouts.
+    #[serde(default = "default_replicas")]
+    #[x_kube(validation = ("self >= 1 && self <= 32", "web.replicas must be between 1 and 32"))]
+    pub replicas: i32,
+    /// URL at which users reach the server, without a path. Default: derived from `ingress`, or without one
+    /// `http://localhost:7680`, for `kubectl port-forward`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 300))]
+    #[x_kube(validation = ("self.matches('^https?://[-a-zA-Z0-9.]+(:[0-9]{1,5})?/?$')", "web.publicUrl must be https://host or https://host:port, without a path"))]
+    pub public_url: Option<String>,
+    /// An Ingress for the server. It also opens the server's port to all sources in the NetworkPolicy. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ingress: Option<WebIngress>,
+    /// Login through an OpenID Connect provider. Default: only login links and API tokens.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub oidc: Option<Oidc>,
+    /// Object storage for uploaded files. Each tenant's corpus `uploads` is at `url`/TENANT, which the workers must be
+    /// able to read. Default: files can be scanned but not stored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub uploads: Option<StorageLocation>,
+    /// Compute resources of each pod. Default requests: 256Mi of memory and 50m CPU.
+    #[serde(default)]
+    pub resources: Resources,
+    /// Additional settings for the pods.
+    #[serde(default)]
+    pub pods: PodOverrides,
+}
+
+fn default_replicas() -> i32 {
+    1
+}
+
+/// An Ingress that routes a whole host to the web server.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct WebIngress {
+    /// Host name, such as `dragnet.example.com`.
+    #[schemars(length(max = 253))]
+    #[x_kube(validation = ("self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')", "web.ingress.host must be a lowercase host name, without a scheme, port or wildcard"))]
+    pub host: String,
+    /// Name of the IngressClass. Default: the cluster's default class.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub class_name: Option<String>,
+    /// Annotations of the Ingress, for example for cert-manager or the size limit of requests.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub annotations: BTreeMap<String, String>,
+    /// Secret with the host's certificate. Default: none; if the Ingress controller serves HTTPS anyway, set `publicUrl`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tls_secret: Option<LocalRef>,
+}
+
+/// An OpenID Connect provider, and the roles of its groups.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Oidc {
+    /// The provider's issuer URL.
+    #[schemars(length(max = 1024))]
+    #[x_kube(validation = ("self.startsWith('https://')", "web.oidc.issuer must begin with https://"))]
+    pub issuer: String,
+    /// ID of the client that is registered with the provider. Its redirect URL is the public URL followed by
+    /// `/api/v1/auth/oidc/callback`.
+    #[schemars(length(min = 1, max = 512))]
+    pub client_id: String,
+    /// Secret whose key `client-secret` holds the client's secret. Default: the client is public.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub client_secret: Option<LocalRef>,
+    /// Secret whose `ca.crt` key holds the provider's CA certificates in PEM format. Not needed for a publicly trusted
+    /// CA.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ca_secret: Option<LocalRef>,
+    /// The provider's name on the login page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub name: Option<String>,
+    /// Scopes to request in addition to `openid`. Default: `profile` and `email`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16), inner(length(min = 1, max = 253)))]
+    pub scopes: Option<Vec<String>>,
+    /// Claim from which the user's name is derived. Default: `preferred_username`, or else `email`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub user_claim: Option<String>,
+    /// Claim that lists the user's groups. Default: `groups`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub groups_claim: Option<String>,
+    /// The roles of the provider's groups. A user in none of these groups cannot log in.
+    #[schemars(length(min = 1, max = 500))]
+    pub grants: Vec<GroupGrant>,
+}
+
+/// The role that the members of a group have in a tenant.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupGrant {
+    /// Name of the group, as it appears in the claim.
+    #[schemars(length(min = 1, max = 512))]
+    pub group: String,
+    /// Role of the group's members.
+    pub role: UserRole,
+    /// Name of the tenant, which is the namespace of its resources, or `*` for all tenants.
+    #[schemars(length(max = 63))]
+    #[x_kube(validation = ("self == '*' || self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')", "a grant's tenant must be the name of a namespace, or * for all tenants"))]
+    pub tenant: String,
+}
+
+// A doc comment here would replace the descriptions of fields of this type.
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum UserRole {
+    Viewer,
+    Analyst,
+    Curator,
+    Admin,
+}

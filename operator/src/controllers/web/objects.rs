@@ -1,0 +1,184 @@
+//! Builds the desired Kubernetes objects of a web server.
+
+use crd::{Oidc, Web, WebIngress};
+use k8s_openapi::{
+    api::{
+        apps::v1::Deployment,
+        core::v1::{ConfigMap, ConfigMapProjection, Container, PodSpec, Volume, VolumeProjection},
+        networking::v1::{
+            HTTPIngressPath, HTTPIngressRuleValue, IPBlock, Ingress, IngressBackend, IngressRule,
+            IngressServiceBackend, IngressSpec, IngressTLS, NetworkPolicyPeer, ServiceBackendPort,
+        },
+    },
+    apimachinery::pkg::apis::meta::v1::{LabelSelector, ObjectMeta},
+};
+use kube::{Resource, ResourceExt as _};
+use serde_json::json;
+
+use super::Server;
+use crate::{
+    config::Settings,
+    pki,
+    runtime::{affinity, pods, secret_files, stateless, storage},
+};
+
+/// Port for browsers and API clients.
+pub(super) const WEB_PORT: i32 = 7680;
+/// Port for metrics and health checks.
+const HTTP_PORT: i32 = 7693;
+/// It is in the pod's `emptyDir`, because the findings index can be rebuilt.
+const STATE_DIR: &str = "/tmp/web";
+const IDENTITY_DIR: &str = "/etc/dragnet/identity";
+const KEY_DIR: &str = "/etc/dragnet/session";
+const OIDC_FILE: &str = "oidc.yaml";
+const CLIENT_SECRET: &str = "client-secret";
+const CA_BUNDLE: &str = "ca.crt";
+/// Pod annotation with a digest of the OpenID Connect file, which the server reads only when it starts.
+const OIDC_DIGEST: &str = "dragnet.dev/oidc";
+
+pub(super) fn public_url(web: &Web) -> String {
+    match (&web.public_url, &web.ingress) {
+        (Some(url), _) => url.clone(),
+        (None, Some(WebIngress { host, tls_secret: Some(_), .. })) => format!("https://{host}"),
+        (None, Some(WebIngress { host, .. })) => format!("http://{host}"),
+        (None, None) => format!("http://localhost:{WEB_PORT}"),
+    }
+}
+
+/// Returns the NetworkPolicy peers in addition to the chart's clients. An Ingress controller can be in any namespace,
+/// or be a load balancer outside the cluster.
+pub(super) fn more_clients(web: &Web) -> Vec<NetworkPolicyPeer> {
+    let pods = NetworkPolicyPeer { namespace_selector: Some(LabelSelector::default()), ..NetworkPolicyPeer::default() };
+    let block = |cidr: &str| NetworkPolicyPeer {
+        ip_block: Some(IPBlock { cidr: cidr.to_owned(), except: None }),
+        ..NetworkPolicyPeer::default()
+    };
+    if web.ingress.is_some() { vec![pods, block("0.0.0.0/0"), block("::/0")] } else { Vec::new() }
+}
+
+/// Returns the file for `--oidc-config`. Its paths are relative to the file, and JSON is a subset of YAML.
+fn oidc_file(oidc: &Oidc) -> String {
+    let mut file = json!({
+        "issuer": oidc.issuer,
+        "client_id": oidc.client_id,
+        "client_secret_file": oidc.client_secret.as_ref().map(|_| CLIENT_SECRET),
+        "ca_file": oidc.ca_secret.as_ref().map(|_| CA_BUNDLE),
+        "name": oidc.name,
+        "scopes": oidc.scopes,
+        "user_claim": oidc.user_claim,
+        "groups_claim": oidc.groups_claim,
+        "grants": oidc.grants,
+    });
+    if let Some(fields) = file.as_object_mut() {
+        fields.retain(|_, value| !value.is_null());
+    }
+    file.sort_all_objects();
+    format!("{file:#}\n")
+}
+
+impl<K: Resource<DynamicType = ()>> Server<'_, K> {
+    pub(super) fn name(&self) -> String {
+        stateless::name(self.owner, self.component)
+    }
+
+    /// Returns the ConfigMap. It exists even without a provider, so that old pods can restart during an update.
+    pub(super) fn config_map(&self, web: &Web) -> ConfigMap {
+        let data = web.oidc.as_ref().map(|oidc| [(OIDC_FILE.to_owned(), oidc_file(oidc))].into());
+        ConfigMap { metadata: stateless::meta(self.owner, self.component), data, ..ConfigMap::default() }
+    }
+
+    pub(super) fn ingress(&self, ingress: &WebIngress) -> Ingress {
+        let WebIngress { host, class_name, annotations, tls_secret } = ingress.clone();
+        let port = Some(ServiceBackendPort { name: Some("web".to_owned()), number: None });
+        let backend =
+            IngressBackend { service: Some(IngressServiceBackend { name: self.name(), port }), resource: None };
+        let path = HTTPIngressPath { path: Some("/".to_owned()), path_type: "Prefix".to_owned(), backend };
+        let tls =
+            |secret: crd::LocalRef| IngressTLS { hosts: Some(vec![host.clone()]), secret_name: Some(secret.name) };
+        let spec = IngressSpec {
+            ingress_class_name: class_name,
+            tls: tls_secret.map(|secret| vec![tls(secret)]),
+            rules: Some(vec![IngressRule { host: Some(host), http: Some(HTTPIngressRuleValue { paths: vec![path] }) }]),
+            default_backend: None,
+        };
+        let annotations = Some(annotations).filter(|all| !all.is_empty());
+        let metadata = ObjectMeta { annotations, ..stateless::meta(self.owner, self.component) };
+        Ingress { metadata, spec: Some(spec), status: None }
+    }
+
+    pub(super) fn deployment(&self, settings: &Settings, web: &Web) -> Deployment {
+        let (mut container, mut volumes) = (self.container(settings, web), Vec::new());
+        self.mount_keys(&mut container, &mut volumes);
+        if let Some(oidc) = &web.oidc {
+            self.mount_oidc(oidc, &mut container, &mut volumes);
+        }
+        if let Some(uploads) = &web.uploads {
+            container.args.get_or_insert_default().push(format!("--uploads={}", uploads.url));
+            volumes.extend(storage::configure(&mut container, &uploads.credentials(), "storage", ""));
+        }
+        volumes.extend(pki::secure_metrics(settings, &mut container, self.owner));
+        let pod = PodSpec {
+            containers: vec![container],
+            service_account_name: Some(self.name()),
+            volumes: Some(volumes),
+            ..PodSpec::default()
+        };
+        let mut overrides = pods::with_restart(&web.pods, self.restarted);
+        let digest = web.oidc.as_ref().map(|oidc| pods::digest_of(&oidc_file(oidc)));
+        overrides.annotations.extend(digest.map(|digest| (OIDC_DIGEST.to_owned(), digest)));
+        let settings = affinity::settings_for(settings, &overrides, self.architecture);
+        let template = pods::template(&settings, &overrides, self.component, &self.owner.name_any(), pod);
+        stateless::deployment(self.owner, self.component, web.replicas, template)
+    }
+
+    fn container(&self, settings: &Settings, web: &Web) -> Container {
+        let (any, name, namespace) = (settings.wildcard_address(), self.name(), self.owner.namespace());
+        let service = format!("{name}.{}.svc", namespace.unwrap_or_default());
+        let hosts = [name, format!("{service}.cluster.local"), service].into_iter();
+        let hosts = hosts.chain(web.ingress.iter().map(|ingress| ingress.host.clone()));
+        let mut arguments = vec![
+            format!("--cluster={}", self.addresses.join(",")),
+            format!("--listen={any}:{WEB_PORT}"),
+            format!("--http-listen={any}:{HTTP_PORT}"),
+        ];
+        arguments.extend(hosts.map(|host| format!("--allowed-host={host}")));
+        // `dragnet web login` reads these variables too, when a user runs it with `kubectl exec`.
+        let env = [
+            pods::variable("DRAGNET_WEB_PUBLIC_URL", &public_url(web)),
+            pods::variable("DRAGNET_WEB_KEY_FILE", &format!("{KEY_DIR}/key")),
+            pods::variable("DRAGNET_WEB_STATE_DIR", STATE_DIR),
+            pods::variable("DRAGNET_LOG_FORMAT", "json"),
+        ];
+        let defaults = [("cpu", "50m".to_owned()), ("memory", "256Mi".to_owned())];
+        Container {
+            args: Some(arguments),
+            env: Some(env.into_iter().chain(pods::tracing_env(settings)).collect()),
+            ports: Some(vec![pods::port("web", WEB_PORT), pods::port("http", HTTP_PORT)]),
+            resources: Some(web.resources.with_defaults(&defaults).requirements()),
+            liveness_probe: Some(pods::probe("/healthz", 10, 6)),
+            readiness_probe: Some(pods::probe("/readyz", 3, 2)),
+            ..pods::container(settings, self.image, "web", &["/dragnet", "web"])
+        }
+    }
+
+    fn mount_keys(&self, container: &mut Container, volumes: &mut Vec<Volume>) {
+        let mounts = container.volume_mounts.get_or_insert_default();
+        mounts.push(pods::mount("session", KEY_DIR));
+        volumes.push(pki::files("session", [(pki::web::session_key(self.owner), "key".to_owned())]));
+        if self.uses_certificate {
+            mounts.push(pods::mount("identity", IDENTITY_DIR));
+            volumes.push(pki::volume("identity", &[(&pki::web::certificate_key(self.owner), "")]));
+            container.args.get_or_insert_default().push(format!("--identity={IDENTITY_DIR}"));
+        }
+    }
+
+    fn mount_oidc(&self, oidc: &Oidc, container: &mut Container, volumes: &mut Vec<Volume>) {
+        let file = Some(ConfigMapProjection { name: self.name(), ..ConfigMapProjection::default() });
+        let mut sources = vec![VolumeProjection { config_map: file, ..VolumeProjection::default() }];
+        for (secret, key) in [(&oidc.client_secret, CLIENT_SECRET), (&oidc.ca_secret, CA_BUNDLE)] {
+            sources.extend(secret.iter().map(|secret| secret_files::project_keys(&secret.name, &[(key, key)])));
+        }
+        let dir = secret_files::mount(container, volumes, "oidc", sources);
+        container.args.get_or_insert_default().push(format!("--oidc-config={dir}/{OIDC_FILE}"));
+    }
+}

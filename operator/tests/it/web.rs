@@ -1,0 +1,62 @@
+//! Tests `spec.web` against a real API server, with the chart's RBAC.
+
+use serde_json::{Value, json};
+use testcluster::ApiServer;
+
+use crate::{
+    api::condition,
+    process::{Operator, install_crds},
+};
+
+const ORCHESTRATOR: &str = "
+apiVersion: dragnet.dev/v1alpha1
+kind: Orchestrator
+metadata: {name: main, namespace: default}
+spec: {replicas: 1, access: strict, storage: {url: 's3://bucket/x'}}
+";
+const KINDS: [&str; 7] =
+    ["serviceaccount", "poddisruptionbudget", "service", "configmap", "networkpolicy", "deployment", "ingress"];
+const SESSION_KEY: &str = "main.orchestrator.web.session";
+
+#[test]
+#[ignore = "needs an API server; run by `make e2e`"]
+fn web_server_is_added_and_removed_without_touching_anything_else() {
+    let test = "web_server_is_added_and_removed_without_touching_anything_else";
+    let Some(server) = ApiServer::start_or_skip(test) else { return };
+    let kubectl = server.kubectl();
+    install_crds(&kubectl);
+    let operator = Operator::start(&server, "one", &[]);
+    let find = |kind: &str| kubectl.try_get(kind, "main-web").unwrap();
+    let secret = || kubectl.get("secret", "dragnet-identities").unwrap()["data"].take();
+    let set_web = |operator: &Operator, web: Value, reason: &str| {
+        kubectl.patch("orchestrator", "main", &json!({ "spec": { "web": web } })).unwrap();
+        operator.eventually(&format!("WebReady has the reason {reason}"), || {
+            let object = kubectl.get("orchestrator", "main").ok()?;
+            let is_current = object["status"]["observedGeneration"] == object["metadata"]["generation"];
+            (is_current && condition(&object, "WebReady")?.1 == reason).then_some(())
+        });
+    };
+    kubectl.apply(ORCHESTRATOR).unwrap();
+    set_web(&operator, Value::Null, "NotConfigured");
+    let members = || kubectl.get("statefulset", "main-orchestrator").unwrap()["spec"].take();
+    let before = (members(), secret());
+
+    let with_ingress = json!({ "ingress": { "host": "dragnet.example.com" } });
+    set_web(&operator, with_ingress.clone(), "WaitingForPods");
+    assert_eq!(KINDS.map(|kind| find(kind).is_some()), [true; 7]);
+    let key = secret()[SESSION_KEY].take();
+    assert!(key.is_string());
+
+    operator.stop();
+    let operator = Operator::start(&server, "two", &[]);
+    set_web(&operator, json!({ "ingress": null }), "WaitingForPods");
+    operator.eventually("the Ingress is deleted", || find("ingress").is_none().then_some(()));
+    assert_eq!(secret()[SESSION_KEY], key, "sessions outlive the operator");
+
+    kubectl.run(&["create", "ingress", "main-web", "--rule=other.example.com/=other:80"]).unwrap();
+    set_web(&operator, with_ingress, "NameTaken");
+    set_web(&operator, Value::Null, "NotConfigured");
+    let remaining: Vec<_> = KINDS.into_iter().filter(|kind| find(kind).is_some()).collect();
+    assert_eq!(remaining, ["ingress"], "only the user's object remains");
+    assert_eq!((members(), secret()), before);
+}

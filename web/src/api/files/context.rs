@@ -1,0 +1,101 @@
+//! The bytes around the matches of a finding.
+
+use ::findings::Match;
+use protocol::{
+    files::{MAX_WINDOW_BYTES, MAX_WINDOWS},
+    v1,
+};
+
+use super::{
+    locate::stored_file,
+    types::{ContextPath, ContextSource, MatchContext, MatchWindow},
+};
+use crate::{ApiError, ErrorCode, Json, Path, Scope, api::findings};
+
+/// Minimum number of bytes before and after a match.
+const MARGIN_BYTES: u64 = 48;
+/// Windows consist of whole rows of a hex dump.
+const ROW_BYTES: u64 = 16;
+
+/// Get the bytes around a finding's matches
+///
+/// A worker reads the file, and the audit log records that. If the file cannot be read, the response has only the
+/// matched bytes that the finding stores, and gives the reason.
+#[utoipa::path(
+    get,
+    path = "/tenants/{tenant}/findings/{id}/context",
+    operation_id = "get_match_context",
+    tag = "files",
+    params(ContextPath),
+    responses(
+        (status = 200, description = "The matches and their context", body = MatchContext),
+        (status = 404, description = "There is no such finding"),
+    )
+)]
+pub(super) async fn get_match_context(
+    scope: Scope,
+    Path(ContextPath { id }): Path<ContextPath>,
+) -> Result<Json<MatchContext>, ApiError> {
+    let finding = findings::load(&scope, &id).await?.finding;
+    let file = stored_file(&finding);
+    let mut matches = finding.matches;
+    let truncated = finding.matches_truncated || matches.len() > MAX_WINDOWS;
+    matches.sort_by_key(|found| found.offset);
+    matches.truncate(MAX_WINDOWS);
+
+    let inspection = v1::Inspection {
+        member_sha256: finding.member.map(|member| member.sha256.as_bytes().to_vec()).unwrap_or_default(),
+        details: false,
+        windows: matches.iter().map(range_around).collect(),
+    };
+    let (source, unavailable_reason, windows) =
+        match scope.cluster().inspect_file(file, inspection).await.map_err(ApiError::from) {
+            Ok(response) => {
+                let read = |(found, data): (&Match, &Vec<u8>)| window(found, range_around(found).offset, data);
+                (ContextSource::File, None, matches.iter().zip(&response.windows).map(read).collect())
+            }
+            Err(error) if error.code == ErrorCode::PermissionDenied => return Err(error),
+            Err(error) => (ContextSource::Finding, Some(error.message), matches.iter().map(stored_window).collect()),
+        };
+    Ok(Json(MatchContext { source, unavailable_reason, windows, truncated }))
+}
+
+fn range_around(found: &Match) -> v1::ByteRange {
+    let offset = found.offset.saturating_sub(MARGIN_BYTES) / ROW_BYTES * ROW_BYTES;
+    let length = (found.offset - offset + MARGIN_BYTES).saturating_add(found.length);
+    let length = length.min(MAX_WINDOW_BYTES.into()).next_multiple_of(ROW_BYTES);
+    v1::ByteRange { offset, length: length.try_into().unwrap_or(MAX_WINDOW_BYTES) }
+}
+
+/// Returns a window with only the bytes that the match stores.
+pub(super) fn stored_window(found: &Match) -> MatchWindow {
+    window(found, found.offset, &found.data[..found.data.len().min(MAX_WINDOW_BYTES as usize)])
+}
+
+fn window(found: &Match, offset: u64, data: &[u8]) -> MatchWindow {
+    MatchWindow {
+        pattern: found.pattern.clone(),
+        match_offset: found.offset,
+        match_length: found.length,
+        xor_key: found.xor_key,
+        offset,
+        data_hex: hex::encode(data),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn range_consists_of_whole_rows_within_the_limit() {
+        let range = |offset, length| {
+            let range =
+                range_around(&Match { pattern: String::new(), offset, length, data: Vec::new(), xor_key: None });
+            (range.offset, range.length)
+        };
+        assert_eq!(range(0, 4), (0, 64));
+        assert_eq!(range(100, 20), (48, 128));
+        assert_eq!(range(u64::MAX, u64::MAX).1, MAX_WINDOW_BYTES);
+    }
+}

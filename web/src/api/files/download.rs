@@ -1,0 +1,103 @@
+//! Downloads a stored file as a password-protected ZIP archive.
+
+use std::{
+    fs::File,
+    io::{self, Seek as _, Write as _},
+};
+
+use ::types::Digest;
+use axum::{
+    body::Body,
+    http::header,
+    response::{IntoResponse as _, Response},
+};
+use client::files::Download;
+use futures::{StreamExt as _, stream};
+use protocol::files::DOWNLOAD_CHUNK_BYTES;
+use tokio::{io::AsyncReadExt as _, task::spawn_blocking};
+use zip::{CompressionMethod, ZipWriter, unstable::write::FileOptionsExt as _, write::SimpleFileOptions};
+
+use super::{
+    locate,
+    spool::{Permit, disk_error},
+    types::{FileContent, FilePath, LocationQuery},
+};
+use crate::{ApiError, Path, Query, Scope};
+
+/// The customary password for malware. It prevents accidents and quarantine by antivirus software, and is not secret.
+const PASSWORD: &[u8] = b"infected";
+
+/// Download a file
+///
+/// Returns a ZIP archive with the password `infected`, whose only entry is named by the file's SHA-256. Requires the
+/// role curator or admin. The audit log records every download.
+#[utoipa::path(
+    get,
+    path = "/tenants/{tenant}/files/{sha256}/download",
+    operation_id = "download_file",
+    tag = "files",
+    params(FilePath, LocationQuery),
+    responses(
+        (status = 200, description = "The archive", body = FileContent, content_type = "application/zip"),
+        (status = 404, description = "No stored file has this content any more, or only an archive member has"),
+        (status = 409, description = "The corpus is suspended, or no connected worker can read files"),
+    )
+)]
+pub(super) async fn download_file(
+    scope: Scope,
+    Path(path): Path<FilePath>,
+    Query(query): Query<LocationQuery>,
+) -> Result<Response, ApiError> {
+    // The role is not checked here, so that the cluster records a denial.
+    let sha256 = path.digest()?;
+    let mut candidates = locate::candidates(&scope, sha256, query).await?;
+    let container = candidates.first().map(|first| first.location.file_sha256.clone()).unwrap_or_default();
+    candidates.retain(|candidate| candidate.location.member.is_empty());
+    if candidates.is_empty() {
+        return Err(ApiError::not_found(format!("this is an archive member; download the archive {container}")));
+    }
+    let (file, permit) = scope.state().features.files.spool.create(&scope).await?;
+    let (_, download) = locate::read_first(&scope, candidates, |file, _| scope.cluster().download_file(file)).await?;
+    // The response starts only after the worker has confirmed the hash of everything that it sent.
+    let (archive, length) = write_archive(download, sha256, file).await?;
+    let headers = [
+        (header::CONTENT_TYPE, "application/zip".to_owned()),
+        (header::CONTENT_LENGTH, length.to_string()),
+        (header::CONTENT_DISPOSITION, format!("attachment; filename=\"{sha256}.zip\"")),
+    ];
+    Ok((headers, body(archive, permit, &scope)).into_response())
+}
+
+/// Writes the archive to `file`, and returns the rewound file and its length. Stored files are too small to need ZIP64.
+async fn write_archive(mut download: Download, sha256: Digest, file: File) -> Result<(File, u64), ApiError> {
+    let mut writer = on_disk(move || {
+        let options = SimpleFileOptions::default().compression_method(CompressionMethod::Stored);
+        let mut writer = ZipWriter::new(file);
+        // Unlike AES, the traditional encryption is supported by every tool that opens ZIP archives.
+        writer.start_file(sha256, options.unix_permissions(0o644).with_deprecated_encryption(PASSWORD)?)?;
+        Ok(Box::new(writer))
+    })
+    .await?;
+    while let Some(chunk) = download.next_chunk().await? {
+        writer = on_disk(move || writer.write_all(&chunk).map(|()| writer)).await?;
+    }
+    on_disk(move || {
+        let mut file = writer.finish()?;
+        file.rewind()?;
+        let length = file.metadata()?.len();
+        Ok((file, length))
+    })
+    .await
+}
+
+async fn on_disk<T: Send + 'static>(work: impl FnOnce() -> io::Result<T> + Send + 'static) -> Result<T, ApiError> {
+    spawn_blocking(work).await?.map_err(disk_error)
+}
+
+fn body(archive: File, permit: Permit, scope: &Scope) -> Body {
+    let chunks = stream::try_unfold((tokio::fs::File::from_std(archive), permit), |(mut file, permit)| async move {
+        let mut chunk = Vec::with_capacity(DOWNLOAD_CHUNK_BYTES);
+        io::Result::Ok((file.read_buf(&mut chunk).await? > 0).then_some((chunk, (file, permit))))
+    });
+    Body::from_stream(chunks.take_until(scope.ended()))
+}

@@ -1,0 +1,100 @@
+//! Finds a stored file that still has the content with a given hash.
+
+use ::types::{Digest, Name};
+use protocol::v1;
+
+use super::{
+    summary::{findings_of, location},
+    types::{FileLocation, LocationQuery},
+};
+use crate::{ApiError, ErrorCode, Scope, api::findings};
+
+/// Maximum number of stored files that one request tries to read.
+const MAX_ATTEMPTS: usize = 5;
+
+/// A place that may have the content.
+pub(super) struct Candidate {
+    pub(super) location: FileLocation,
+    source: Source,
+}
+
+enum Source {
+    Named(v1::StoredFile),
+    /// The ID of a finding in the file.
+    Finding(String),
+}
+
+/// Returns the place that `query` names, or else the places in the hash's findings, the most promising first.
+pub(super) async fn candidates(
+    scope: &Scope,
+    sha256: Digest,
+    query: LocationQuery,
+) -> Result<Vec<Candidate>, ApiError> {
+    match (query.corpus, query.path) {
+        (None, None) => {}
+        (Some(corpus), Some(path)) => return Ok(vec![named(Name::new(corpus)?, &path, sha256)]),
+        (Some(_), None) | (None, Some(_)) => return Err(ApiError::invalid("pass both corpus and path, or neither")),
+    }
+    let (found, _) = findings_of(scope, sha256).await?;
+    let mut candidates: Vec<Candidate> = Vec::new();
+    for finding in found {
+        let location = location(&finding, &sha256.to_string());
+        if candidates.iter().all(|known| known.location != location) {
+            candidates.push(Candidate { location, source: Source::Finding(finding.id) });
+        }
+    }
+    candidates.sort_by_key(|candidate| (candidate.location.gone, !candidate.location.member.is_empty()));
+    Ok(candidates)
+}
+
+fn named(corpus: Name, path: &str, sha256: Digest) -> Candidate {
+    let (corpus, path) = (corpus.to_string(), corpus::parse_key(path));
+    let location = FileLocation {
+        corpus: corpus.clone(),
+        path: corpus::display_key(&path),
+        file_sha256: sha256.to_string(),
+        member: Vec::new(),
+        gone: false,
+    };
+    let file = v1::StoredFile { corpus, path, sha256: sha256.as_bytes().to_vec(), segment: None };
+    Candidate { location, source: Source::Named(file) }
+}
+
+/// Calls `read` with one candidate after another while their files are gone or their corpora are suspended. The second
+/// argument of `read` is true if the content is a member of the file. If all fail, returns the first error.
+pub(super) async fn read_first<T, Fut: Future<Output = client::Result<T>>>(
+    scope: &Scope,
+    candidates: Vec<Candidate>,
+    read: impl Fn(v1::StoredFile, bool) -> Fut,
+) -> Result<(FileLocation, T), ApiError> {
+    let (mut errors, mut refusing_corpora) = (Vec::new(), Vec::new());
+    for Candidate { location, source } in candidates {
+        if errors.len() == MAX_ATTEMPTS || refusing_corpora.contains(&location.corpus) {
+            continue;
+        }
+        let file = match source {
+            Source::Named(file) => file,
+            Source::Finding(id) => stored_file(&findings::load(scope, &id).await?.finding),
+        };
+        match read(file, !location.member.is_empty()).await.map_err(ApiError::from) {
+            Ok(value) => return Ok((FileLocation { gone: false, ..location }, value)),
+            Err(error) if error.code == ErrorCode::NotFound => errors.push(error),
+            Err(error) if error.code == ErrorCode::Conflict => {
+                refusing_corpora.push(location.corpus);
+                errors.push(error);
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Err(errors.into_iter().next().unwrap_or_else(|| ApiError::not_found("no stored file has this content")))
+}
+
+/// Returns the stored file that a finding is in.
+pub(super) fn stored_file(finding: &::findings::Finding) -> v1::StoredFile {
+    v1::StoredFile {
+        corpus: finding.corpus.clone(),
+        path: finding.path.clone(),
+        sha256: finding.sha256.as_bytes().to_vec(),
+        segment: Some(finding.segment),
+    }
+}

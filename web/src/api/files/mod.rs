@@ -1,0 +1,78 @@
+//! Stored files and their content, and scans and uploads of new files.
+//!
+//! Workers read stored files. The server only keeps transfers in progress, in unnamed temporary files.
+
+mod context;
+mod details;
+mod download;
+mod locate;
+mod scan;
+mod spool;
+mod summary;
+mod types;
+mod upload;
+
+use std::{error::Error, path::Path};
+
+use ::types::{Member, parse};
+use client::scan::MAX_UPLOAD_BYTES;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+use self::{spool::Spool, types::FileMember, upload::Uploads};
+use crate::AppState;
+
+#[derive(Debug, clap::Args)]
+#[group(id = "files")]
+pub(crate) struct Args {
+    /// Store uploaded files below URL/TENANT, which becomes the tenant's corpus `uploads`. Workers must be able to read
+    /// it. Without this option, files can be scanned but not stored
+    #[arg(long, env = "DRAGNET_WEB_UPLOADS", value_name = "URL")]
+    uploads: Option<String>,
+    /// Size limit for a file that is scanned or uploaded, at most 512MiB
+    #[arg(long, env = "DRAGNET_WEB_MAX_UPLOAD_SIZE", value_name = "SIZE", default_value = "512MiB")]
+    #[arg(value_parser = parse_max_upload_size)]
+    max_upload_size: u64,
+}
+
+fn parse_max_upload_size(text: &str) -> Result<u64, String> {
+    let bytes = parse::positive_size(text).map_err(|error| error.to_string())?;
+    if bytes > MAX_UPLOAD_BYTES { Err("a cluster accepts files of at most 512MiB".to_owned()) } else { Ok(bytes) }
+}
+
+/// The settings and state of transfers.
+pub(crate) struct Files {
+    spool: Spool,
+    uploads: Option<Uploads>,
+    max_upload_bytes: u64,
+}
+
+impl Files {
+    pub(crate) fn new(args: &Args, state_dir: &Path) -> Result<Self, Box<dyn Error + Send + Sync>> {
+        Ok(Self {
+            spool: Spool::new(state_dir.join("transfers"))?,
+            uploads: args.uploads.as_deref().map(Uploads::new).transpose()?,
+            max_upload_bytes: args.max_upload_size,
+        })
+    }
+}
+
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new()
+        .routes(routes!(summary::get_file))
+        .routes(routes!(details::get_file_details))
+        .routes(routes!(download::download_file))
+        .routes(routes!(context::get_match_context))
+        .routes(routes!(scan::scan_file))
+        .routes(routes!(upload::upload_file))
+}
+
+impl From<Member> for FileMember {
+    fn from(Member { path, size, sha256 }: Member) -> Self {
+        Self { path: path.iter().map(|name| escape(name)).collect(), size, sha256: sha256.to_string() }
+    }
+}
+
+/// Escapes untrusted text like a path.
+fn escape(text: &str) -> String {
+    corpus::display_key(text.as_bytes())
+}

@@ -1,0 +1,170 @@
+//! Scans the file in a request body on a worker.
+
+use std::sync::Arc;
+
+use ::findings::Finding;
+use ::types::{ArchiveReport, Exception, FileOrdinal, Name};
+use axum::body::Body;
+use client::names::key_name;
+use protocol::v1::{self, scan_file_wish::File};
+use serde_json::Value;
+
+use super::{
+    context::stored_window,
+    escape,
+    spool::Received,
+    types::{FileContent, ScanFinding, ScanMetadata, ScanQuery, ScanResult, ScanRuleset, ScanVerdict},
+};
+use crate::{ApiError, Json, Query, Scope};
+
+const MAX_NAME_CHARS: usize = 1024;
+
+/// Scan a file
+///
+/// Scans the request body and stores nothing. Archives are opened with the default limits.
+#[utoipa::path(
+    post,
+    path = "/tenants/{tenant}/scans",
+    operation_id = "scan_file",
+    tag = "files",
+    params(ScanQuery),
+    request_body(content = FileContent, content_type = "application/octet-stream"),
+    responses(
+        (status = 200, description = "The result of the scan", body = ScanResult),
+        (status = 404, description = "There is no such ruleset"),
+        (status = 409, description = "No ruleset is active, or no worker is connected"),
+    )
+)]
+pub(super) async fn scan_file(
+    scope: Scope,
+    Query(query): Query<ScanQuery>,
+    body: Body,
+) -> Result<Json<ScanResult>, ApiError> {
+    scope.require("OnDemand/ScanFile")?;
+    let parameters = query.parameters(&scope)?;
+    let files = &scope.state().features.files;
+    let received = files.spool.receive(&scope, body, files.max_upload_bytes).await?;
+    let response = scan(&scope, parameters, &query.name, &received).await?;
+    Ok(Json(result(&scope, &query.name, &received, response)?))
+}
+
+impl ScanQuery {
+    /// Validates the query, and returns the parameters of a scan without its file.
+    pub(super) fn parameters(&self, scope: &Scope) -> Result<v1::ScanFileWish, ApiError> {
+        if !(1..=MAX_NAME_CHARS).contains(&self.name.chars().count()) {
+            return Err(ApiError::invalid(format!("name must have 1 to {MAX_NAME_CHARS} characters")));
+        }
+        let names = self.rulesets.iter().flat_map(|names| names.split(',')).filter(|name| !name.is_empty());
+        let rulesets = names.map(|name| Name::new(name).map(|name| name.to_string())).collect::<Result<_, _>>()?;
+        Ok(v1::ScanFileWish { tenant: scope.tenant().to_string(), rulesets, ..Default::default() })
+    }
+}
+
+/// Scans a received file. Rules see `path` as its path.
+pub(super) async fn scan(
+    scope: &Scope,
+    parameters: v1::ScanFileWish,
+    path: &str,
+    received: &Received,
+) -> client::Result<v1::ScanFileResponse> {
+    let file = Some(File::Sent(v1::SentFile { path: path.into(), bytes: received.size }));
+    let content = Some((Arc::clone(&received.file), received.size));
+    let response = scope.cluster().scan_file(v1::ScanFileWish { file, ..parameters }, content).await;
+    response.map_err(client::Error::request("scan the file"))
+}
+
+pub(super) fn result(
+    scope: &Scope,
+    name: &str,
+    received: &Received,
+    response: v1::ScanFileResponse,
+) -> client::Result<ScanResult> {
+    let findings = client::scan::findings(&response, scope.tenant().to_string())?;
+    let archive = response.archive.map(ArchiveReport::from).unwrap_or_default();
+    let problems = problems(&response.answers, &archive);
+    let ruleset = |answer: &v1::FileAnswer| ScanRuleset {
+        name: key_name(answer.ruleset.as_ref()).to_owned(),
+        version: answer.version.as_ref().map_or(0, |version| version.number),
+    };
+    Ok(ScanResult {
+        name: escape(name),
+        size: received.size,
+        sha256: received.sha256.to_string(),
+        verdict: match (findings.is_empty(), problems.is_empty()) {
+            (false, _) => ScanVerdict::Matched,
+            (true, true) => ScanVerdict::Clean,
+            (true, false) => ScanVerdict::Incomplete,
+        },
+        findings: findings.into_iter().map(finding).collect(),
+        rulesets: response.answers.iter().map(ruleset).collect(),
+        members: archive.members,
+        problems,
+    })
+}
+
+/// Returns every reason why a rule has no result for a part of the file.
+fn problems(answers: &[v1::FileAnswer], archive: &ArchiveReport) -> Vec<String> {
+    let mut problems: Vec<_> =
+        archive.problems.iter().map(|part| format!("archive not fully scanned: {part}")).collect();
+    for answer in answers {
+        let mut reasons = answer.unanswered.clone();
+        reasons.extend(Some(answer.failed.clone()).filter(|failed| !failed.is_empty()));
+        if reasons.is_empty() && answer.exception != 0 {
+            let excepted = v1::ExceptedFile { file: 0, exception: answer.exception };
+            reasons.extend(
+                match <(FileOrdinal, Exception)>::try_from(&excepted).ok().map(|(_, exception)| exception) {
+                    exception if exception.is_some() && exception == archive.exception() => None,
+                    Some(Exception::TimedOut) => Some("timed out".to_owned()),
+                    Some(Exception::Crashed) => Some("the scanner crashed or reported an error".to_owned()),
+                    Some(_) | None => Some("the worker returned no result".to_owned()),
+                },
+            );
+        }
+        let ruleset = key_name(answer.ruleset.as_ref());
+        problems.extend(reasons.iter().map(|reason| format!("ruleset {ruleset}: {reason}")));
+    }
+    if answers.is_empty() {
+        problems.push("no ruleset returned a result".to_owned());
+    }
+    problems.iter().map(|problem| escape(problem)).collect()
+}
+
+fn finding(finding: Finding) -> ScanFinding {
+    let entry = |(name, value)| match value {
+        Value::String(value) => ScanMetadata { name, value },
+        other => ScanMetadata { name, value: other.to_string() },
+    };
+    let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).unwrap_or_default();
+    ScanFinding {
+        severity: ::findings::severity(&finding).map(|severity| severity.to_lowercase()),
+        ruleset: finding.ruleset,
+        version: finding.version,
+        namespace: finding.namespace,
+        rule: finding.rule,
+        tags: finding.tags,
+        metadata: metadata.into_iter().map(entry).collect(),
+        member: finding.member.map(Into::into),
+        matches: finding.matches.iter().map(stored_window).collect(),
+        matches_truncated: finding.matches_truncated,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_missing_result_is_a_problem() {
+        let complete = v1::FileAnswer::default;
+        let count = |answers: &[v1::FileAnswer]| problems(answers, &ArchiveReport::default()).len();
+        assert_eq!((count(&[complete()]), count(&[])), (0, 1));
+        for incomplete in [
+            v1::FileAnswer { failed: "it is damaged".to_owned(), ..complete() },
+            v1::FileAnswer { unanswered: vec!["slow: timed out".to_owned()], ..complete() },
+            v1::FileAnswer { exception: v1::FileException::TimedOut.into(), ..complete() },
+            v1::FileAnswer { exception: 1000, ..complete() },
+        ] {
+            assert_eq!(count(&[complete(), incomplete]), 1);
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! Temporary files for transfers, and limits on the number and rate of transfers.
+//!
+//! A transfer between the server and a cluster reserves a worker. The temporary file keeps a slow HTTP client from
+//! prolonging that.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
+    path::PathBuf,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use ::types::Digest;
+use axum::body::Body;
+use sha2::{Digest as _, Sha256};
+use tokio::{io::AsyncWriteExt as _, task::spawn_blocking, time::Instant};
+
+use crate::{ApiError, ErrorCode, LimitedBody, Scope};
+
+/// Maximum number of transfers in progress. Uploads then take at most 8 GiB of disk space.
+const MAX_TRANSFERS: usize = 16;
+const MAX_TRANSFERS_PER_USER: usize = 4;
+/// Maximum number of transfers that a user may start in each [`RATE_WINDOW`].
+const MAX_STARTS_PER_WINDOW: u32 = 600;
+const RATE_WINDOW: Duration = Duration::from_secs(60);
+
+#[derive(Debug, thiserror::Error)]
+#[error("failed to create the directory {}", .dir.display())]
+pub(super) struct CreateError {
+    dir: PathBuf,
+    source: io::Error,
+}
+
+pub(super) struct Spool {
+    dir: PathBuf,
+    users: Users,
+}
+
+/// The users that have a transfer in progress or an open rate window.
+#[derive(Clone, Default)]
+struct Users(Arc<Mutex<BTreeMap<String, Usage>>>);
+
+struct Usage {
+    active: usize,
+    window_start: Instant,
+    starts: u32,
+}
+
+/// The permission for one transfer. Keep it for as long as the transfer's file is open.
+pub(super) struct Permit {
+    users: Users,
+    user: String,
+}
+
+/// A request body on disk.
+pub(super) struct Received {
+    pub(super) file: Arc<File>,
+    pub(super) size: u64,
+    pub(super) sha256: Digest,
+    _permit: Permit,
+}
+
+impl Spool {
+    pub(super) fn new(dir: PathBuf) -> Result<Self, CreateError> {
+        match fs::create_dir_all(&dir) {
+            Ok(()) => Ok(Self { dir, users: Users::default() }),
+            Err(source) => Err(CreateError { dir, source }),
+        }
+    }
+
+    /// Starts a transfer. The file has no name, so it disappears when it is closed or the server crashes.
+    pub(super) async fn create(&self, scope: &Scope) -> Result<(File, Permit), ApiError> {
+        let permit = self.users.admit(scope.identity().name.to_string(), Instant::now())?;
+        let dir = self.dir.clone();
+        Ok((spawn_blocking(move || tempfile::tempfile_in(dir)).await?.map_err(disk_error)?, permit))
+    }
+
+    /// Writes a request body of at most `limit` bytes to disk.
+    pub(super) async fn receive(&self, scope: &Scope, body: Body, limit: u64) -> Result<Received, ApiError> {
+        let mut body = LimitedBody::new(body, limit)?;
+        let (file, permit) = self.create(scope).await?;
+        let (mut file, mut hasher, mut size) = (tokio::fs::File::from_std(file), Sha256::new(), 0);
+        while let Some(chunk) = body.next_chunk().await? {
+            hasher.update(&chunk);
+            size += chunk.len() as u64;
+            file.write_all(&chunk).await.map_err(disk_error)?;
+        }
+        file.flush().await.map_err(disk_error)?;
+        let sha256 = Digest::from_bytes(hasher.finalize().into());
+        Ok(Received { file: Arc::new(file.into_std().await), size, sha256, _permit: permit })
+    }
+}
+
+pub(super) fn disk_error(error: io::Error) -> ApiError {
+    match error.kind() {
+        io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
+            ApiError::unavailable("the web server's state directory has no space for the file")
+        }
+        _ => ApiError::internal(&error),
+    }
+}
+
+impl Users {
+    fn admit(&self, user: String, now: Instant) -> Result<Permit, ApiError> {
+        let mut users = self.lock();
+        users.retain(|_, usage| usage.active > 0 || now < usage.window_start + RATE_WINDOW);
+        if users.values().map(|usage| usage.active).sum::<usize>() >= MAX_TRANSFERS {
+            return Err(ApiError::unavailable("the web server is busy with other transfers; try again"));
+        }
+        let usage = users.entry(user.clone()).or_insert(Usage { active: 0, window_start: now, starts: 0 });
+        if now >= usage.window_start + RATE_WINDOW {
+            (usage.window_start, usage.starts) = (now, 0);
+        }
+        if usage.active >= MAX_TRANSFERS_PER_USER || usage.starts >= MAX_STARTS_PER_WINDOW {
+            let message = format!(
+                "a user may transfer {MAX_TRANSFERS_PER_USER} files at a time and {MAX_STARTS_PER_WINDOW} per minute; \
+                 to scan many files, add a corpus"
+            );
+            return Err(ApiError::new(ErrorCode::RateLimited, message));
+        }
+        usage.active += 1;
+        usage.starts += 1;
+        Ok(Permit { users: self.clone(), user })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Usage>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        if let Some(usage) = self.users.lock().get_mut(&self.user) {
+            usage.active -= 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refusal(users: &Users, user: &str, now: Instant) -> Option<ErrorCode> {
+        users.admit(user.to_owned(), now).err().map(|error| error.code)
+    }
+
+    #[test]
+    fn concurrent_transfers_are_limited_per_user_and_in_total() {
+        let (users, now) = (Users::default(), Instant::now());
+        let admit = |index: usize| users.admit((index / MAX_TRANSFERS_PER_USER).to_string(), now).unwrap();
+        let mut permits: Vec<_> = (0..MAX_TRANSFERS).map(admit).collect();
+        assert_eq!(refusal(&users, "other", now), Some(ErrorCode::Unavailable));
+        permits.pop();
+        assert_eq!(refusal(&users, "0", now), Some(ErrorCode::RateLimited));
+        assert_eq!(refusal(&users, "other", now), None);
+    }
+
+    #[test]
+    fn rate_limit_ends_with_its_window() {
+        let (users, now) = (Users::default(), Instant::now());
+        assert!((0..MAX_STARTS_PER_WINDOW).all(|_| refusal(&users, "analyst", now).is_none()));
+        assert_eq!(refusal(&users, "analyst", now), Some(ErrorCode::RateLimited));
+        assert_eq!(refusal(&users, "analyst", now + RATE_WINDOW), None);
+    }
+}

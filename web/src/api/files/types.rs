@@ -1,0 +1,236 @@
+//! Requests and responses about files.
+//!
+//! Paths and member names are escaped for display, as in findings. Hashes and file contents are in hex.
+
+use serde::{Deserialize, Serialize};
+use utoipa::{IntoParams, ToSchema};
+
+use crate::api::findings::types::{FindingDatasetValue, FindingSummary};
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct FilePath {
+    /// The SHA-256 of a stored file or of an archive member.
+    #[param(pattern = "^[0-9a-fA-F]{64}$")]
+    pub(crate) sha256: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub(crate) struct ContextPath {
+    /// The finding's ID.
+    #[param(pattern = "^[0-9a-f]{32}$")]
+    pub(crate) id: String,
+}
+
+/// The findings for one file content.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct FileSummary {
+    pub(crate) sha256: String,
+    /// Size in bytes.
+    pub(crate) size: u64,
+    /// The places where this content matched, newest first.
+    pub(crate) locations: Vec<FileLocation>,
+    /// The results of looking up this content in datasets, from its newest finding.
+    pub(crate) datasets: Vec<FindingDatasetValue>,
+    /// The findings in this content and in its archive members, newest first. At most 200.
+    pub(crate) findings: Vec<FindingSummary>,
+    /// Number of findings, including those that are not listed.
+    pub(crate) total_findings: u64,
+}
+
+/// A stored file, or an archive member inside one.
+#[derive(Clone, PartialEq, Eq, Serialize, ToSchema)]
+pub(crate) struct FileLocation {
+    pub(crate) corpus: String,
+    /// Path of the stored file.
+    pub(crate) path: String,
+    /// SHA-256 of the stored file.
+    pub(crate) file_sha256: String,
+    /// The member's name in each nested archive, outermost first. Empty for the stored file itself.
+    pub(crate) member: Vec<String>,
+    /// Whether the stored file has since been deleted or changed.
+    pub(crate) gone: bool,
+}
+
+/// Selects the stored file to read. By default, the paths in the findings for the hash are tried, newest first.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct LocationQuery {
+    /// Name of the file's corpus. Requires `path`.
+    pub(crate) corpus: Option<String>,
+    /// Path of the stored file, as in findings. The file need not have a finding. Requires `corpus`.
+    pub(crate) path: Option<String>,
+}
+
+/// Properties of a file that a worker has just read.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct FileDetails {
+    /// The place that was read.
+    pub(crate) location: FileLocation,
+    /// Size in bytes.
+    pub(crate) size: u64,
+    pub(crate) md5: String,
+    pub(crate) sha1: String,
+    pub(crate) sha256: String,
+    /// The first 256 bytes.
+    pub(crate) head_hex: String,
+    /// Null if the file is not an archive, or if its corpus does not open archives.
+    #[schema(required = true)]
+    pub(crate) archive: Option<FileArchive>,
+}
+
+/// The contents of an archive, including nested archives.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct FileArchive {
+    /// The first members, in archive order. At most 1,000.
+    pub(crate) members: Vec<FileMember>,
+    /// Number of members, including those that are not listed.
+    pub(crate) total_members: u64,
+    /// The reasons why parts could not be unpacked.
+    pub(crate) problems: Vec<String>,
+}
+
+/// A file inside an archive.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct FileMember {
+    /// The member's name in each nested archive, outermost first.
+    pub(crate) path: Vec<String>,
+    /// Unpacked size in bytes.
+    pub(crate) size: u64,
+    pub(crate) sha256: String,
+}
+
+/// The bytes around the matches of a finding.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct MatchContext {
+    pub(crate) source: ContextSource,
+    /// The reason why the file could not be read. Null unless `source` is `finding`.
+    #[schema(required = true)]
+    pub(crate) unavailable_reason: Option<String>,
+    /// One window for each of the first 64 matches, ordered by offset. Windows may overlap.
+    pub(crate) windows: Vec<MatchWindow>,
+    /// Whether the finding has further matches.
+    pub(crate) truncated: bool,
+}
+
+/// The origin of the bytes in a match context.
+#[derive(Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ContextSource {
+    /// A worker read the file, which still has the finding's SHA-256.
+    File,
+    /// The file could not be read. The windows hold only the matched bytes that the finding stores.
+    Finding,
+}
+
+/// A match and the bytes around it. Offsets refer to the archive member if the finding is in one.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct MatchWindow {
+    /// The pattern's identifier, with its `$`.
+    pub(crate) pattern: String,
+    pub(crate) match_offset: u64,
+    /// Length of the match in bytes. A long match extends past the end of the window.
+    pub(crate) match_length: u64,
+    /// The key, if the pattern has the `xor` modifier.
+    #[schema(required = true)]
+    pub(crate) xor_key: Option<u8>,
+    /// Offset of the window's first byte. A multiple of 16 if `source` is `file`.
+    pub(crate) offset: u64,
+    /// The window's bytes, at most 1 KiB.
+    pub(crate) data_hex: String,
+}
+
+/// Describes the file in the request body.
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct ScanQuery {
+    /// The file's name, which rules see as `filename`.
+    #[param(min_length = 1, max_length = 1024)]
+    pub(crate) name: String,
+    /// Comma-separated names of the rulesets to run. Default: all active rulesets.
+    pub(crate) rulesets: Option<String>,
+}
+
+/// The content of a file.
+#[derive(ToSchema)]
+#[schema(value_type = String, format = Binary)]
+pub(crate) struct FileContent(#[expect(dead_code, reason = "only describes a body in the OpenAPI document")] Vec<u8>);
+
+/// The result of scanning one file.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ScanResult {
+    pub(crate) name: String,
+    /// Size in bytes.
+    pub(crate) size: u64,
+    pub(crate) sha256: String,
+    pub(crate) verdict: ScanVerdict,
+    /// The rules that matched, ordered by ruleset.
+    pub(crate) findings: Vec<ScanFinding>,
+    /// The rulesets that ran.
+    pub(crate) rulesets: Vec<ScanRuleset>,
+    /// Number of archive members that were scanned.
+    pub(crate) members: u64,
+    /// The reasons why the file, or a part of it, has no result for some rule.
+    pub(crate) problems: Vec<String>,
+}
+
+/// The overall result of a scan.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum ScanVerdict {
+    /// At least one rule matched.
+    Matched,
+    /// Every rule ran on the whole file, and none matched.
+    Clean,
+    /// No rule matched, but the scan had problems.
+    Incomplete,
+}
+
+/// A ruleset version that a file was scanned with.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ScanRuleset {
+    pub(crate) name: String,
+    pub(crate) version: u32,
+}
+
+/// A rule that matched a scanned file.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ScanFinding {
+    pub(crate) ruleset: String,
+    pub(crate) version: u32,
+    pub(crate) namespace: String,
+    pub(crate) rule: String,
+    pub(crate) tags: Vec<String>,
+    /// The severity that the rule's metadata states.
+    #[schema(required = true)]
+    pub(crate) severity: Option<String>,
+    /// The rule's metadata, in source order. Names may repeat.
+    pub(crate) metadata: Vec<ScanMetadata>,
+    /// The archive member that matched. Null for the file itself.
+    #[schema(required = true)]
+    pub(crate) member: Option<FileMember>,
+    /// The matched bytes, without context.
+    pub(crate) matches: Vec<MatchWindow>,
+    /// Whether some matches were omitted.
+    pub(crate) matches_truncated: bool,
+}
+
+/// One metadata entry of a rule.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct ScanMetadata {
+    pub(crate) name: String,
+    /// The value as text.
+    pub(crate) value: String,
+}
+
+/// A file that was stored in the tenant's upload corpus.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct StoredUpload {
+    /// Name of the corpus. Its hunts record findings for the file shortly afterwards.
+    pub(crate) corpus: String,
+    /// The file's path in the corpus, `SHA256/NAME`. Unsafe characters in the name are replaced.
+    pub(crate) key: String,
+    /// The result of scanning the file.
+    pub(crate) scan: ScanResult,
+}

@@ -105,8 +105,10 @@ test("triages by keyboard and in bulk, across a leader change", async ({
   await signIn({ role: "analyst", tenant, path: "/findings?state=new" });
   await expect(pages(page)).toContainText("of 60");
 
-  // A finding that leaves the list passes the cursor to the next one.
-  await page.keyboard.type("j2");
+  // A finding that leaves the list passes the cursor to the next one. Holding the key triages only the first.
+  await page.keyboard.press("j");
+  for (let repeat = 0; repeat < 3; repeat++) await page.keyboard.down("2");
+  await page.keyboard.up("2");
   await expect(pages(page)).toContainText("of 59");
   await page.keyboard.type("xjxn");
   const dialog = page.getByRole("dialog", { name: "Triage 2 findings" });
@@ -130,6 +132,8 @@ test("triages by keyboard and in bulk, across a leader change", async ({
   await expect(page.getByRole("dialog").getByRole("alert")).toContainText("56");
   await page.getByRole("button", { name: "Update 56 findings" }).click();
   await expect(page.getByText("No findings match these filters")).toBeVisible();
+  await page.getByRole("button", { name: "Include deleted and changed files" }).click();
+  await expect(page).toHaveURL(/gone=true/);
   await expect(facet(page, "Resolved 57")).toBeVisible();
   await expect(facet(page, "In progress 1")).toBeVisible();
 

@@ -39,35 +39,30 @@ export function Coverage({ coverage: { indexed, pending, warnings } }: Props) {
 
 export function NoFindings({ coverage }: Props) {
   const [params, update] = useUrlParams();
+  const filtered = isFiltered(params);
   const partial = coverage.pending > 0 || coverage.warnings.length > 0;
-  if (isFiltered(params)) {
-    return (
-      <EmptyState
-        icon={SearchX}
-        title="No findings match these filters"
-        action={<Button onClick={() => update(NO_FILTER)}>Clear filters</Button>}
-      >
-        {partial && "The results are incomplete, as the notice above explains."}
-      </EmptyState>
-    );
-  }
+  const action = filtered ? (
+    <Button onClick={() => update(NO_FILTER)}>Clear filters</Button>
+  ) : partial ? (
+    <LinkButton to="/hunts">View hunts</LinkButton>
+  ) : (
+    <LinkButton to="/rules" variant="primary">
+      Go to rules
+    </LinkButton>
+  );
   return (
     <EmptyState
-      icon={Inbox}
-      title="No findings yet"
-      action={
-        partial ? (
-          <LinkButton to="/hunts">View hunts</LinkButton>
-        ) : (
-          <LinkButton to="/rules" variant="primary">
-            Go to rules
-          </LinkButton>
-        )
-      }
+      icon={filtered ? SearchX : Inbox}
+      title={filtered ? "No findings match these filters" : "No findings yet"}
+      action={action}
     >
-      {partial
-        ? "The results are incomplete, as the notice above explains."
-        : "A finding appears here when a rule matches a file in one of your corpora."}
+      {partial && <p>The results are incomplete, as the notice above explains.</p>}
+      {!partial && !filtered && <p>A finding appears here when a rule matches a file in one of your corpora.</p>}
+      {params.get("gone") !== "true" && (
+        <button type="button" className="link" onClick={() => update({ gone: "true" })}>
+          Include deleted and changed files
+        </button>
+      )}
     </EmptyState>
   );
 }

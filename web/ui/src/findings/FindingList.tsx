@@ -32,6 +32,8 @@ export function FindingList({ filter }: { filter: Filter }) {
   const items = query.data?.items ?? [];
   const ids = items.map(({ id }) => id);
   const selection = selectionOf(ids, selected, setSelected);
+  // Polling resumes once no selected row is left on the page.
+  if (selected.ids.length > 0 && selection.ids.length === 0) selection.clear();
 
   // The current row is the open finding, or else the row that last had the focus.
   const [focusedId, setFocusedId] = useState<string>();
@@ -59,6 +61,11 @@ export function FindingList({ filter }: { filter: Filter }) {
     if (targets && !query.isPlaceholderData) setDialog({ state: current?.triage.state ?? "in_progress", ids: targets });
   }
 
+  async function recount() {
+    const { data } = await query.refetch();
+    if (data && selection.all) selection.selectAll(data.total);
+  }
+
   useHotkeys({
     j: () => moveTo(stepRow(index, 1, items.length)),
     k: () => moveTo(stepRow(index, -1, items.length)),
@@ -72,7 +79,13 @@ export function FindingList({ filter }: { filter: Filter }) {
       focusRow(table.current, index);
     },
     n: canTriage && markWithNote,
-    ...Object.fromEntries(STATE_NAMES.map((state, number) => [number + 1, canTriage && (() => mark(state))])),
+    // A held key would triage one row after another.
+    ...Object.fromEntries(
+      STATE_NAMES.map((state, number) => [
+        number + 1,
+        canTriage && ((event: KeyboardEvent) => event.repeat || mark(state)),
+      ]),
+    ),
   });
 
   return (
@@ -110,10 +123,11 @@ export function FindingList({ filter }: { filter: Filter }) {
           <Pager cursors={cursors} onChange={setCursors} page={page} loading={query.isPlaceholderData} />
           {dialog && (
             <TriageDialog
-              target={dialog.ids === "all" ? { filter, expected: page.total } : { ids: dialog.ids }}
+              target={dialog.ids === "all" ? { filter, expected: selection.count } : { ids: dialog.ids }}
               initialState={dialog.state}
               onClose={() => setDialog(undefined)}
               onDone={selection.clear}
+              onConflict={recount}
             />
           )}
         </>

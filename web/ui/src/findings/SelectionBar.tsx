@@ -16,14 +16,14 @@ interface SelectionBarProps {
 }
 
 export function SelectionBar({ selection, total, onMark, onNote }: SelectionBarProps) {
-  const count = selection.all ? total : selection.ids.length;
+  const { count } = selection;
   return (
     <div className="selection-bar row wrap" role="group" aria-label="Selection">
       <div className="row">
         <IconButton icon={X} label="Clear the selection" onClick={selection.clear} />
         <strong className="num">{formatCount(count)} selected</strong>
         {count < total && (
-          <button type="button" className="link" onClick={selection.selectAll}>
+          <button type="button" className="link" onClick={() => selection.selectAll(total)}>
             Select all {formatCount(total)} that match
           </button>
         )}

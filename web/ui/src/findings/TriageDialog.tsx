@@ -2,7 +2,7 @@
 
 import { useState } from "react";
 
-import type { Schemas } from "../api/client";
+import { ApiError, type Schemas } from "../api/client";
 import { useDraft } from "../lib/draft";
 import { plural } from "../lib/format";
 import { Button, Dialog, ErrorNotice, Field, Notice, Segmented } from "../ui";
@@ -16,9 +16,11 @@ interface TriageDialogProps {
   initialState: State;
   onClose: () => void;
   onDone: () => void;
+  /** Called if the number of findings differs from `expected`. */
+  onConflict: () => void;
 }
 
-export function TriageDialog({ target, initialState, onClose, onDone }: TriageDialogProps) {
+export function TriageDialog({ target, initialState, onClose, onDone, onConflict }: TriageDialogProps) {
   const [state, setState] = useState(initialState);
   const [note, setNote] = useDraft<string>("triage");
   const triage = useTriage();
@@ -34,7 +36,8 @@ export function TriageDialog({ target, initialState, onClose, onDone }: TriageDi
       onDone();
       close();
     };
-    if (!triage.isPending) triage.mutate({ ...target, state, note: note?.trim() || undefined }, { onSuccess });
+    const onError = (error: Error) => error instanceof ApiError && error.status === 409 && onConflict();
+    if (!triage.isPending) triage.mutate({ ...target, state, note: note?.trim() || undefined }, { onSuccess, onError });
   }
 
   return (

@@ -5,8 +5,8 @@ import { useKeyedState } from "./paging";
 
 interface SelectionState {
   ids: string[];
-  /** Whether every finding that matches the filter is selected, on all pages. */
-  all?: boolean;
+  /** Set if every finding that matches the filter is selected, to their number at that time. */
+  total?: number;
   /** The row at which a range starts. */
   anchor?: string;
 }
@@ -20,11 +20,13 @@ export function useSelectionState(key: string) {
 
 /** Returns the selection among `rows`, and the functions that change it. */
 export function selectionOf(rows: string[], state: SelectionState, setState: (state: SelectionState) => void) {
-  const ids = state.all ? rows : state.ids.filter((id) => rows.includes(id));
+  const all = state.total !== undefined;
+  const ids = all ? rows : state.ids.filter((id) => rows.includes(id));
   return {
     ids,
-    all: state.all ?? false,
-    selectAll: () => setState({ ids: [], all: true }),
+    all,
+    count: state.total ?? ids.length,
+    selectAll: (total: number) => setState({ ids: rows, total }),
     clear: () => setState({ ids: [] }),
     togglePage: () => setState({ ids: ids.length === rows.length ? [] : rows }),
     /** Toggles one row, or with `range` selects every row from the previous one to it. */

@@ -34,17 +34,24 @@ const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
 const UNBUFFERED: [&str; 4] =
     ["/dragnet.v1.Raft/", "/dragnet.v1.Worker/", "/dragnet.v1.OnDemand/", "/dragnet.v1.Tenancies/"];
 /// The calls that can carry rulesets.
-const PUSHES: [&str; 2] = ["/dragnet.v1.Scan/PutRuleset", "/dragnet.v1.Batch/Write"];
+const PUSHES: [&str; 3] = ["/dragnet.v1.Scan/PutRuleset", "/dragnet.v1.Rules/Save", "/dragnet.v1.Batch/Write"];
+/// A rule test carries a ruleset too. It can run for a minute, so it must not hold up pushes.
+const RULE_TEST: &str = "/dragnet.v1.Rules/Test";
 
 /// The memory budget for the request bodies of one server.
 pub(crate) struct Limits {
     large_requests: Semaphore,
     pushes: Semaphore,
+    large_rule_tests: Semaphore,
 }
 
 impl Limits {
     pub(crate) fn new() -> Self {
-        Self { large_requests: Semaphore::new(MAX_LARGE_REQUESTS), pushes: Semaphore::new(MAX_PUSHES) }
+        Self {
+            large_requests: Semaphore::new(MAX_LARGE_REQUESTS),
+            pushes: Semaphore::new(MAX_PUSHES),
+            large_rule_tests: Semaphore::new(MAX_PUSHES),
+        }
     }
 
     /// Buffers the whole request. The permit must be held for as long as the body is in memory.
@@ -56,7 +63,7 @@ impl Limits {
         if UNBUFFERED.iter().any(|service| path.starts_with(service)) {
             return Ok((request, None));
         }
-        let is_push = PUSHES.contains(&path);
+        let (is_push, is_rule_test) = (PUSHES.contains(&path), path == RULE_TEST);
         let (head, body) = request.into_parts();
         let (body, permit) = if is_push {
             let permit = acquire(&self.pushes).await?;
@@ -64,6 +71,8 @@ impl Limits {
                 to_bytes(body, MAX_PUSH_BYTES).await.map_err(|_| too_large(MAX_PUSH_BYTES))
             });
             (read.await?, Some(permit))
+        } else if is_rule_test {
+            with_timeout(PUSH_TIMEOUT, read_metered(body, MAX_PUSH_BYTES, &self.large_rule_tests)).await?
         } else {
             with_timeout(REQUEST_TIMEOUT, self.read_ordinary(body)).await?
         };
@@ -71,19 +80,28 @@ impl Limits {
     }
 
     async fn read_ordinary(&self, body: Body) -> Result<(Bytes, Option<SemaphorePermit<'_>>), Status> {
-        let (mut buffer, mut permit, mut chunks) = (BytesMut::new(), None, body.into_data_stream());
-        while let Some(chunk) = chunks.try_next().await.map_err(|error| Status::cancelled(error.to_string()))? {
-            let bytes = buffer.len() + chunk.len();
-            if bytes > MAX_REQUEST_BYTES {
-                return Err(too_large(MAX_REQUEST_BYTES));
-            }
-            if bytes > UNMETERED_BYTES && permit.is_none() {
-                permit = Some(acquire(&self.large_requests).await?);
-            }
-            buffer.extend_from_slice(&chunk);
-        }
-        Ok((buffer.freeze(), permit))
+        read_metered(body, MAX_REQUEST_BYTES, &self.large_requests).await
     }
+}
+
+/// Reads a body of up to `limit` bytes, and takes one of the `permits` if it is large.
+async fn read_metered(
+    body: Body,
+    limit: usize,
+    permits: &Semaphore,
+) -> Result<(Bytes, Option<SemaphorePermit<'_>>), Status> {
+    let (mut buffer, mut permit, mut chunks) = (BytesMut::new(), None, body.into_data_stream());
+    while let Some(chunk) = chunks.try_next().await.map_err(|error| Status::cancelled(error.to_string()))? {
+        let bytes = buffer.len() + chunk.len();
+        if bytes > limit {
+            return Err(too_large(limit));
+        }
+        if bytes > UNMETERED_BYTES && permit.is_none() {
+            permit = Some(acquire(permits).await?);
+        }
+        buffer.extend_from_slice(&chunk);
+    }
+    Ok((buffer.freeze(), permit))
 }
 
 async fn acquire(permits: &Semaphore) -> Result<SemaphorePermit<'_>, Status> {

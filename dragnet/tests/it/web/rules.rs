@@ -95,7 +95,7 @@ fn editing_keeps_the_variables_and_shared_includes_of_a_push() {
 }
 
 #[test]
-fn drafts_are_checked_and_tested_without_being_saved() {
+fn drafts_are_checked_and_tested() {
     let web = Web::start();
     let analyst = web.login("analyst", Some("default"));
     assert_eq!(check(&analyst, &sources(&rule("fine"))), json!({ "ok": true, "rules": 1, "problems": [] }));
@@ -143,6 +143,11 @@ fn drafts_are_checked_and_tested_without_being_saved() {
     let record = audit.iter().find(|record| record["call"] == "Rules/Test").unwrap();
     assert!(record["caller"].as_str().unwrap().contains("analyst"), "{record}");
     assert_eq!(analyst.get(&format!("{T}/rulesets")).ok()["items"], json!([]));
+
+    // Larger than the default limits of JSON bodies and gRPC messages.
+    let large = sources(&(rule("needle") + &format!("// {}\n", "padding ".repeat(100)).repeat(6000)));
+    assert_eq!(test(&analyst, &json!({ "sources": large })).ok()["estimate"]["findings"], 2);
+    analyst.put(&format!("{T}/rulesets/large"), &json!({ "sources": large, "base_version": 0 })).ok();
 
     test(&analyst, &json!({ "sources": request["sources"], "corpora": ["typo"] })).error(404);
     test(&analyst, &json!({ "sources": request["sources"], "time_limit_seconds": 21 })).error(400);

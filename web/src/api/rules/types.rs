@@ -86,6 +86,7 @@ pub(super) struct SkippedRule {
 #[serde(deny_unknown_fields)]
 pub(super) struct SaveRuleset {
     /// All files of the new version.
+    #[schema(min_items = 1, max_items = 2000)]
     pub(super) sources: Vec<RuleSource>,
     /// The version that was edited, or 0 to create the ruleset. The request fails if it is not the current version.
     pub(super) base_version: u32,
@@ -114,6 +115,7 @@ pub(super) struct UpdateRuleset {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct CheckRules {
+    #[schema(min_items = 1, max_items = 2000)]
     pub(super) sources: Vec<RuleSource>,
 }
 
@@ -155,6 +157,7 @@ pub(super) enum RuleProblemKind {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct TestRules {
+    #[schema(min_items = 1, max_items = 2000)]
     pub(super) sources: Vec<RuleSource>,
     /// The corpora to sample. Empty means all of the tenant's corpora except `known_good`.
     #[serde(default)]

@@ -41,6 +41,9 @@ pub(crate) struct Node {
 
     pub(crate) storage: Arc<Storage>,
     pub(crate) artifacts: Artifacts,
+    /// Held exclusively from checking the version that a saved ruleset is based on until the new version is committed,
+    /// and shared by pushes.
+    pub(crate) ruleset_saves: tokio::sync::RwLock<()>,
 
     pub(crate) cell: Arc<Cell>,
 
@@ -103,6 +106,7 @@ impl Node {
             approvals: Approvals::new(replica.clone(), proposer.clone(), log_versions.clone(), has_certificates),
             read_audit: ReadAudit::new(audit.clone()),
             artifacts: Artifacts::new(replica.clone(), storage.clone(), rescans.clone()),
+            ruleset_saves: tokio::sync::RwLock::default(),
             backups: BackupRunner::new(replica.clone(), storage.clone(), audit.clone(), metrics.clone(), backup_url),
             consistency_check: ConsistencyCheck::new(replica.clone(), metrics.clone()),
             retention: Retention::new(replica.clone(), proposer.clone(), audit.clone(), storage.clone(), cell.clone()),

@@ -360,16 +360,17 @@ impl Service {
         let units = artifact.unit_digests();
         let call = if base_version.is_some() { "Rules/Save" } else { "Scan/PutRuleset" };
         let action = caller.audit_action(call).about(&key.tenant, &key.name).with_digest(digest);
-        let _save_guard = match base_version {
+        // Pushes run concurrently, but none may be in flight between a save's check and its commit.
+        let _guards = match base_version {
             Some(base_version) => {
-                let guard = self.0.ruleset_saves.lock().await;
+                let guard = self.0.ruleset_saves.write().await;
                 self.0.replica.view.read(|state| {
                     gate::check_write(state, &key.tenant)?;
                     ruleset::check_base_version(state, &key, base_version, digest)
                 })?;
-                Some(guard)
+                (Some(guard), None)
             }
-            None => None,
+            None => (None, Some(self.0.ruleset_saves.read().await)),
         };
         let tenant = key.tenant.clone();
         let command = Command::PutRuleset { key, digest, units, corpora, source_bytes, priority };

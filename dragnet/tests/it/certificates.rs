@@ -133,6 +133,8 @@ fn worker_does_not_follow_a_link_out_of_the_approved_location() {
     wait_for("the listing fails", || cluster.ok("corpus show mine --identity anna").contains("approved location"));
     assert_eq!(cluster.matched_files("--identity anna"), ["first"]);
     cluster.fails(&stored, "first");
+    cluster.fails("rules test text.yar --corpus mine --identity anna", "suspended");
+    assert_eq!(cluster.column("rules test text.yar --identity anna", "/matches"), [json!([])]);
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_dragnet");
 pub(crate) struct Cluster {
     pub(crate) dir: TempDir,
     pub(crate) port: u16,
+    /// Environment variables for `up` and the servers that it starts.
+    pub(crate) env: Vec<(&'static str, &'static str)>,
     up: Option<Child>,
 }
 
@@ -46,7 +48,7 @@ impl Cluster {
 
     /// Creates the test directory, for a later call of `up` with this port.
     pub(crate) fn unstarted(port: u16) -> Self {
-        Self { dir: tempfile::tempdir().unwrap(), port, up: None }
+        Self { dir: tempfile::tempdir().unwrap(), port, env: Vec::new(), up: None }
     }
 
     /// Starts `up` and waits until it reports that it is ready.
@@ -54,7 +56,7 @@ impl Cluster {
         let log = self.dir.path().join("up.out");
         let out = File::create(&log).unwrap();
         let mut command = dragnet(&[&["up", "--json", "--dir", self.data().to_str().unwrap()], flags].concat());
-        command.current_dir(self.dir.path());
+        command.current_dir(self.dir.path()).envs(self.env.iter().copied());
         let child = command.stdin(Stdio::null()).stdout(out.try_clone().unwrap()).stderr(out).spawn().unwrap();
         self.up = Some(child);
         wait_for("the cluster is ready", || {

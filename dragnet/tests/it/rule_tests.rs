@@ -9,7 +9,7 @@ use std::{
 
 use serde_json::{Value, json};
 
-use crate::cluster::{Cluster, stderr, stdout, wait_for};
+use crate::cluster::{Cluster, free_port, stderr, stdout, wait_for};
 
 const RULES: &str = r#"rule needle { strings: $a = "needle" condition: $a }
     rule hay { strings: $a = "haystack" condition: $a }
@@ -111,7 +111,10 @@ fn test_reports_matches_and_false_positives_and_stores_nothing() {
 
 #[test]
 fn large_corpus_is_sampled_and_a_slow_rule_does_not_block_the_worker() {
-    let cluster = Cluster::start();
+    let mut cluster = Cluster::unstarted(free_port(3));
+    // Only the end of a test can then stop a slow rule.
+    cluster.env.push(("DRAGNET_FILE_TIMEOUT", "1h"));
+    cluster.up(&["--port", &cluster.port.to_string(), "--scanners", "1"]);
     let files = cluster.write_dir("files", &[]);
     for number in 0..6000 {
         // The first third of the corpus matches, so a sample from its start would triple the estimate.
@@ -135,5 +138,4 @@ fn large_corpus_is_sampled_and_a_slow_rule_does_not_block_the_worker() {
     cluster.ok(&["corpus", "remove", "files"]);
     add_corpus(&cluster, &cluster.write_dir("small", &[("a", "needle")]), &[]);
     assert_eq!(report(&cluster, RULES, "", 0)["corpora"][0]["findings"], 1);
-    assert!(!cluster.up_output().contains("failed to scan file"), "the scanner was not stopped");
 }

@@ -31,6 +31,8 @@ fn tenant_commands_give_the_same_results_before_and_after_a_move() {
             let scanned = site.objects(&[&["scan", "--on-cluster"], file].concat());
             assert_eq!(scanned[0]["rules"][0]["identifier"], "needle");
         }
+        let draft = site.write_dir("draft", &[("draft.yar", "rule draft { condition: filesize > 0 }")]);
+        assert_eq!(site.objects(&["rules", "test", draft.to_str().unwrap()])[0]["matches"][0]["rule"], "draft");
         assert_eq!(query(&site, &[], "select rule as it from findings"), ["needle"]);
         for command in ["corpus list", "corpus show files", "rules list", "rules explain words", "hunt list"] {
             site.ok(&command.split(' ').collect::<Vec<_>>());

@@ -1,18 +1,39 @@
 //! A copy of a tenant's triage decisions.
+//!
+//! Looking up every row in a large table would dominate a scan, because each lookup misses the CPU cache. Runs
+//! therefore cache the state of each row. A cached column is valid for one epoch, during which a small table of recent
+//! changes overrides it.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc, Mutex, PoisonError,
+    atomic::{AtomicU64, Ordering},
+};
 
 use client::triage::{Decision, TriageChanges, TriageState};
 use findings::FindingId;
 
-use crate::HashMap;
+use crate::{HashMap, run::Key};
+
+/// Maximum number of findings that change within an epoch.
+const MAX_RECENT: usize = 4096;
+
+/// Epochs are unique in the process, so a column is never used with unrelated decisions.
+static NEXT_EPOCH: AtomicU64 = AtomicU64::new(1);
 
 /// The latest decision about each triaged finding, kept in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Triage {
     /// The state is repeated next to the pointer, so that a scan does not have to follow it.
     decisions: HashMap<FindingId, (TriageState, Arc<Decision>)>,
+    /// 0 until the first changes are applied.
+    epoch: u64,
+    /// The states that were set during the epoch.
+    recent: HashMap<FindingId, TriageState>,
 }
+
+/// The cached states of a partition's rows, with their epoch. It takes 1 byte per row.
+#[derive(Debug, Default)]
+pub(crate) struct StateColumn(Mutex<(u64, Arc<[TriageState]>)>);
 
 impl Triage {
     /// Applies the changes that the leader reported.
@@ -20,7 +41,16 @@ impl Triage {
         if changes.is_full {
             self.decisions = HashMap::default();
         }
+        let changed: usize = changes.decisions.iter().map(|(_, ids)| ids.len()).sum();
+        let starts_epoch = changes.is_full || self.epoch == 0 || self.recent.len() + changed > MAX_RECENT;
+        if starts_epoch {
+            self.epoch = NEXT_EPOCH.fetch_add(1, Ordering::Relaxed);
+            self.recent.clear();
+        }
         for (decision, ids) in changes.decisions {
+            if !starts_epoch {
+                self.recent.extend(ids.iter().map(|id| (*id, decision.state)));
+            }
             let decision = Arc::new(decision);
             self.decisions.extend(ids.into_iter().map(|id| (id, (decision.state, decision.clone()))));
         }
@@ -39,5 +69,19 @@ impl Triage {
     #[inline]
     pub fn state(&self, id: &FindingId) -> TriageState {
         self.decisions.get(id).map_or(TriageState::New, |(state, _)| *state)
+    }
+
+    /// Returns the states of the rows with `keys`, which [`Triage::current_state`] brings up to date.
+    pub(crate) fn column(&self, cache: &StateColumn, keys: &[[u8; Key::BYTES]]) -> Arc<[TriageState]> {
+        let mut cached = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if cached.0 != self.epoch {
+            *cached = (self.epoch, keys.iter().map(|key| self.state(&Key::decode(key).id)).collect());
+        }
+        cached.1.clone()
+    }
+
+    #[inline]
+    pub(crate) fn current_state(&self, id: &FindingId, cached: TriageState) -> TriageState {
+        self.recent.get(id).copied().unwrap_or(cached)
     }
 }

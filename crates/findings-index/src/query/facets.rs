@@ -51,11 +51,11 @@ impl StateCounts {
 impl Snapshot {
     /// Counts findings by rule, severity, tag, ruleset, corpus, state and time. Uses O(rules + corpora) memory.
     pub fn facets(&self, filter: &Filter, triage: &Triage) -> Result<Facets> {
-        let conditions = Conditions::new(self, filter, triage);
+        let conditions = Conditions::new(self, filter);
         let mut facets = Facets::default();
         let (mut by_rule, mut by_corpus) = (vec![0; self.rules.len()], vec![0; self.corpora.len()]);
-        Scan::new(self, filter).all(|hit| {
-            let state = triage.state(&hit.id());
+        Scan::new(self, filter).with_states(triage).all(|hit| {
+            let state = hit.state;
             let (rule_matches, corpus_matches, state_matches) =
                 (conditions.rules[hit.rule].all(), conditions.corpora[hit.corpus], conditions.allows_state(state));
             by_rule[hit.rule] += u64::from(corpus_matches && state_matches);

@@ -7,7 +7,7 @@ use findings::FindingId;
 use types::{Digest, Timestamp};
 
 use super::Hit;
-use crate::{Rule, Snapshot, Triage};
+use crate::{Rule, Snapshot};
 
 /// Selects findings. A finding must match every field, and any one value of a list. An empty list matches everything.
 #[derive(Clone, Debug, Default)]
@@ -102,16 +102,14 @@ pub(super) struct Conditions<'a> {
     /// The result for each of the snapshot's corpora.
     pub(super) corpora: Vec<bool>,
     states: &'a [TriageState],
-    triage: &'a Triage,
 }
 
 impl<'a> Conditions<'a> {
-    pub(super) fn new(snapshot: &Snapshot, filter: &'a Filter, triage: &'a Triage) -> Self {
+    pub(super) fn new(snapshot: &Snapshot, filter: &'a Filter) -> Self {
         Self {
             rules: snapshot.rules.iter().map(|rule| RuleMatch::new(filter, rule)).collect(),
             corpora: snapshot.corpora.iter().map(|name| allows(&filter.corpora, |corpus| corpus == name)).collect(),
             states: &filter.states,
-            triage,
         }
     }
 
@@ -122,9 +120,7 @@ impl<'a> Conditions<'a> {
 
     #[inline]
     pub(super) fn matches(&self, hit: &Hit) -> bool {
-        self.rules[hit.rule].all()
-            && self.corpora[hit.corpus]
-            && (self.states.is_empty() || self.allows_state(self.triage.state(&hit.id())))
+        self.rules[hit.rule].all() && self.corpora[hit.corpus] && self.allows_state(hit.state)
     }
 }
 

@@ -1,7 +1,5 @@
 //! Groups findings by rule or by file.
 
-use client::triage::TriageState;
-
 use super::{Cursor, Filter, Hit, Page, StateCounts, filter::Conditions, page::PageBuilder, scan::Scan};
 use crate::{HashMap, Result, Snapshot, Triage, run::PARTITIONS};
 
@@ -28,8 +26,8 @@ impl Group {
     }
 
     #[inline]
-    fn add(&mut self, hit: &Hit, state: TriageState) {
-        self.states.add(state);
+    fn add(&mut self, hit: &Hit) {
+        self.states.add(hit.state);
         if hit.cursor > self.latest.cursor {
             self.latest = *hit;
         }
@@ -61,11 +59,11 @@ impl Snapshot {
         let rules = self.rules.iter().enumerate();
         let numbers: Vec<usize> =
             rules.map(|(number, rule)| *first.entry((&rule.ruleset, &rule.name)).or_insert(number)).collect();
-        let conditions = Conditions::new(self, filter, triage);
+        let conditions = Conditions::new(self, filter);
         let mut groups = vec![None; self.rules.len()];
-        Scan::new(self, filter).all(|hit| {
+        Scan::new(self, filter).with_states(triage).all(|hit| {
             if conditions.matches(hit) {
-                groups[numbers[hit.rule]].get_or_insert_with(|| Group::new(hit)).add(hit, triage.state(&hit.id()));
+                groups[numbers[hit.rule]].get_or_insert_with(|| Group::new(hit)).add(hit);
             }
         })?;
         groups.iter().flatten().for_each(visit);
@@ -73,18 +71,18 @@ impl Snapshot {
     }
 
     fn group_by_file(&self, filter: &Filter, triage: &Triage, mut visit: impl FnMut(&Group)) -> Result<()> {
-        let conditions = Conditions::new(self, filter, triage);
-        let mut scan = Scan::new(self, filter).with_hashes();
-        // The groups are kept out of the hash table, which then fits in a CPU cache.
+        let conditions = Conditions::new(self, filter);
+        let mut scan = Scan::new(self, filter).with_states(triage).with_hashes();
+        // The table has only half of each hash and no groups, so that it fits in a CPU cache.
         let (mut numbers, mut groups) = (HashMap::default(), Vec::new());
         for partition in 0..PARTITIONS {
             scan.partition(partition, |hit, hash| {
-                if let Some(hash) = hash.filter(|_| conditions.matches(hit)) {
+                if let Some(hash) = hash.and_then(|hash| hash.first_chunk::<16>()).filter(|_| conditions.matches(hit)) {
                     let number = *numbers.entry(*hash).or_insert_with(|| {
                         groups.push(Group::new(hit));
                         groups.len() - 1
                     });
-                    groups[number].add(hit, triage.state(&hit.id()));
+                    groups[number].add(hit);
                 }
             })?;
             groups.iter().for_each(&mut visit);

@@ -20,9 +20,9 @@ pub struct Page<T> {
 impl Snapshot {
     /// Returns the newest `limit` findings that match `filter` and come after `cursor`. Uses O(`limit`) memory.
     pub fn page(&self, filter: &Filter, triage: &Triage, cursor: Option<Cursor>, limit: usize) -> Result<Page<Hit>> {
-        let conditions = Conditions::new(self, filter, triage);
+        let conditions = Conditions::new(self, filter);
         let mut page = PageBuilder::new(cursor, limit);
-        Scan::new(self, filter).all(|hit| {
+        Scan::new(self, filter).with_filtered_states(triage).all(|hit| {
             if conditions.matches(hit) {
                 page.offer(hit.cursor, hit);
             }
@@ -43,8 +43,8 @@ impl Snapshot {
 
     /// Passes the ID of each finding that matches `filter` to `visit`, in no particular order.
     pub fn for_each_id(&self, filter: &Filter, triage: &Triage, mut visit: impl FnMut(FindingId)) -> Result<()> {
-        let conditions = Conditions::new(self, filter, triage);
-        Scan::new(self, filter).all(|hit| {
+        let conditions = Conditions::new(self, filter);
+        Scan::new(self, filter).with_filtered_states(triage).all(|hit| {
             if conditions.matches(hit) {
                 visit(hit.id());
             }

@@ -2,12 +2,13 @@
 
 use std::ops::Range;
 
+use client::triage::TriageState;
 use findings::FindingId;
 use memchr::memmem::Finder;
 
 use super::{Cursor, Filter};
 use crate::{
-    Result, Snapshot,
+    Result, Snapshot, Triage,
     run::{Key, PARTITIONS},
     snapshot::LiveRun,
 };
@@ -26,6 +27,8 @@ pub struct Hit {
     /// Index into the snapshot's corpora.
     pub(crate) corpus: usize,
     pub(crate) file: u32,
+    /// Valid only if the scan was given the triage decisions.
+    pub(super) state: TriageState,
 }
 
 impl Hit {
@@ -42,6 +45,7 @@ pub(super) struct Scan<'a> {
     times: Range<u64>,
     path: Option<Finder<'static>>,
     reads_hashes: bool,
+    triage: Option<&'a Triage>,
     /// One buffer per column.
     buffers: [Vec<u8>; 4],
 }
@@ -53,12 +57,30 @@ impl<'a> Scan<'a> {
             (since, until) => since.map_or(0, |time| time.0).max(1)..until.map_or(u64::MAX, |time| time.0),
         };
         let path = filter.path.as_ref().map(|path| Finder::new(&path.to_ascii_lowercase()).into_owned());
-        Self { snapshot, filter, times, path, reads_hashes: filter.sha256.is_some(), buffers: Default::default() }
+        Self {
+            snapshot,
+            filter,
+            times,
+            path,
+            reads_hashes: filter.sha256.is_some(),
+            triage: None,
+            buffers: Default::default(),
+        }
     }
 
     /// Makes the scan pass the hash of each stored file to its visitor.
     pub(super) fn with_hashes(self) -> Self {
         Self { reads_hashes: true, ..self }
+    }
+
+    /// Makes the scan set the state of each hit.
+    pub(super) fn with_states(self, triage: &'a Triage) -> Self {
+        Self { triage: Some(triage).filter(|triage| !triage.is_empty()), ..self }
+    }
+
+    /// Makes the scan set the state of each hit if the filter depends on it.
+    pub(super) fn with_filtered_states(self, triage: &'a Triage) -> Self {
+        if self.filter.states.is_empty() { self } else { self.with_states(triage) }
     }
 
     /// Visits the matching rows of all partitions.
@@ -79,6 +101,7 @@ impl<'a> Scan<'a> {
             let member_hashes = read(filter.sha256.is_some(), partition.member_hashes, &mut *member_hashes)?;
             let member_hashes = member_hashes.as_chunks().0;
             let mut paths = read(self.path.is_some(), partition.paths, &mut *paths)?;
+            let states = self.triage.map(|triage| (triage, triage.column(&run.states[number], keys)));
 
             for (offset, key) in keys.iter().enumerate() {
                 if let Some(finder) = &self.path
@@ -102,10 +125,14 @@ impl<'a> Scan<'a> {
                     && filter.id.is_none_or(|wanted| wanted == id)
                     && (filter.gone || !source.is_gone(file))
                 {
+                    let state = match &states {
+                        Some((triage, column)) => triage.current_state(&id, column[offset]),
+                        None => TriageState::New,
+                    };
                     let id = u128::from_be_bytes(*id.as_bytes());
                     let cursor = Cursor { time, id, segment: source.segment, occurrence };
                     let row = partition.first_row + offset;
-                    visit(&Hit { cursor, run: run_index, row, object, rule, corpus: source.corpus, file }, hash);
+                    visit(&Hit { cursor, run: run_index, row, object, rule, corpus: source.corpus, file, state }, hash);
                 }
             }
         }

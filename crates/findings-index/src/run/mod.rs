@@ -1,10 +1,10 @@
 //! The format of a run, which is an immutable file with the findings of some objects.
 //!
 //! ```text
-//! 32 × (keys | file hashes | member hashes | paths) | records | record table | footer | trailer
+//! 64 × (keys | file hashes | member hashes | paths) | records | record table | footer | trailer
 //! ```
 //! Rows are partitioned by the hash of their stored file. A query reads one partition of every run before the next
-//! partition, so grouping by file needs memory for only 1/32 of the files.
+//! partition, so grouping by file needs memory for only 1/64 of the files.
 //!
 //! The footer, each column of a partition and each record has a checksum that is verified on every read. Runs are
 //! therefore not synced to disk: one that a crash has damaged is discarded like any other.
@@ -25,7 +25,7 @@ use crate::{Rule, object::ObjectKey};
 const MAGIC: &[u8; 8] = b"DGFIDX01";
 /// Size of the trailer: the footer's [`Section`] and [`MAGIC`].
 const TRAILER_BYTES: usize = Section::BYTES + MAGIC.len();
-pub(crate) const PARTITIONS: usize = 32;
+pub(crate) const PARTITIONS: usize = 64;
 
 /// The fields of a row that every query reads.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +96,7 @@ impl Section {
     }
 }
 
-/// The columns of the rows whose file hashes have 5 bits in common.
+/// The columns of the rows whose file hashes have 6 bits in common.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Partition {
     pub(crate) first_row: usize,

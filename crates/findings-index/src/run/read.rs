@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{Footer, MAGIC, PARTITIONS, Partition, Record, Section, TRAILER_BYTES};
-use crate::{Error, Result, object::ObjectKey, rule::Dictionary};
+use crate::{Error, Result, object::ObjectKey, rule::Dictionary, triage::StateColumn};
 
 /// An open run. It remains readable after its file is deleted.
 #[derive(Debug)]
@@ -22,6 +22,8 @@ pub(crate) struct Run {
     /// The number that each of the run's rules has in the index's dictionary.
     pub(crate) rules: Vec<usize>,
     pub(crate) partitions: Vec<Partition>,
+    /// One column per partition.
+    pub(crate) states: Vec<StateColumn>,
     record_table: u64,
     file: CheckedFile,
     is_damaged: AtomicBool,
@@ -39,7 +41,8 @@ impl Run {
             return None;
         }
         let rules = rules.into_iter().map(|rule| dictionary.intern(rule)).collect();
-        Some(Self { path, objects, rules, partitions, record_table, file, is_damaged: AtomicBool::new(false) })
+        let states = partitions.iter().map(|_| StateColumn::default()).collect();
+        Some(Self { path, objects, rules, partitions, states, record_table, file, is_damaged: AtomicBool::new(false) })
     }
 
     /// Reads a section, using `buffer` as its storage.

@@ -26,6 +26,8 @@ enum Step {
     SetGone(Slot, Vec<u32>),
     /// Triages every nth finding.
     Triage(usize, TriageState),
+    /// Replaces all decisions with none, as a restore does.
+    ClearTriage,
     Compact,
     Reopen,
 }
@@ -70,6 +72,7 @@ fn any_step() -> impl Strategy<Value = Step> {
         2 => (slot(), subsequence(vec![0, 1, 2, 3], 0..4)).prop_map(|(slot, files)| Step::SetGone(slot, files)),
         2 => (1..6_usize, select(TriageState::ALL.to_vec())).prop_map(|(nth, state)| Step::Triage(nth, state)),
         2 => Just(Step::Compact),
+        1 => Just(Step::ClearTriage),
         1 => Just(Step::Reopen),
     ]
 }
@@ -244,6 +247,10 @@ fn check(steps: Vec<Step>, queries: &[Query]) {
                 let decision = Decision { state, note: String::new(), user: "analyst".to_owned(), at: Timestamp(1) };
                 triage.apply(TriageChanges { cursor: String::new(), is_full: false, decisions: vec![(decision, ids)] });
             }
+            Step::ClearTriage => {
+                model.states.clear();
+                triage.apply(TriageChanges { is_full: true, ..TriageChanges::default() });
+            }
             Step::Compact => index.compact().unwrap(),
             Step::Reopen => {
                 drop(index);
@@ -251,6 +258,8 @@ fn check(steps: Vec<Step>, queries: &[Query]) {
             }
         }
         index.set_listing(listing(model.objects.values()));
+        // Fills the cached triage states, which later decisions must override.
+        index.snapshot().facets(&Filter::default(), &triage).unwrap();
     }
     let snapshot = index.snapshot();
     assert_eq!(snapshot.coverage().pending, 0);

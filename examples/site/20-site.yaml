@@ -14,6 +14,7 @@ spec:
   cells:
     - name: a
     - name: b
+  web: {} # serves the web UI and the HTTP API
   tenants:
     - namespace: red
       allowedPrefixes: [s3://quickstart/samples]

@@ -27,8 +27,9 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     }
     let (site, red) = (ctx.in_namespace("dragnet-site"), ctx.in_namespace("red"));
     let admin = User::new(&site)?;
-    follow_the_example(ctx, &admin)?;
+    let link = follow_the_example(ctx, &admin)?;
     wait_for_tenant(&site, "red", &json!({ "name": "red", "cell": "b" }))?;
+    check_web_server(&site, &admin, &link)?;
 
     let ada = User::impersonating(&red, "ada")?;
     check_isolation(&ada, &admin)?;
@@ -51,7 +52,8 @@ fn start_cleanup(site: &TestContext<'_>, red: &TestContext<'_>) -> Result<()> {
     storage.run(&["delete", "namespace", "dragnet-quickstart", "--wait=false"]).map(drop)
 }
 
-fn follow_the_example(ctx: &TestContext<'_>, user: &User<'_>) -> Result<()> {
+/// Returns the login link that the example prints.
+fn follow_the_example(ctx: &TestContext<'_>, user: &User<'_>) -> Result<String> {
     symlink(ctx.installation().checkout().repository().join("examples"), user.home().join("examples"))?;
     let mut printed = Vec::new();
     for command in page::commands(ctx, PAGE)? {
@@ -64,6 +66,31 @@ fn follow_the_example(ctx: &TestContext<'_>, user: &User<'_>) -> Result<()> {
     ensure!(printed_by("tenant move").concat().contains("moved from cell a to cell b"), "the tenant did not move");
     let [before, after] = printed_by(" findings")[..] else { bail!("{PAGE} should list findings twice") };
     ensure!(before.contains("ransom_note") && before == after, "the findings changed:\n{before}\n{after}");
+    Ok(printed_by("web login").concat())
+}
+
+/// Logs in with the link through a forwarded port, and uses the API as the tenant's analyst.
+fn check_web_server(site: &TestContext<'_>, user: &User<'_>, link: &str) -> Result<()> {
+    let token =
+        link.trim().strip_prefix("http://localhost:7680/login#").context("the example printed no login link")?;
+    let forward = user.start("kubectl --namespace dragnet-site port-forward service/main-site-web 7680")?;
+    forward.wait_for_output("Forwarding from")?;
+    let curl = |path: &str, body: Option<Value>| {
+        let options =
+            "--silent --noproxy '*' --cookie cookies --cookie-jar cookies --header 'X-Requested-With: dragnet'";
+        let body = body.map(|body| format!("--header 'Content-Type: application/json' --data '{body}'"));
+        user.run_verbatim(&format!("curl {options} {} http://localhost:7680/api/v1{path}", body.unwrap_or_default()))
+    };
+    let refusal = curl("/auth/link", Some(json!({ "token": token })))?;
+    ensure!(refusal.is_empty(), "the login failed: {refusal}");
+    site.wait_for("the API returns the finding", 30, || {
+        let page: Value = serde_json::from_str(&curl("/tenants/red/findings", None)?)?;
+        ensure!(page["total"] == 1 && text(&page, "/items/0/rule") == "ransom_note", "it returns {page}");
+        Ok(Some(()))
+    })?;
+    ensure!(curl("/tenants/blue/findings", None)?.contains("permission_denied"), "another tenant is visible");
+    let draft = json!({ "sources": [{ "path": "a.yar", "text": "rule a { condition: filesize > 0 }" }] });
+    ensure!(curl("/tenants/red/rules/check", Some(draft))?.contains(r#""ok":true"#), "the pod cannot compile rules");
     Ok(())
 }
 

@@ -43,7 +43,7 @@ check: ## check formatting, lints, docs, licences and protobuf compatibility
 	@tools/setup.sh check
 	@cargo --locked xtask verify --suite check
 
-e2e: setup ## test with Kubernetes, third-party clients and earlier releases, and fuzz; needs root
+e2e: setup ## test with Kubernetes, a browser, third-party clients and earlier releases, and fuzz; needs root
 	@cargo --locked xtask verify --suite e2e
 
 # Faster than `make check e2e`, because the checks use the CPU time that the Kubernetes tests leave idle.
@@ -55,6 +55,7 @@ ifdef RULES
 	@"$(BIN)/bench" scan --rules "$(RULES)"
 else
 	@"$(BIN)/bench" scan
+	@"$(BIN)/bench" findings
 	@"$(BIN)/bench" kv
 	@"$(BIN)/bench" scheduler
 	@"$(BIN)/bench" sweep

@@ -64,9 +64,11 @@ find_missing() {
     have redis-cli && have redis-benchmark || missing+=(redis-tools)
     have openssl || missing+=(openssl)
     have curl || missing+=(curl)
+    have jq || missing+=(jq)
     have pgrep && have sysctl || missing+=(procps)
     # Tests build their archives with these. bsdtar is also the peer in the scan benchmark.
     have zip || missing+=(zip)
+    have unzip || missing+=(unzip)
     have 7z || missing+=(p7zip-full)
     have bzip2 || missing+=(bzip2)
     have xz || missing+=(xz-utils)
@@ -81,6 +83,7 @@ find_missing() {
     # Clients that the key-value server must get along with; the tests install them by their lock files. Spark also needs Java.
     have java && have javac || missing+=(default-jdk-headless)
     have mvn || missing+=(maven)
+    have chromium || missing+=(chromium) # for the tests of the web UI
     # Nodes of the cluster that tests run on: containers, their networks, keys. The rest is built from published Go modules.
     have containerd || missing+=(containerd)
     have runc || missing+=(runc)
@@ -149,14 +152,26 @@ install_buf() {
     npm install --prefix "$prefix" --no-audit --no-fund --silent "$buf" || fail "npm could not install $buf"
 }
 
-# Installs PySpark, pytest, ruff and mypy in a virtual environment. The copy of the requirements marks it as complete.
-install_python_tools() {
-    local venv=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools/python requirements=examples/spark/tests/requirements.txt
+# Installs the web UI's build tools, linters and Playwright. The copy of the lock file marks them as complete.
+install_ui_tools() {
+    local lock=web/ui/package-lock.json marker=web/ui/node_modules/.installed found
+    ! cmp -s "$lock" "$marker" || return 0
+    found=$(node --version)
+    at_least "${found#v}" 20.19 ||
+        fail "Node.js 20.19 or newer is needed by the checks of the web UI, this is ${found#v}: see https://nodejs.org/en/download"
+    say "installing the web UI's npm packages"
+    npm ci --prefix web/ui --prefer-offline --ignore-scripts --no-audit --no-fund --silent || fail "npm could not install $lock"
+    cp "$lock" "$marker"
+}
+
+# Installs Python packages in a virtual environment. The copy of the requirements marks it as complete.
+install_python_tools() { # NAME REQUIREMENTS DESCRIPTION
+    local venv=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools/$1 requirements=$2
     ! { cmp -s "$requirements" "$venv/requirements.txt" && [ -x "$venv/bin/python" ]; } || return 0
     local found
     found=$(python3 -c 'import platform; print(platform.python_version())')
-    at_least "$found" 3.11 || fail "Python 3.11 or newer is needed by the checks of the Spark module, this is $found"
-    say "installing PySpark and the Python linters, which take about 600 MB"
+    at_least "$found" 3.11 || fail "Python 3.11 or newer is needed by the checks, this is $found"
+    say "installing $3"
     python3 -m venv --clear "$venv" &&
         "$venv/bin/pip" install --quiet --disable-pip-version-check --no-deps --requirement "$requirements" ||
         fail "pip could not install $requirements"
@@ -218,8 +233,13 @@ if [ "${#missing[@]}" -gt 0 ]; then
 fi
 check_rust
 [ "$(uname -s)" != Linux ] || tools/rocksdb.sh || fail "RocksDB could not be built"
-case $for in check | everything) install_buf; install_python_tools ;; esac
+if [ "$for" = check ] || [ "$for" = everything ]; then
+    install_buf
+    install_ui_tools
+    install_python_tools python examples/spark/tests/requirements.txt "PySpark and the Python linters, which take about 600 MB"
+fi
 if [ "$for" = everything ]; then
+    install_python_tools schemathesis web/tests/schemathesis/requirements.txt schemathesis
     check_java
     check_go
     install_go_programs

@@ -7,7 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::process::{cargo, program};
 use crate::workspace::Workspace;
-use crate::{charts, fuzz, python};
+use crate::{charts, fuzz, python, ui};
 
 /// Runs the command. With `only_generated`, only regenerates files.
 pub(crate) fn run(only_generated: bool) -> Result<()> {
@@ -24,7 +24,8 @@ fn fix_code() -> Result<()> {
     cargo(&clippy).run()?;
     cargo(&["fmt", "--all"]).run()?;
     cargo(&["fmt", "--manifest-path", fuzz::MANIFEST]).run()?;
-    python::fix()
+    python::fix()?;
+    ui::fix()
 }
 
 /// Regenerates files. CRDs come first because the charts are generated from them.

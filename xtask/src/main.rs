@@ -23,6 +23,7 @@ mod test_counts;
 mod test_runner;
 mod test_steps;
 mod tidy;
+mod ui;
 mod upgrade;
 mod verify;
 mod workspace;

@@ -1,4 +1,4 @@
-//! Checks and tests the Spark module in `examples/spark`, with the Python tools that the setup script installs.
+//! Checks and runs the Spark module and the schemathesis test, with the Python tools that the setup script installs.
 
 use std::env;
 
@@ -8,30 +8,43 @@ use crate::process::{Process, program};
 use crate::test_counts::TestCounts;
 use crate::workspace::{cache, path};
 
-const DIR: &str = "examples/spark";
+const SPARK: &str = "examples/spark";
+const SCHEMATHESIS: &str = "web/tests/schemathesis";
 
-/// Runs ruff on the module and its tests, and mypy on the module.
+/// Runs ruff on all Python code, and mypy on the Spark module and the schemathesis runner.
 pub(crate) fn check() -> Result<()> {
-    tool("ruff", &["format", "--check", "--no-cache", DIR])?.run()?;
-    tool("ruff", &["check", "--no-cache", DIR])?.run()?;
+    tool("ruff", &["format", "--check", "--no-cache", SPARK, SCHEMATHESIS])?.run()?;
+    tool("ruff", &["check", "--no-cache", SPARK, SCHEMATHESIS])?.run()?;
     let mypy_cache = path(&cache()?.join("tools/python/mypy-cache"))?;
-    tool("mypy", &["--strict", "--cache-dir", &mypy_cache, &format!("{DIR}/dragnet_spark.py")])?.run()
+    let sources = [format!("{SPARK}/dragnet_spark.py"), format!("{SCHEMATHESIS}/run.py")];
+    tool("mypy", &["--strict", "--cache-dir", &mypy_cache, &sources[0], &sources[1]])?.run()
 }
 
 /// Applies ruff's fixes and formatting.
 pub(crate) fn fix() -> Result<()> {
-    tool("ruff", &["check", "--fix-only", "--no-cache", DIR])?.run()?;
-    tool("ruff", &["format", "--no-cache", DIR])?.run()
+    tool("ruff", &["check", "--fix-only", "--no-cache", SPARK, SCHEMATHESIS])?.run()?;
+    tool("ruff", &["format", "--no-cache", SPARK, SCHEMATHESIS])?.run()
 }
 
-/// Runs the module's tests with PySpark and the `dragnet` of the build step.
+/// Runs the Spark module's tests with PySpark and the `dragnet` of the build step.
 pub(crate) fn test(counts: &mut TestCounts) -> Result<()> {
+    let pytest = tool("pytest", &["--quiet", SPARK])?;
+    with_programs(pytest, "python")?.run_observed(|line| observe(line, counts))
+}
+
+/// Runs schemathesis against the `dragnet` of the build step.
+pub(crate) fn schemathesis() -> Result<()> {
+    let python = cache()?.join("tools/schemathesis/bin/python");
+    ensure!(python.is_file(), "schemathesis is not installed: run `tools/setup.sh`");
+    with_programs(program(&path(&python)?, &[&format!("{SCHEMATHESIS}/run.py")]), "schemathesis")?.run()
+}
+
+/// Puts Dragnet's programs and those of the virtual environment `venv` on the `PATH` of `process`.
+fn with_programs(process: Process, venv: &str) -> Result<Process> {
     let programs = env::current_exe().context("failed to find the xtask executable")?.with_file_name("");
-    let tools = cache()?.join("tools/python/bin");
+    let tools = cache()?.join("tools").join(venv).join("bin");
     let search_path = format!("{}:{}:{}", path(&programs)?, path(&tools)?, env::var("PATH").unwrap_or_default());
-    let pytest = tool("pytest", &["--quiet", DIR])?;
-    let pytest = pytest.with_env("PATH", &search_path).with_env("PYTHONDONTWRITEBYTECODE", "1");
-    pytest.run_observed(|line| observe(line, counts))
+    Ok(process.with_env("PATH", &search_path).with_env("PYTHONDONTWRITEBYTECODE", "1"))
 }
 
 fn tool(name: &str, arguments: &[&str]) -> Result<Process> {

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use crate::process::cargo;
 use crate::test_counts::TestCounts;
 use crate::workspace::Workspace;
-use crate::{fuzz, licences, protobuf, python, shellcheck, test_steps, tidy};
+use crate::{fuzz, licences, protobuf, python, shellcheck, test_steps, tidy, ui};
 
 /// A group of steps that one `make` target runs. CI runs all three.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -17,7 +17,7 @@ pub(crate) enum Suite {
     Test,
     /// Formatting, lints, documentation, licences and protobuf compatibility
     Check,
-    /// Kubernetes, third-party servers and clients, upgrades and fuzzing
+    /// Kubernetes, the browser, third-party servers and clients, upgrades and fuzzing
     E2e,
 }
 
@@ -31,13 +31,22 @@ impl Suite {
                 Step::Licences,
                 Step::Shellcheck,
                 Step::Python,
+                Step::Ui,
                 Step::Protobuf,
                 Step::Clippy,
                 Step::Docs,
             ],
-            Self::E2e => {
-                &[Step::Build, Step::Upgrade, Step::System, Step::Spark, Step::Kubernetes, Step::FuzzBuild, Step::Fuzz]
-            }
+            Self::E2e => &[
+                Step::Build,
+                Step::Upgrade,
+                Step::System,
+                Step::Spark,
+                Step::Browser,
+                Step::Schemathesis,
+                Step::Kubernetes,
+                Step::FuzzBuild,
+                Step::Fuzz,
+            ],
         }
     }
 }
@@ -56,8 +65,10 @@ pub(crate) enum Step {
     Licences,
     /// Run ShellCheck on shell scripts
     Shellcheck,
-    /// Run ruff and mypy on the Spark module
+    /// Run ruff and mypy on the Python code
     Python,
+    /// Run Prettier, ESLint and tsc on the web UI, and check that its committed bundle is current
+    Ui,
     /// Check that the gRPC API is compatible with every release
     Protobuf,
     /// Run clippy with warnings as errors
@@ -74,6 +85,10 @@ pub(crate) enum Step {
     System,
     /// Test the Spark module and its guide with PySpark
     Spark,
+    /// Test the web UI in Chromium
+    Browser,
+    /// Test the HTTP API against its OpenAPI document
+    Schemathesis,
     /// Run the end-to-end tests on Kubernetes
     #[value(alias = "stories")]
     Kubernetes,
@@ -98,6 +113,7 @@ impl Step {
             Self::Licences => licences::check(&Workspace::load()?),
             Self::Shellcheck => shellcheck::check(&Workspace::load()?),
             Self::Python => python::check(),
+            Self::Ui => ui::check(),
             Self::Protobuf => protobuf::check(&Workspace::load()?),
             Self::Clippy => clippy(),
             Self::Docs => docs(),
@@ -107,6 +123,8 @@ impl Step {
             Self::Kubernetes => test_steps::kubernetes(counts),
             Self::System => test_steps::system_tests(counts),
             Self::Spark => python::test(counts),
+            Self::Browser => ui::test(counts),
+            Self::Schemathesis => python::schemathesis(),
             Self::FuzzBuild => fuzz::build().map(drop),
             Self::Fuzz => fuzz::run(),
         }

@@ -165,6 +165,7 @@ mod tests {
             include_str!("../../protocol/proto/dragnet/v1/raft.proto"),
             include_str!("../../protocol/proto/dragnet/v1/receipts.proto"),
             include_str!("../../protocol/proto/dragnet/v1/retention.proto"),
+            include_str!("../../protocol/proto/dragnet/v1/rules.proto"),
             include_str!("../../protocol/proto/dragnet/v1/scan.proto"),
             include_str!("../../protocol/proto/dragnet/v1/site.proto"),
             include_str!("../../protocol/proto/dragnet/v1/storage.proto"),

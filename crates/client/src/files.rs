@@ -64,11 +64,6 @@ pub struct Download {
 }
 
 impl Download {
-    /// Returns the file's size in bytes.
-    pub fn size(&self) -> u64 {
-        self.size
-    }
-
     /// Returns the next bytes, or `None` once the file is complete. After an error, discard all earlier bytes.
     pub async fn next_chunk(&mut self) -> Result<Option<Vec<u8>>> {
         if let Some(first) = self.first.take() {

@@ -55,7 +55,11 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         ),
         Command::SetTriage(command) => describe_triage(command),
         Command::Tokens(TokenCommand::Create { name, role, lifetime_ms, .. }) => {
-            format!("created; name {name:?}; role {role}; lifetime {} s", lifetime_ms / 1_000)
+            let lifetime = match lifetime_ms / 1_000 {
+                seconds if seconds > 0 && seconds % 86_400 == 0 => format!("{}d", seconds / 86_400),
+                seconds => format!("{seconds}s"),
+            };
+            format!("created; name {name:?}; role {role}; lifetime {lifetime}")
         }
         Command::Tokens(TokenCommand::Revoke { tenant, digest }) => match state.token(tenant, digest) {
             Some(token) => format!("revoked; name {:?}; owner {}", token.name, token.owner),

@@ -26,6 +26,11 @@ impl tokens_server::Tokens for Service {
         let command = TokenCommand::Create { tenant: tenant.clone(), digest, name, owner, role, lifetime_ms };
         command.check().map_err(Status::invalid_argument)?;
         gate::ensure_writable(&self.0, &tenant).await?;
+        // Tokens are limited per tenant, so a viewer of all tenants could otherwise grow the state without bound.
+        let is_known = || tenant == Tenant::default() || self.0.replica.view.read(|it| it.tenants().contains(&tenant));
+        if caller.role() == Some(Role::Viewer) && caller.tenant().is_none() && !is_known() {
+            return Err(Status::not_found(format!("there is no tenant {tenant}; check its name")));
+        }
         let action = about_token(caller.audit_action("Tokens/CreateToken"), &tenant, &digest);
         self.0.proposer.propose(Command::Tokens(command), Some(action)).await?;
         let token = self.0.replica.view.read(|state| Some(to_wire(&tenant, &digest, state.token(&tenant, &digest)?)));
@@ -91,7 +96,8 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
     Name::new(role.as_str()).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Returns the valid tokens that the caller may list and revoke.
+/// Returns the valid tokens that the caller may list and revoke. Users of different roles can share a name, so a token
+/// with a higher role than the caller's is not the caller's own.
 fn managed_by<'a>(
     caller: &'a Caller,
     state: &'a State,
@@ -100,7 +106,8 @@ fn managed_by<'a>(
     let (is_admin, user, now) = (caller.role().is_none_or(|role| role == Role::Admin), caller.user_name(), now(state));
     state.tokens(tenant).filter(move |(digest, token)| {
         let is_own = token.owner == user && caller.token_id().is_none_or(|id| id == Token::id(digest));
-        !token.is_expired(now) && (is_admin || is_own)
+        let is_outranked = token.role.as_str().parse::<Role>().ok() > caller.role();
+        !token.is_expired(now) && (is_admin || (is_own && !is_outranked))
     })
 }
 

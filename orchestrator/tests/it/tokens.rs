@@ -56,6 +56,7 @@ async fn tokens_are_confined_to_their_owner_role_tenant_and_lifetime() {
     let ca = TestCa::new();
     let cluster = ca.start(1, "strict").await;
     let mut web = WebServer(TokensClient::new(ca.dialer("router/web").channel(cluster.address(0)).unwrap()));
+    assert_eq!(web.create("spiffe://test.local/viewer/viewer", "early", "", DAY_MS).await, Err(Code::NotFound));
     let export = web.create(ANALYST, "export", "", DAY_MS).await.unwrap();
     let report = web.create(ANALYST, "report", "viewer", DAY_MS).await.unwrap();
     web.create(VIEWER, "wall", "", DAY_MS).await.unwrap();
@@ -84,6 +85,8 @@ async fn tokens_are_confined_to_their_owner_role_tenant_and_lifetime() {
     assert_eq!(web.list(&with_token).await, ["export"]);
     assert_eq!(web.list(stranger).await, [""; 0]);
 
+    let namesake = "spiffe://test.local/ns/red/viewer/analyst";
+    assert_eq!(web.revoke(namesake, &export).await, Err(Code::NotFound));
     for user in [VIEWER, &with_token, stranger] {
         assert_eq!(web.revoke(user, &report).await, Err(Code::NotFound), "{user}");
     }

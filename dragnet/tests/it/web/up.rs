@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{Web, login::tenants, summary};
 use crate::{
-    cluster::{Cluster, processes_using},
+    cluster::{Cluster, processes_using, wait_for},
     router::start_site,
 };
 
@@ -43,7 +43,11 @@ fn cluster_runs_without_the_web_server() {
 
     cluster.up(&["--no-web"]);
     assert!(summary(&cluster)["web"].is_null() && !cluster.up_output().contains("warning"));
-    assert!(processes_using(&cluster.data().join("web")).is_empty());
+    assert!(processes_using(&cluster.data().join("web/key")).is_empty());
+
+    // The directory with the key cannot be scanned, and so cannot be read through findings.
+    cluster.ok(&["corpus", "add", "key", cluster.data().join("web").to_str().unwrap()]);
+    wait_for("the listing is refused", || cluster.ok(&["corpus", "list", "--json"]).contains("Dragnet's own state"));
 }
 
 #[test]

@@ -1,8 +1,9 @@
-#!/bin/sh
+#!/usr/bin/env bash
 # Runs rustc, and turns optimization off for test executables. The Makefile sets it as RUSTC_WRAPPER.
 #
 # Tests use the release profile, so that they share dependencies with the programs and run the real binaries. Optimizing
 # the test code itself takes far longer than it saves, and a Cargo profile cannot tell it from the library under test.
+# It needs bash, because dash drops variables such as CARGO_BIN_EXE_kv-server from the environment.
 set -eu
 
 case " $* " in

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs rustc, and turns optimization off for test executables. The Makefile sets it as RUSTC_WRAPPER.
+# Runs rustc, and turns optimization off for the largest test executables. The Makefile sets it as RUSTC_WRAPPER.
 #
 # Tests use the release profile, so that they share dependencies with the programs and run the real binaries. Optimizing
 # the test code itself takes far longer than it saves, and a Cargo profile cannot tell it from the library under test.
@@ -11,8 +11,10 @@ case " $* " in
     *) exec "$@" ;;
 esac
 
-# Property tests and simulations spend their time in the test executable.
+# The tests of these packages are slow to optimize and mostly wait. Property tests and simulations, including those of
+# the orchestrator's library, spend their time in the test executable and stay optimized.
 case ${CARGO_PKG_NAME:-}/${CARGO_CRATE_NAME:-} in
-    archive/* | engine/* | findings/* | prefilter/* | rules/* | scheduling/* | orchestrator/orchestrator) exec "$@" ;;
-    *) exec "$@" -C opt-level=0 -C codegen-units=16 ;;
+    bench/* | cli/* | client/* | dataset/* | dragnet/* | enrichment/* | kv-server/* | operator/* | orchestrator/it | \
+        router/* | scan-worker/* | shadow/* | site/*) exec "$@" -C opt-level=0 -C codegen-units=16 ;;
+    *) exec "$@" ;;
 esac

@@ -74,14 +74,20 @@ impl Snapshot {
         let conditions = Conditions::new(self, filter);
         let mut scan = Scan::new(self, filter).with_states(triage).with_hashes();
         // The table has only half of each hash and no groups, so that it fits in a CPU cache.
-        let (mut numbers, mut groups) = (HashMap::default(), Vec::new());
+        let (mut numbers, mut groups) = (HashMap::default(), Vec::<Group>::new());
         for partition in 0..PARTITIONS {
+            // The rows of a file are adjacent in each run, so only the first one needs a lookup.
+            let mut previous: Option<([u8; 16], usize)> = None;
             scan.partition(partition, |hit, hash| {
                 if let Some(hash) = hash.and_then(|hash| hash.first_chunk::<16>()).filter(|_| conditions.matches(hit)) {
-                    let number = *numbers.entry(*hash).or_insert_with(|| {
-                        groups.push(Group::new(hit));
-                        groups.len() - 1
-                    });
+                    let number = match previous {
+                        Some((previous_hash, number)) if previous_hash == *hash => number,
+                        _ => *numbers.entry(*hash).or_insert_with(|| {
+                            groups.push(Group::new(hit));
+                            groups.len() - 1
+                        }),
+                    };
+                    previous = Some((*hash, number));
                     groups[number].add(hit);
                 }
             })?;

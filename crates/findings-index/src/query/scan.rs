@@ -9,7 +9,7 @@ use memchr::memmem::Finder;
 use super::{Cursor, Filter};
 use crate::{
     Result, Snapshot, Triage,
-    run::{Key, PARTITIONS},
+    run::{Key, PARTITIONS, decode_file_hashes},
     snapshot::LiveRun,
 };
 
@@ -97,19 +97,20 @@ impl<'a> Scan<'a> {
             let partition = &run.partitions[number];
             let read = |is_needed, section, buffer| if is_needed { run.read(section, buffer) } else { Ok(&[][..]) };
             let keys = read(true, partition.keys, &mut *keys)?.as_chunks().0;
-            let file_hashes = read(self.reads_hashes, partition.file_hashes, &mut *file_hashes)?.as_chunks().0;
+            let mut file_hashes =
+                decode_file_hashes(read(self.reads_hashes, partition.file_hashes, &mut *file_hashes)?);
             let member_hashes = read(filter.sha256.is_some(), partition.member_hashes, &mut *member_hashes)?;
             let member_hashes = member_hashes.as_chunks().0;
             let mut paths = read(self.path.is_some(), partition.paths, &mut *paths)?;
             let states = self.triage.map(|triage| (triage, triage.column(&run.states[number], keys)));
 
             for (offset, key) in keys.iter().enumerate() {
+                let hash = file_hashes.next();
                 if let Some(finder) = &self.path
                     && finder.find(next_path(&mut paths).ok_or_else(|| run.mark_damaged())?).is_none()
                 {
                     continue;
                 }
-                let hash = file_hashes.get(offset);
                 if let Some(prefix) = &filter.sha256
                     && !hash.is_some_and(|hash| prefix.matches(hash))
                     && !member_hashes.get(offset).is_some_and(|hash| prefix.matches(hash))

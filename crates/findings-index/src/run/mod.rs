@@ -4,7 +4,9 @@
 //! 64 × (keys | file hashes | member hashes | paths) | records | record table | footer | trailer
 //! ```
 //! Rows are partitioned by the hash of their stored file. A query reads one partition of every run before the next
-//! partition, so grouping by file needs memory for only 1/64 of the files.
+//! partition, so grouping by file needs memory for only 1/64 of the files. Within a partition, the rows of a file are
+//! adjacent and newest first. Its hash is stored once for all of them, so grouping reads and looks up one hash per file
+//! and run instead of one per row.
 //!
 //! The footer, each column of a partition and each record has a checksum that is verified on every read. Runs are
 //! therefore not synced to disk: one that a crash has damaged is discarded like any other.
@@ -12,7 +14,7 @@
 mod read;
 mod write;
 
-use std::sync::Arc;
+use std::{iter, sync::Arc};
 
 use findings::FindingId;
 use serde::{Deserialize, Serialize};
@@ -22,10 +24,26 @@ pub(crate) use self::{read::Run, write::write};
 use crate::{Rule, object::ObjectKey};
 
 /// The last bytes of a run. Change the digits whenever the format or the meaning of a field changes.
-const MAGIC: &[u8; 8] = b"DGFIDX01";
+const MAGIC: &[u8; 8] = b"DGFIDX02";
 /// Size of the trailer: the footer's [`Section`] and [`MAGIC`].
 const TRAILER_BYTES: usize = Section::BYTES + MAGIC.len();
 pub(crate) const PARTITIONS: usize = 64;
+/// Size of an entry in the column of file hashes: a hash and its number of rows.
+const FILE_BYTES: usize = 32 + 4;
+
+/// Returns the partition that has the findings of the stored file with `hash`. Only the first byte matters.
+pub(crate) fn partition_of(hash: &[u8; 32]) -> usize {
+    usize::from(hash[0]) % PARTITIONS
+}
+
+/// Decodes a column of file hashes into the hash of each row.
+#[inline]
+pub(crate) fn decode_file_hashes(column: &[u8]) -> impl Iterator<Item = &[u8; 32]> {
+    column.as_chunks::<FILE_BYTES>().0.iter().flat_map(|entry| {
+        let hash = entry.first_chunk::<32>().expect("an entry starts with a hash");
+        iter::repeat_n(hash, u32::from_le_bytes(field(entry, 32)) as usize)
+    })
+}
 
 /// The fields of a row that every query reads.
 #[derive(Clone, Copy, Debug)]
@@ -101,6 +119,7 @@ impl Section {
 pub(crate) struct Partition {
     pub(crate) first_row: usize,
     pub(crate) keys: Section,
+    /// Run-length encoded: each hash is followed by its number of rows in 4 bytes.
     pub(crate) file_hashes: Section,
     /// Empty if no row has a member. A row without one repeats the hash of its file.
     pub(crate) member_hashes: Section,

@@ -1,6 +1,7 @@
 //! Writes a run.
 
 use std::{
+    cmp::Reverse,
     io::{self, BufWriter, Write},
     path::Path,
 };
@@ -9,20 +10,23 @@ use serde::Serialize;
 use tempfile::NamedTempFile;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{Footer, Key, MAGIC, PARTITIONS, Partition, Record, Section};
+use super::{Footer, Key, MAGIC, PARTITIONS, Partition, Record, Section, partition_of};
 use crate::Batch;
 
 /// Writes a batch to a temporary file in `dir`, which only this user can read.
 pub(crate) fn write(batch: Batch, dir: &Path) -> io::Result<NamedTempFile> {
     let Batch { objects, rules, mut rows } = batch;
-    rows.sort_by_cached_key(|(_, record)| partition_of(record));
+    rows.sort_by_cached_key(|(key, record)| {
+        let hash = *record.sha256.as_bytes();
+        (partition_of(&hash), hash, Reverse((key.time, *key.id.as_bytes())))
+    });
     let mut file = NamedTempFile::new_in(dir)?;
     let mut out = Writer { out: BufWriter::with_capacity(1 << 16, file.as_file_mut()), offset: 0 };
 
     let mut partitions = Vec::with_capacity(PARTITIONS);
     let mut start = 0;
     for number in 0..PARTITIONS {
-        let end = rows.partition_point(|(_, record)| partition_of(record) <= number);
+        let end = rows.partition_point(|(_, record)| partition_of(record.sha256.as_bytes()) <= number);
         partitions.push(out.partition(start, &rows[start..end])?);
         start = end;
     }
@@ -40,10 +44,6 @@ pub(crate) fn write(batch: Batch, dir: &Path) -> io::Result<NamedTempFile> {
     Ok(file)
 }
 
-fn partition_of(record: &Record) -> usize {
-    usize::from(record.sha256.as_bytes()[0]) % PARTITIONS
-}
-
 struct Writer<W> {
     out: W,
     offset: u64,
@@ -55,7 +55,6 @@ impl<W: Write> Writer<W> {
         let [mut keys, mut file_hashes, mut member_hashes, mut paths] = [const { Vec::<u8>::new() }; 4];
         for (key, Record { path, sha256, member, .. }) in rows {
             key.encode(&mut keys);
-            file_hashes.extend(sha256.as_bytes());
             if has_members {
                 member_hashes.extend(member.as_ref().map_or(sha256, |member| &member.sha256).as_bytes());
             }
@@ -63,6 +62,11 @@ impl<W: Write> Writer<W> {
             path.make_ascii_lowercase();
             paths.extend(u32::try_from(path.len()).map_err(io::Error::other)?.to_le_bytes());
             paths.extend(path);
+        }
+        for file in rows.chunk_by(|(_, left), (_, right)| left.sha256 == right.sha256) {
+            let (_, record) = &file[0];
+            file_hashes.extend(record.sha256.as_bytes());
+            file_hashes.extend(u32::try_from(file.len()).map_err(io::Error::other)?.to_le_bytes());
         }
         Ok(Partition {
             first_row,

@@ -25,6 +25,8 @@ use std::{
     process::ExitCode,
 };
 
+use clap::Args as _;
+
 type EntryPoint = fn(Vec<OsString>) -> ExitCode;
 
 /// The programs other than the CLI.
@@ -51,21 +53,39 @@ fn main() -> ExitCode {
         return code;
     }
     match select_program(&args) {
-        Some((run, args)) => run(args.to_vec()),
+        Some((run, args)) => run(args),
         None => cli::program::run(&command_line::BUNDLE),
     }
 }
 
 /// Returns the selected program and its arguments, starting with its name. Returns `None` for the CLI.
-fn select_program(args: &[OsString]) -> Option<(EntryPoint, &[OsString])> {
+fn select_program(args: &[OsString]) -> Option<(EntryPoint, Vec<OsString>)> {
     let find_program = |name: &OsStr| PROGRAMS.iter().find(|(program, _)| name == *program).map(|(_, run)| *run);
     let name = Path::new(args.first()?).file_name()?;
     if let Some(run) = find_program(name) {
-        return Some((run, args));
+        return Some((run, args.to_vec()));
     }
     // The first argument of yara and yarac is a file.
-    let first = args.get(1).filter(|_| cli::yara::Tool::named(name).is_none())?;
-    Some((find_program(first)?, &args[1..]))
+    let args = args.get(1..).filter(|_| cli::yara::Tool::named(name).is_none())?;
+    let (options, args) = args.split_at_checked(count_global_options(args))?;
+    // `web login` is used like a command of the CLI, so global options may precede it. `web` rejects those it lacks.
+    let program = args.first().filter(|program| options.is_empty() || *program == "web")?;
+    Some((find_program(program)?, [args, options].concat()))
+}
+
+/// Returns the number of leading arguments that are global options of the CLI or their values. The result exceeds the
+/// number of arguments if the last value is missing.
+fn count_global_options(args: &[OsString]) -> usize {
+    let global = cli::args::Global::augment_args(clap::Command::new("dragnet"));
+    let mut count = 0;
+    while let Some(text) = args.get(count).and_then(|arg| arg.as_bytes().strip_prefix(b"--")) {
+        let name = text.split(|byte| *byte == b'=').next();
+        let Some(option) = global.get_arguments().find(|option| option.get_long().map(str::as_bytes) == name) else {
+            break;
+        };
+        count += if option.get_action().takes_values() && !text.contains(&b'=') { 2 } else { 1 };
+    }
+    count
 }
 
 /// Sets the process name from `argv[0]`. A process started as `/proc/self/exe` would otherwise be listed as `exe`.
@@ -91,6 +111,16 @@ mod tests {
         assert_eq!(args_of("/usr/bin/kv-server --help").unwrap(), "/usr/bin/kv-server --help");
         assert_eq!(args_of("./dragnet kv-server --help").unwrap(), "kv-server --help");
         assert_eq!(args_of("orchestrator scan-worker").unwrap(), "orchestrator scan-worker");
+    }
+
+    #[test]
+    fn global_options_may_precede_web() {
+        assert_eq!(args_of("dragnet --tenant red web login").unwrap(), "web login --tenant red");
+        assert_eq!(args_of("dragnet --tenant=web web login --user a").unwrap(), "web login --user a --tenant=web");
+        assert_eq!(args_of("dragnet --json --cluster a:1 web").unwrap(), "web --json --cluster a:1");
+        for line in ["dragnet --tenant web status", "dragnet --tenant", "dragnet --help web", "dragnet --json router"] {
+            assert_eq!(args_of(line), None, "{line}");
+        }
     }
 
     #[test]

@@ -77,6 +77,8 @@ fn users_have_their_own_role_tenant_and_name() {
     assert_eq!((&session["user"], &session["other_tenants"]), (&json!("viewer"), &Value::Null));
     assert_eq!(tenants(&viewer), ["red"]);
     assert_eq!(tenants(&web.admin()), ["default", "red"]);
+    let link = web.cluster.ok(&["--tenant", "red", "web", "login", "--dir", web.cluster.data().to_str().unwrap()]);
+    assert_eq!(tenants(&web.anonymous().log_in(&link)), ["red"]);
     let may = |call: &str| session["tenants"][0]["permissions"].as_array().unwrap().contains(&json!(call));
     assert!(may("Scan/ListHunts") && !may("Scan/ListFindings"));
 

@@ -35,6 +35,7 @@ pub(super) fn all(server: &Server) -> Result<Vec<Query>> {
         list("by severity, corpus and state", mixed, mixed_sql),
         list("by time", &format!("until={time}"), &format!("first_found < '{time}'")),
         list("by hash", &format!("sha256={sha256}"), &format!("sha256 = '{sha256}'")),
+        list("by stored file", &format!("file_sha256={sha256}"), &format!("sha256 = '{sha256}'")),
         list("by part of the path", "path=invoice-00001", "path like '%invoice-00001%'"),
         facets("facets", "", "true"),
         facets("facets of new findings", "state=new", "state = 'new'"),

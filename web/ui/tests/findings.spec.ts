@@ -41,6 +41,13 @@ test("filters, pages, groups and exports findings", async ({ page, signIn }) => 
 
   await page.getByRole("button", { name: "By file" }).click();
   await expect(pages(page)).toContainText("1–3 of 3");
+  const group = rows(page).filter({ hasText: sha256(IMPLANT).slice(0, 12) });
+  await expect(group.getByRole("img", { name: "2 new" })).toBeVisible();
+  await group.getByRole("link").click();
+  await expect(page).toHaveURL(new RegExp(`[?&]file_sha256=${sha256(IMPLANT)}`));
+  await expect(pages(page)).toContainText("1–2 of 2");
+  await page.getByRole("button", { name: "Remove filter File" }).click();
+  await expect(pages(page)).toContainText("1–4 of 4");
   await page.getByRole("button", { name: "By rule" }).click();
   await page.getByRole("link", { name: "Ransom_Note" }).click();
   await expect(rows(page)).toHaveText([/HOW_TO_RECOVER/, /HOW_TO_RECOVER/]);

@@ -7,7 +7,7 @@ use findings::FindingId;
 use types::{Digest, Timestamp};
 
 use super::Hit;
-use crate::{Rule, Snapshot};
+use crate::{Rule, Snapshot, run::partition_of};
 
 /// Selects findings. A finding must match every field, and any one value of a list. An empty list matches everything.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +25,8 @@ pub struct Filter {
     pub until: Option<Timestamp>,
     /// Matches the hash of the stored file or of the archive member.
     pub sha256: Option<HashPrefix>,
+    /// Matches only the hash of the stored file, which is the key of [`GroupBy::File`](crate::GroupBy::File).
+    pub file_sha256: Option<HashPrefix>,
     /// Bytes that the full path must contain. ASCII case is ignored.
     pub path: Option<Vec<u8>>,
     pub id: Option<FindingId>,
@@ -45,6 +47,11 @@ pub struct HashPrefix {
 pub struct InvalidHashPrefix;
 
 impl HashPrefix {
+    /// Returns the only partition that can have stored files with this prefix.
+    pub(super) fn partition(&self) -> usize {
+        partition_of(&self.first)
+    }
+
     #[inline]
     pub(super) fn matches(&self, hash: &[u8; 32]) -> bool {
         // The first byte is always part of the prefix, and rejects nearly every hash.

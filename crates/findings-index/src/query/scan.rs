@@ -62,7 +62,7 @@ impl<'a> Scan<'a> {
             filter,
             times,
             path,
-            reads_hashes: filter.sha256.is_some(),
+            reads_hashes: filter.sha256.is_some() || filter.file_sha256.is_some(),
             triage: None,
             buffers: Default::default(),
         }
@@ -91,6 +91,9 @@ impl<'a> Scan<'a> {
     /// Visits the matching rows of one partition, which has either all findings of a file or none.
     pub(super) fn partition(&mut self, number: usize, mut visit: impl FnMut(&Hit, Option<&[u8; 32]>)) -> Result<()> {
         let filter = self.filter;
+        if filter.file_sha256.is_some_and(|prefix| prefix.partition() != number) {
+            return Ok(());
+        }
         let [keys, file_hashes, member_hashes, paths] = &mut self.buffers;
         // Recent runs tend to have the newest findings, which lets a page reject the others early.
         for (run_index, LiveRun { run, sources }) in self.snapshot.runs.iter().enumerate().rev() {
@@ -108,6 +111,11 @@ impl<'a> Scan<'a> {
                 let hash = file_hashes.next();
                 if let Some(finder) = &self.path
                     && finder.find(next_path(&mut paths).ok_or_else(|| run.mark_damaged())?).is_none()
+                {
+                    continue;
+                }
+                if let Some(prefix) = &filter.file_sha256
+                    && !hash.is_some_and(|hash| prefix.matches(hash))
                 {
                     continue;
                 }

@@ -88,9 +88,8 @@ fn any_query() -> impl Strategy<Value = Query> {
         |((rules, severities, tags), (rulesets, corpora, states, gone), since, until, prefix, path)| {
             let rules = rules.iter().map(|rule| rule.parse().unwrap()).collect();
             let sha256 = prefix.as_ref().map(|prefix| prefix.parse().unwrap());
-            let id = None;
-            let filter =
-                Filter { rules, severities, tags, rulesets, corpora, states, since, until, sha256, path, id, gone };
+            let filter = Filter { rules, severities, tags, rulesets, corpora, states, ..Filter::default() };
+            let filter = Filter { since, until, sha256, path, gone, ..filter };
             Query(filter, prefix)
         },
     )
@@ -184,6 +183,14 @@ fn check_groups(snapshot: &Snapshot, triage: &Triage, model: &Model, Query(filte
         });
         let expected: Vec<_> = expected.collect();
         let groups = all_pages(expected.len(), |cursor| snapshot.groups(by, filter, triage, cursor, 3).unwrap());
+        if by == GroupBy::File {
+            // The filter selects exactly the group's findings, even if its file is also a member of an archive.
+            for group in &groups {
+                let file_sha256 = Some(snapshot.entry(&group.latest).unwrap().sha256.into());
+                let page = snapshot.page(&Filter { file_sha256, ..filter.clone() }, triage, None, 1).unwrap();
+                assert_eq!((page.total, page.items[0].id()), (group.states.total(), group.latest.id()));
+            }
+        }
         let groups = groups.iter().map(|it| (it.latest.id(), TriageState::ALL.map(|state| it.states.get(state))));
         assert_eq!(groups.collect::<Vec<_>>(), expected);
     }

@@ -70,7 +70,7 @@ impl Params {
 
 impl FindingFilter {
     pub(super) fn validate(self) -> Result<Filter, ApiError> {
-        let Self { rule, severity, tag, corpus, ruleset, state, since, until, sha256, path, gone } = self;
+        let Self { rule, severity, tag, corpus, ruleset, state, since, until, sha256, file_sha256, path, gone } = self;
         let lists = [&rule, &severity, &tag, &corpus, &ruleset];
         if lists.iter().any(|list| list.len() > MAX_LIST_VALUES) || state.len() > MAX_LIST_VALUES {
             return Err(ApiError::invalid(format!("a filter may have at most {MAX_LIST_VALUES} values per field")));
@@ -88,6 +88,7 @@ impl FindingFilter {
             since: since.map(|time| Timestamp(time.as_ms())),
             until: until.map(|time| Timestamp(time.as_ms())),
             sha256: sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
+            file_sha256: file_sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
             // Users paste paths as the API shows them.
             path: path.map(|path| corpus::parse_key(&path)),
             id: None,

@@ -48,6 +48,10 @@ pub(crate) struct FindingFilter {
     #[param(pattern = "^[0-9a-fA-F]{4,64}$")]
     #[schema(pattern = "^[0-9a-fA-F]{4,64}$")]
     pub(crate) sha256: Option<String>,
+    /// The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file.
+    #[param(pattern = "^[0-9a-fA-F]{4,64}$")]
+    #[schema(pattern = "^[0-9a-fA-F]{4,64}$")]
+    pub(crate) file_sha256: Option<String>,
     /// Text that the path, including member names, must contain. ASCII case is ignored.
     pub(crate) path: Option<String>,
     /// Includes findings in files that have since been deleted or changed.

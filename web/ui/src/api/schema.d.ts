@@ -1015,6 +1015,11 @@ export interface components {
              */
             corpus?: string[];
             /**
+             * @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file.
+             * @default null
+             */
+            file_sha256?: string | null;
+            /**
              * @description Includes findings in files that have since been deleted or changed.
              * @default false
              */
@@ -3683,6 +3688,8 @@ export interface operations {
                 until?: components["schemas"]["Time"];
                 /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
                 sha256?: string;
+                /** @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file. */
+                file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
@@ -3801,6 +3808,8 @@ export interface operations {
                 until?: components["schemas"]["Time"];
                 /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
                 sha256?: string;
+                /** @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file. */
+                file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
@@ -3925,6 +3934,8 @@ export interface operations {
                 until?: components["schemas"]["Time"];
                 /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
                 sha256?: string;
+                /** @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file. */
+                file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */
@@ -4039,6 +4050,8 @@ export interface operations {
                 until?: components["schemas"]["Time"];
                 /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
                 sha256?: string;
+                /** @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file. */
+                file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
                 /** @description Includes findings in files that have since been deleted or changed. */

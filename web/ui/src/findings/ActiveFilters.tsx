@@ -9,7 +9,15 @@ import { Button, Text } from "../ui";
 import { FACETS, NO_FILTER, toggled } from "./filter";
 import { isState, STATES } from "./TriageState";
 
-const LABELS = { ...FACETS, since: "From", until: "Until", sha256: "SHA-256", path: "Path", gone: "Deleted files" };
+const LABELS = {
+  ...FACETS,
+  since: "From",
+  until: "Until",
+  sha256: "SHA-256",
+  file_sha256: "File",
+  path: "Path",
+  gone: "Deleted files",
+};
 
 function describe(name: string, value: string): string {
   if (name === "state" && isState(value)) return STATES[value].label;

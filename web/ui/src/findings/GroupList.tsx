@@ -27,10 +27,11 @@ export function GroupList({ filter, by }: { filter: Filter; by: GroupBy }) {
     k: () => focusRow(table.current, stepRow(index, -1, rows)),
   });
 
+  // The `sha256` filter would also select copies of the file inside archives, which belong to other groups.
   function link({ rule, ruleset, sha256 }: Schemas["FindingSummary"]) {
     return joinUrl(
       "/findings",
-      withParams(params, { group: null, ...(by === "rule" ? { rule, ruleset } : { sha256 }) }),
+      withParams(params, { group: null, ...(by === "rule" ? { rule, ruleset } : { file_sha256: sha256 }) }),
     );
   }
 

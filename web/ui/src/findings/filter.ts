@@ -18,7 +18,7 @@ export const FACET_NAMES = Object.keys(FACETS) as FacetName[];
 export type Filter = NonNullable<operations["get_finding_facets"]["parameters"]["query"]>;
 export type GroupBy = operations["list_finding_groups"]["parameters"]["query"]["by"];
 
-const FILTER_PARAMS = [...FACET_NAMES, "since", "until", "sha256", "path", "gone"];
+const FILTER_PARAMS = [...FACET_NAMES, "since", "until", "sha256", "file_sha256", "path", "gone"];
 
 /** The changes that remove every filter. */
 export const NO_FILTER: ParamChanges = Object.fromEntries(FILTER_PARAMS.map((name) => [name, null]));
@@ -36,6 +36,7 @@ export function parseFilter(params: URLSearchParams): Filter {
     since: one("since"),
     until: one("until"),
     sha256: one("sha256"),
+    file_sha256: one("file_sha256"),
     path: one("path"),
     gone: params.get("gone") === "true",
   };

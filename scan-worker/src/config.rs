@@ -1,6 +1,14 @@
 //! Command-line arguments, and the validated configuration built from them.
 
-use std::{env, ffi::OsString, net::SocketAddr, num::NonZeroU32, path::PathBuf, time::Duration};
+use std::{
+    env,
+    ffi::{OsStr, OsString},
+    net::SocketAddr,
+    num::NonZeroU32,
+    os::unix::ffi::OsStrExt as _,
+    path::PathBuf,
+    time::Duration,
+};
 
 use auth::{accounts::Accounts, credentials::Credentials};
 use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser};
@@ -66,7 +74,7 @@ pub struct Args {
     pub no_work_stealing: bool,
 
     /// Directory to exclude from every corpus, such as Dragnet's own state. The object storage is always excluded
-    #[arg(long, alias = "never-list", env = "DRAGNET_EXCLUDE_DIR", value_name = "DIR", value_delimiter = ',')]
+    #[arg(long, alias = "never-list", env = "DRAGNET_EXCLUDE_DIR", value_name = "DIR")]
     pub exclude_dir: Vec<PathBuf>,
 
     /// Cache directory for analyzed rulesets. Speeds up restarts. Never scanned
@@ -255,7 +263,7 @@ impl Config {
             password_file: archive_passwords,
             prefilter: !no_prefilter,
             work_stealing: !no_work_stealing,
-            excluded_dirs: exclude_dir.into_iter().chain(cache_dir.clone()).collect(),
+            excluded_dirs: exclude_dir.into_iter().flat_map(split_dirs).chain(cache_dir.clone()).collect(),
             cache_dir,
             buckets_only,
             datasets,
@@ -266,6 +274,14 @@ impl Config {
             drain_timeout,
         })
     }
+}
+
+/// Splits a comma-separated list of directories, unless a comma is part of the name of an existing directory.
+fn split_dirs(value: PathBuf) -> Vec<PathBuf> {
+    if value.ancestors().any(|dir| dir.as_os_str().as_bytes().contains(&b',') && dir.is_dir()) {
+        return vec![value];
+    }
+    value.as_os_str().as_bytes().split(|byte| *byte == b',').map(|dir| OsStr::from_bytes(dir).into()).collect()
 }
 
 /// Returns the number of usable CPUs. The standard library accounts for both CPU affinity and cgroup quotas (v1 and
@@ -325,6 +341,14 @@ mod tests {
         assert!(check("a: {live: 101}", &["--kv=a=redis://x:1"]).unwrap_err().contains("from 0 to 100"));
         assert!(check("{}", &["--kv=b=redis://x:1"]).unwrap_err().contains("no current source"));
         assert!(check("{}", &["--kv=a=redis://x:1", candidate]).unwrap_err().contains("two candidates"));
+    }
+
+    #[test]
+    fn excluded_directory_may_contain_a_comma() {
+        let dir = tempfile::Builder::new().prefix("a,b").tempdir().unwrap();
+        let path = &*format!("{}/not-yet-created", dir.path().display());
+        let config = config(&["--orchestrators=h:1", "--exclude-dir", path, "--exclude-dir", "/c,/d"]).unwrap();
+        assert_eq!(config.excluded_dirs, [path, "/c", "/d"].map(PathBuf::from));
     }
 
     #[test]

@@ -11,6 +11,8 @@ use testcluster::{ApiServer, Deadline, Kubectl, eventually};
 
 /// Timeout for changes that the API server applies asynchronously, such as new CRDs and RBAC rules.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// The number of custom resource definitions in the charts.
+const CRDS: usize = 6;
 const OPERATOR: &str = "system:serviceaccount:dragnet-system:dragnet-operator";
 const CORPUS: &str = "{apiVersion: dragnet.dev/v1alpha1, kind: Corpus, metadata: {name: kept, namespace: default}, spec: {url: 's3://bucket/files'}}";
 
@@ -88,7 +90,7 @@ fn uninstall_keeps_crds_and_reinstall_adopts_them() {
 
     let corpus = kubectl.get("corpora", "kept").unwrap();
     assert!(corpus["metadata"]["deletionTimestamp"].is_null(), "{corpus}");
-    assert_eq!(count_crds(&kubectl), 5);
+    assert_eq!(count_crds(&kubectl), CRDS);
     assert!(kubectl.try_get("clusterrole", "dragnet-operator").unwrap().is_none(), "other objects are deleted");
 
     server.install("dragnet-crds", "dragnet-crds", &[]);
@@ -108,11 +110,11 @@ fn crds_installed_by_the_main_chart_survive_uninstall() {
     server.helm(&["uninstall", "dragnet"]);
 
     assert!(kubectl.get("corpora", "kept").unwrap()["metadata"]["deletionTimestamp"].is_null());
-    assert_eq!(count_crds(&kubectl), 5);
+    assert_eq!(count_crds(&kubectl), CRDS);
     // Migrate to two separate charts, as docs/operations/kubernetes-install.md describes.
     server.install("dragnet-crds", "dragnet-crds", &["--take-ownership"]);
     server.install("dragnet", "dragnet", &[]);
-    assert_eq!(count_crds(&kubectl), 5);
+    assert_eq!(count_crds(&kubectl), CRDS);
 }
 
 #[test]

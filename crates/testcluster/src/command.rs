@@ -1,9 +1,20 @@
 //! Runs subprocesses and captures their output. Errors include the command line.
 
 use std::io::Write;
+use std::path::Path;
 use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, bail};
+
+/// Copies an executable so that it can be run at once.
+///
+/// With `fs::copy`, a child that another thread forks meanwhile would inherit the descriptor that is open for writing,
+/// and running the copy would fail with `ETXTBSY`.
+pub fn copy_program(from: &Path, to: &Path) -> Result<()> {
+    let mut command = Command::new("cp");
+    command.arg("--").arg(from).arg(to);
+    run(command, None).map(drop)
+}
 
 /// Runs a command to completion and returns its standard output.
 ///

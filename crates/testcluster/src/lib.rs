@@ -30,7 +30,7 @@ mod wait;
 pub use api_server::ApiServer;
 pub use checkout::{Checkout, must_not_skip};
 pub use cluster::{Cluster, Image, IpFamily};
-pub use command::{output, run};
+pub use command::{copy_program, output, run};
 pub use documented::{DocumentedCommand, commands, documented_commands};
 pub use installation::{Installation, SYSTEM_NAMESPACE, has_condition, is_ready};
 pub use kubectl::Kubectl;

@@ -25,7 +25,7 @@ impl Program {
     fn copy() -> Self {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("dragnet");
-        fs::copy(dragnet(&[]).get_program(), &path).unwrap();
+        testcluster::copy_program(dragnet(&[]).get_program().as_ref(), &path).unwrap();
         fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).unwrap();
         Self { _dir: dir, path }
     }

@@ -253,7 +253,7 @@ fn files_of_other_owners_are_scanned_without_o_noatime() {
     }
     let dir = setup(&["in/bad", "in/closed/bad"]);
     // The build directory may be closed to other users.
-    fs::copy(PROGRAM, dir.path().join("dragnet")).unwrap();
+    testcluster::copy_program(PROGRAM.as_ref(), &dir.path().join("dragnet")).unwrap();
     for (name, mode) in [("", 0o755), ("in", 0o755), ("in/bad", 0o644), ("marker.yar", 0o644), ("in/closed", 0o700)] {
         fs::set_permissions(dir.path().join(name), fs::Permissions::from_mode(mode)).unwrap();
     }

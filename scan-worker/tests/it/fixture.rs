@@ -217,7 +217,7 @@ pub(crate) fn start_worker(leader: &FakeLeader, dir: &Path, flags: &[&str], user
     if user.is_some() {
         // The build directory may be inaccessible to other users.
         let copy = dir.join("scan-worker");
-        std::fs::copy(&program, &copy).unwrap();
+        testcluster::copy_program(&program, &copy).unwrap();
         program = copy;
     }
     let mut command = worker_command(leader, &program, flags);

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The charts and the image of the commit before this one, for tests of upgrades. Before: of the twenty newest commits in history that have
+# The charts and the image of the commit before this one, for tests of upgrades. Before: of the 200 newest commits in history that have
 # charts, the newest whose image was kept; when none was, the newest, whose programs are then built. DRAGNET_E2E_FROM names another one, such as
 # a release.
 #
@@ -23,13 +23,12 @@ is_clean() { [[ -z $(git status --porcelain) ]]; }
 has_charts() { git cat-file -e "$1:charts/dragnet/Chart.yaml" 2>/dev/null; }
 
 previous_commit() {
-    local commit first= seen=0
+    local commit first=
     if [[ -n ${DRAGNET_E2E_FROM:-} ]]; then git rev-parse --verify "$DRAGNET_E2E_FROM^{commit}"; return; fi
     for commit in $(git rev-list --max-count=200 --skip=1 HEAD); do
         has_charts "$commit" || continue
         [[ -n $first ]] || first=$commit
         if [[ -e $images/$commit.tar ]]; then echo "$commit"; return; fi
-        ((++seen < 20)) || break
     done
     [[ -n $first ]] || return 1
     echo "$first"

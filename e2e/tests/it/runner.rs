@@ -158,7 +158,12 @@ fn run_on_cluster<'a>(number: usize, programs: &Result<TempDir>, queues: &Queues
         let programs = programs.as_ref().map_err(|error| anyhow!("{error:#}"))?;
         setup::start(&Checkout::find()?, number, programs.path())
     };
-    let cause = match start() {
+    // Retry once, because the tests take far longer without this cluster.
+    let started = start().or_else(|error| {
+        println!("UNSTABLE: cluster {number} failed to start: {error:#}");
+        start()
+    });
+    let cause = match started {
         Ok(Ok(installation)) => {
             let results = thread::scope(|scope| {
                 for prepare in mem::take(&mut *queues.preparations.lock().expect("the lock should not be poisoned")) {

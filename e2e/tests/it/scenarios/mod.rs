@@ -22,13 +22,14 @@ mod volume;
 
 use crate::runner::{Preparation, Scenario};
 
+/// All tests, in the order in which they start. The longest come first, so that the clusters finish together.
 pub(crate) const ALL: &[Scenario] = &[
+    scale::SCENARIO,
+    plugin::SCENARIO,
+    site::SCENARIO,
     quickstart::SCENARIO,
     rescan::SCENARIO,
     lifecycle::SCENARIO,
-    plugin::SCENARIO,
-    site::SCENARIO,
-    scale::SCENARIO,
     autoscale::SCENARIO,
     fail_points::SPEC_CHANGES,
     fail_points::REPAIRS,

@@ -122,10 +122,12 @@ impl World {
             WORKERS[index].into_iter().for_each(|worker| self.start_worker(index, worker, rng.fork()));
         }
         for (cell, tenant) in self.cells.iter().zip(tenants()) {
-            // This puts the newest format in the log. Otherwise the leader would query the members' formats by gRPC.
+            // With an older format in the log, the leader would query the members' formats by gRPC.
+            let newest = Command::EnableTriage;
+            assert_eq!(newest.format(), scheduling::NEWEST_FORMAT, "use a command of the newest format here");
             let allowed_prefixes = Some(vec![format!("file:///{tenant}")]);
             let restrict = Command::Cell(CellCommand::SetAllowedPrefixes { tenant: tenant.clone(), allowed_prefixes });
-            for command in [restrict, put_corpus(CorpusKey { tenant, name: "x".parse().unwrap() })] {
+            for command in [newest, restrict, put_corpus(CorpusKey { tenant, name: "x".parse().unwrap() })] {
                 while !cell.propose(command.clone()).await {
                     Runtime::sleep(POLL_INTERVAL).await;
                 }

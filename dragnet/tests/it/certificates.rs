@@ -133,7 +133,7 @@ fn worker_does_not_follow_a_link_out_of_the_approved_location() {
     wait_for("the listing fails", || cluster.ok("corpus show mine --identity anna").contains("approved location"));
     assert_eq!(cluster.matched_files("--identity anna"), ["first"]);
     cluster.fails(&stored, "first");
-    cluster.fails("rules test text.yar --corpus mine --identity anna", "suspended");
+    assert!(cluster.ok("rules test text.yar --corpus mine --identity anna").contains("approved location"));
     assert_eq!(cluster.column("rules test text.yar --identity anna", "/matches"), [json!([])]);
 }
 
@@ -162,6 +162,7 @@ fn revoked_approval_suspends_a_corpus_until_it_is_renewed() {
     cluster.ok("corpus remove official --identity cora");
     let stored = format!("scan --on-cluster --stored {}/approved/mine/first --identity anna", cluster.root.display());
     cluster.fails(&stored, "first");
+    assert_eq!(cluster.column("rules test text.yar --identity anna", "/matches"), [json!([])]);
 
     assert_eq!(cluster.column("approval add approved --identity cora", "/resumed"), [json!(["mine"])]);
     wait_for("the corpus resumes", || found("mine") == ["first", "second"]);

@@ -198,8 +198,7 @@ fn new_files_are_scanned_and_stored_only_in_an_approved_location() {
     assert_eq!((&finding["severity"], &finding["matches"][0]["match_offset"]), (&json!("high"), &json!(2000)));
     assert_eq!(analyst.upload(&format!("{T}/scans?name=empty"), b"").ok()["verdict"], "clean");
     shell(&web, "zip -q -P secret locked.zip words/words.yar");
-    let locked =
-        analyst.upload(&format!("{T}/scans?name=a.zip"), fs::read(absolute(&web, "locked.zip")).unwrap()).ok();
+    let locked = analyst.upload(&format!("{T}/scans?name=a.zip"), fs::read(absolute(&web, "locked.zip")).unwrap()).ok();
     assert_eq!((&locked["verdict"], locked["problems"].as_array().unwrap().len()), (&json!("incomplete"), 1));
     analyst.upload(&format!("{T}/scans?name=a&rulesets=words,nothing"), b"").error(404);
     for route in ["scans", "uploads"] {

@@ -46,7 +46,7 @@ check: ## check formatting, lints, docs, licences and protobuf compatibility
 e2e: setup ## test with Kubernetes, a browser, third-party clients and earlier releases, and fuzz; needs root
 	@cargo --locked xtask verify --suite e2e
 
-# Faster than `make check e2e`, because the checks use the CPU time that the Kubernetes tests leave idle.
+# Faster than `make check e2e`, because the checks use the CPU time that the end-to-end tests leave idle.
 check-and-e2e: setup
 	@cargo --locked xtask verify --suite check --suite e2e
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs rustc, and turns optimization off for the largest test executables. The Makefile sets it as RUSTC_WRAPPER.
+# Runs rustc, and optimizes test executables less. The Makefile sets it as RUSTC_WRAPPER.
 #
 # Tests use the release profile, so that they share dependencies with the programs and run the real binaries. Optimizing
 # the test code itself takes far longer than it saves, and a Cargo profile cannot tell it from the library under test.
@@ -12,9 +12,10 @@ case " $* " in
 esac
 
 # The tests of these packages are slow to optimize and mostly wait. Property tests and simulations, including those of
-# the orchestrator's library, spend their time in the test executable and stay optimized.
+# the orchestrator's library, spend their time in the test executable and need some optimization.
 case ${CARGO_PKG_NAME:-}/${CARGO_CRATE_NAME:-} in
     bench/* | cli/* | client/* | dataset/* | dragnet/* | enrichment/* | kv-server/* | operator/* | orchestrator/it | \
         router/* | scan-worker/* | shadow/* | site/* | web/*) exec "$@" -C opt-level=0 -C codegen-units=16 ;;
-    *) exec "$@" ;;
+    charts/* | e2e/* | testcluster/* | xtask/*) exec "$@" ;; # not optimized by their profile
+    *) exec "$@" -C opt-level=1 -C codegen-units=16 ;;
 esac

@@ -99,6 +99,11 @@ pub(crate) enum Step {
 }
 
 impl Step {
+    /// Returns whether the step spends much of its time waiting for other processes.
+    pub(crate) fn leaves_cpu_idle(self) -> bool {
+        matches!(self, Self::System | Self::Spark | Self::Browser | Self::Schemathesis | Self::Kubernetes)
+    }
+
     /// Returns whether the step has no timeouts and no other step depends on its timing, so that it can run on idle CPU
     /// time.
     pub(crate) fn can_run_in_background(self) -> bool {

@@ -3,9 +3,8 @@
 //! A failed step does not stop the others, so one run reports all failures. Step durations are printed and saved to
 //! `target/verify.json`.
 //!
-//! The Kubernetes tests leave part of the CPU idle, so lints and other steps without timeouts run beside them at the
-//! lowest priority. Other tests do not: the clusters generate load for as long as a test lasts, so anything that slows
-//! them down also adds work.
+//! End-to-end tests leave part of the CPU idle, so lints and other steps without timeouts run beside them at the lowest
+//! priority. Steps that run tests never overlap, because they would cause each other's timeouts.
 
 #![expect(clippy::disallowed_types, reason = "steps take real time")]
 
@@ -36,14 +35,10 @@ pub(crate) fn run(selected: &[Step]) -> Result<()> {
     let steps: Vec<Step> =
         Step::value_variants().iter().copied().filter(|step| selected.is_empty() || selected.contains(step)).collect();
     let started = Instant::now();
-    let (foreground, background) = split(steps);
-    let mut results = Vec::new();
-    for step in foreground {
-        match step {
-            Step::Kubernetes => results.extend(run_with_background(step, &background)),
-            step => results.push(run_step(step)),
-        }
-    }
+    let Schedule { before, foreground, background, after } = Schedule::new(steps);
+    let mut results = run_steps(&before);
+    results.extend(run_with_background(&foreground, &background));
+    results.extend(run_steps(&after));
     summarize(&results, started.elapsed().as_secs_f64())?;
     let failures: Vec<&str> = results.iter().filter(|step| !step.passed).map(|step| step.step.as_str()).collect();
     if !failures.is_empty() {
@@ -53,25 +48,53 @@ pub(crate) fn run(selected: &[Step]) -> Result<()> {
     Ok(())
 }
 
-/// Returns the steps to run in order, and those to run beside the Kubernetes tests.
-fn split(steps: Vec<Step>) -> (Vec<Step>, Vec<Step>) {
-    let has_kubernetes = steps.contains(&Step::Kubernetes);
-    steps.into_iter().partition(|step| !(has_kubernetes && step.can_run_in_background()))
+/// The order of the steps. `foreground` and `background` run at the same time.
+#[derive(Debug, Default, PartialEq)]
+struct Schedule {
+    before: Vec<Step>,
+    foreground: Vec<Step>,
+    background: Vec<Step>,
+    after: Vec<Step>,
 }
 
-fn run_with_background(step: Step, background: &[Step]) -> Vec<StepResult> {
+impl Schedule {
+    fn new(steps: Vec<Step>) -> Self {
+        if !steps.iter().any(|step| step.leaves_cpu_idle()) {
+            return Self { before: steps, ..Self::default() };
+        }
+        let mut schedule = Self::default();
+        for step in steps {
+            if step.leaves_cpu_idle() {
+                schedule.foreground.push(step);
+            } else if step.can_run_in_background() {
+                schedule.background.push(step);
+            } else if schedule.foreground.is_empty() {
+                schedule.before.push(step);
+            } else {
+                schedule.after.push(step);
+            }
+        }
+        schedule
+    }
+}
+
+fn run_with_background(foreground: &[Step], background: &[Step]) -> Vec<StepResult> {
     thread::scope(|scope| {
         let others = scope.spawn(|| {
             // On Linux this applies to the calling thread and the processes that it starts.
             if let Err(error) = rustix::process::nice(19) {
                 eprintln!("failed to lower the priority of the background steps: {error}");
             }
-            background.iter().copied().map(run_step).collect::<Vec<_>>()
+            run_steps(background)
         });
-        let mut results = vec![run_step(step)];
+        let mut results = run_steps(foreground);
         results.extend(others.join().expect("a step does not panic"));
         results
     })
+}
+
+fn run_steps(steps: &[Step]) -> Vec<StepResult> {
+    steps.iter().copied().map(run_step).collect()
 }
 
 fn run_step(step: Step) -> StepResult {
@@ -109,10 +132,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn checks_run_in_the_background_only_beside_kubernetes() {
-        let with_kubernetes = split(vec![Step::Clippy, Step::System, Step::Kubernetes, Step::FuzzBuild, Step::Fuzz]);
-        assert_eq!(with_kubernetes.0, [Step::System, Step::Kubernetes, Step::Fuzz]);
-        assert_eq!(with_kubernetes.1, [Step::Clippy, Step::FuzzBuild]);
-        assert_eq!(split(vec![Step::Clippy, Step::System]), (vec![Step::Clippy, Step::System], Vec::new()));
+    fn checks_run_in_the_background_of_end_to_end_tests() {
+        let steps = vec![Step::Clippy, Step::Build, Step::System, Step::Kubernetes, Step::FuzzBuild, Step::Fuzz];
+        let expected = Schedule {
+            before: vec![Step::Build],
+            foreground: vec![Step::System, Step::Kubernetes],
+            background: vec![Step::Clippy, Step::FuzzBuild],
+            after: vec![Step::Fuzz],
+        };
+        assert_eq!(Schedule::new(steps), expected);
+    }
+
+    #[test]
+    fn other_steps_run_in_order() {
+        let steps = vec![Step::Clippy, Step::Build, Step::Tests];
+        assert_eq!(Schedule::new(steps.clone()), Schedule { before: steps, ..Schedule::default() });
     }
 }

@@ -130,12 +130,21 @@ fn findings_and_exceptions_come_through_the_leader() {
         "{direct:?}"
     );
 
-    fs::remove_dir_all(s3.bucket().join("manifests")).unwrap();
-    let unnamed = remote("--identity admin receipt --exceptions");
-    assert_eq!(unnamed.status.code(), Some(1));
-    assert!(stdout(&unnamed).contains("too_large   files/<file "), "{unnamed:?}");
-    assert!(stderr(&unnamed).contains("is missing") && stderr(&unnamed).contains("incomplete"), "{unnamed:?}");
-    assert!(stderr(&remote(names)).contains("have no name"));
+    // The leader repairs a lost manifest within a second of noticing it. If it wins that race, lose the new one too.
+    let exceptions = "--identity admin receipt --exceptions";
+    wait_for("both commands run before the repair", || {
+        if !stdout(&remote(exceptions)).contains("too_large   files/large") {
+            return false;
+        }
+        fs::remove_dir_all(s3.bucket().join("manifests")).unwrap();
+        let unnamed = remote(exceptions);
+        if !stdout(&unnamed).contains("too_large   files/<file ") {
+            return false;
+        }
+        assert_eq!(unnamed.status.code(), Some(1));
+        assert!(stderr(&unnamed).contains("is missing") && stderr(&unnamed).contains("incomplete"), "{unnamed:?}");
+        stderr(&remote(names)).contains("have no name")
+    });
 }
 
 #[test]

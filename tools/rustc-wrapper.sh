@@ -17,5 +17,6 @@ case ${CARGO_PKG_NAME:-}/${CARGO_CRATE_NAME:-} in
     bench/* | cli/* | client/* | dataset/* | dragnet/* | enrichment/* | kv-server/* | operator/* | orchestrator/it | \
         router/* | scan-worker/* | shadow/* | site/* | web/*) exec "$@" -C opt-level=0 -C codegen-units=16 ;;
     charts/* | e2e/* | testcluster/* | xtask/*) exec "$@" ;; # not optimized by their profile
+    scheduling/*) exec "$@" ;;                               # runs twice as long at level 1
     *) exec "$@" -C opt-level=1 -C codegen-units=16 ;;
 esac

@@ -106,6 +106,8 @@ failCgroupV1: false
 failSwapOn: false
 oomScoreAdj: 0
 nodeStatusUpdateFrequency: 2s
+nodeStatusReportFrequency: 5m
+nodeLeaseDurationSeconds: 8 # renewed every 2 s, which is cheaper than reporting an unchanged status
 crashLoopBackOff: {maxContainerRestartPeriod: 1s}
 authentication: {x509: {clientCAFile: $keys/ca.crt}, webhook: {enabled: true}, anonymous: {enabled: false}}
 authorization: {mode: Webhook}
@@ -149,7 +151,8 @@ boot() { # NODE
         touch "$folder/$node/booted"
     fi
     launch "$netns" "$node-kubelet" kubelet --config "$folder/$node/kubelet.yaml" --kubeconfig "$keys/$node.kubeconfig" \
-        --hostname-override "$node" --node-ip "$(node_address "$node")" --root-dir "$folder/$node/kubelet" --cert-dir "$keys"
+        --hostname-override "$node" --node-ip "$(node_address "$node")" --root-dir "$folder/$node/kubelet" --cert-dir "$keys" \
+        --housekeeping-interval 60s
     launch "$netns" "$node-kube-proxy" kube-proxy --config "$folder/$node/proxy.yaml"
 }
 

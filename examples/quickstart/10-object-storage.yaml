@@ -41,7 +41,7 @@ spec:
           image: ghcr.io/versity/versitygw:v1.8.0
           command: [/usr/local/bin/versitygw]
           # Every directory in /data is a bucket.
-          args: [--port, ":7070", --health, /health, --quiet, posix, /data]
+          args: [--port, ":7070", --health, /health, --keep-alive, --quiet, posix, /data]
           env:
             - name: ROOT_ACCESS_KEY_ID
               valueFrom: {secretKeyRef: {name: object-storage, key: AWS_ACCESS_KEY_ID}}

@@ -60,7 +60,8 @@ spec:
       containers:
       - name: s3
         image: {S3_IMAGE}
-        command: [/usr/local/bin/versitygw, --port, ':7070', --access, {S3_ACCESS_KEY}, --secret, {S3_SECRET_KEY}, posix, /storage]
+        command: [/usr/local/bin/versitygw]
+        args: [--port, ':7070', --keep-alive, --quiet, --access, {S3_ACCESS_KEY}, --secret, {S3_SECRET_KEY}, posix, /storage]
         ports: [{{containerPort: 7070}}]
         readinessProbe: {{tcpSocket: {{port: 7070}}, periodSeconds: 1}}
         securityContext: {{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {{drop: [ALL]}}}}

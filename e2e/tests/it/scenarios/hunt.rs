@@ -28,7 +28,7 @@ pub(crate) fn slow_rule(number: u64) -> String {
 /// Returns CPU-limited workers, which makes a sweep last longer and leaves CPU for other tests.
 fn slow_workers(replicas: u32) -> String {
     let all = workers(replicas);
-    let limited = all.replace("limits: {cpu: '1'}", "limits: {cpu: 400m}");
+    let limited = all.replace("limits: {cpu: '1'}", "limits: {cpu: 300m}");
     assert_ne!(limited, all, "the CPU limit in the worker fixture has changed");
     limited
 }

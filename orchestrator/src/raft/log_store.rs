@@ -24,7 +24,7 @@ use openraft::{
 use raft_log::{RaftLog, api::raft_log_writer::RaftLogWriter};
 use tokio::sync::oneshot;
 
-use super::{AuditedCommand, Entry, LogEntry, LogId, Term, TypeConfig, Vote, codec::Packed};
+use super::{AuditedCommand, Entry, LogEntry, LogId, Term, TypeConfig, Vote, codec::Packed, shared::Shared};
 
 /// Maximum size of one log file in bytes. A purge deletes whole files. Entries of the open file stay in memory.
 const FILE_BYTES: usize = 16 << 20;
@@ -76,7 +76,7 @@ impl raft_log::Callback for Flushed {
 /// A handle to the log. Clones share the same log.
 #[derive(Clone, Debug)]
 pub struct LogStore {
-    log: Arc<Mutex<RaftLog<WalTypes>>>,
+    log: Shared<Mutex<RaftLog<WalTypes>>>,
     appended_bytes: Arc<AtomicU64>,
 }
 
@@ -90,7 +90,7 @@ impl LogStore {
         config.wal.flush_batch_wait = Some(FLUSH_WAIT);
         config.log_cache_capacity = Some(CACHE_BYTES);
         let log = RaftLog::open(Arc::new(config))?;
-        Ok(Self { log: Arc::new(Mutex::new(log)), appended_bytes: Arc::default() })
+        Ok(Self { log: Shared::new(Mutex::new(log)), appended_bytes: Arc::default() })
     }
 
     /// Returns the bytes appended since the process started.

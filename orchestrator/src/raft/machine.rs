@@ -15,6 +15,7 @@ use types::Timestamp;
 use super::{
     Applied, LogEntry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig,
     clock::{self, Clock, WallClock},
+    shared::Shared,
     snapshot::{self, SnapshotDir},
 };
 use crate::low_priority::spawn_low_priority;
@@ -22,7 +23,7 @@ use crate::low_priority::spawn_low_priority;
 /// A shared handle to the applied state.
 #[derive(Clone, Debug)]
 pub struct StateView {
-    inner: Arc<RwLock<Inner>>,
+    inner: Shared<RwLock<Inner>>,
     applied: watch::Sender<u64>,
     clock: Arc<Mutex<Clock>>,
 }
@@ -36,7 +37,11 @@ struct Inner {
 
 impl StateView {
     fn new(wall: WallClock) -> Self {
-        Self { inner: Arc::default(), applied: watch::Sender::new(0), clock: Arc::new(Mutex::new(Clock::new(wall))) }
+        Self {
+            inner: Shared::new(RwLock::default()),
+            applied: watch::Sender::new(0),
+            clock: Arc::new(Mutex::new(Clock::new(wall))),
+        }
     }
 
     /// Calls `read` with the state. The closure must be quick, because no entries can be applied while it runs.

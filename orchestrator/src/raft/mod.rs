@@ -5,6 +5,7 @@ pub(crate) mod codec;
 pub mod log_store;
 pub mod machine;
 pub(crate) mod network;
+mod shared;
 pub mod snapshot;
 pub(crate) mod snapshot_policy;
 
@@ -16,6 +17,7 @@ use serde::{Deserialize, Serialize};
 use types::Timestamp;
 
 use machine::Machine;
+use shared::Shared;
 
 #[cfg(not(test))]
 openraft::declare_raft_types!(
@@ -33,7 +35,7 @@ openraft::declare_raft_types!(
 pub(crate) type Runtime = alias::AsyncRuntimeOf<TypeConfig>;
 pub(crate) type Instant = alias::InstantOf<TypeConfig>;
 
-pub type Raft = openraft::Raft<TypeConfig, Machine>;
+pub type Raft = Shared<openraft::Raft<TypeConfig, Machine>>;
 pub type LogId = alias::LogIdOf<TypeConfig>;
 pub type Vote = alias::VoteOf<TypeConfig>;
 pub type Entry = alias::EntryOf<TypeConfig>;

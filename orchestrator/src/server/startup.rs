@@ -77,6 +77,7 @@ pub(super) async fn start_replica(
     let network = Network { cluster_id: identity.cluster_id.clone(), own_id: identity.node_id, dialer: dialer.clone() };
     let raft_config = raft::config(&identity.cluster_id, config.keep_log_entries);
     let raft_config = raft_config.map_err(|source| Error::RaftConfig { source })?;
-    let raft = Raft::new(identity.node_id, raft_config, network, log.clone(), machine).await.map_err(Error::raft)?;
+    let raft = openraft::Raft::new(identity.node_id, raft_config, network, log.clone(), machine).await;
+    let raft = Raft::new(raft.map_err(Error::raft)?);
     Ok((Replica { identity, advertise: config.advertise.clone(), raft, view, log, dialer }, startup_term))
 }

@@ -164,7 +164,7 @@ impl Cluster {
         let (view, startup_term) = (machine.view(), host.disk.last_term());
         let connector = Connector { network: self.network.clone(), from: id };
         let config = raft::config("simulation", RETAINED_ENTRIES).unwrap();
-        let raft = Raft::new(id, config, connector, host.disk.open(), machine).await.unwrap();
+        let raft = Raft::new(openraft::Raft::new(id, config, connector, host.disk.open(), machine).await.unwrap());
         let driver_config = leader::Config {
             session_ttl: Duration::from_secs(6),
             heartbeat: Duration::from_millis(1_200),

@@ -5,7 +5,7 @@ use std::fmt;
 use anyhow::Result;
 use clap::ValueEnum;
 
-use crate::process::cargo;
+use crate::process::{cargo, program};
 use crate::test_counts::TestCounts;
 use crate::workspace::Workspace;
 use crate::{fuzz, licences, protobuf, python, shellcheck, test_steps, tidy, ui};
@@ -155,6 +155,11 @@ fn clippy() -> Result<()> {
 
 fn docs() -> Result<()> {
     let process = cargo(&["doc", "--locked", "--release", "--workspace", "--no-deps", "--quiet"]);
+    // With the environment that `cargo clippy -- -D warnings` sets, Cargo reuses the crates that clippy has checked.
+    let sysroot = program("rustc", &["--print", "sysroot"]).output()?;
+    let driver = format!("{}/bin/clippy-driver", String::from_utf8_lossy(&sysroot).trim());
+    let process = process.with_env("RUSTC_WORKSPACE_WRAPPER", &driver);
+    let process = process.with_env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__");
     process.with_env("RUSTDOCFLAGS", "-D warnings").run()
 }
 

@@ -28,14 +28,14 @@ pub(crate) fn build() -> Result<()> {
 }
 
 pub(crate) fn default_tests(counts: &mut TestCounts) -> Result<()> {
-    run_tests(counts, &[], &[])
+    run_tests(counts, 3, &[], &[])
 }
 
 pub(crate) fn system_tests(counts: &mut TestCounts) -> Result<()> {
     let skips = NOT_SYSTEM_TESTS.iter().flat_map(|&name| ["--skip", name]);
     let harness_args: Vec<&str> = skips.chain(["--ignored"]).collect();
     // `--tests` excludes doc tests, where `ignore` marks code that is not meant to compile.
-    run_tests(counts, &["--tests"], &harness_args)
+    run_tests(counts, 1, &["--tests"], &harness_args)
 }
 
 pub(crate) fn first_release(counts: &mut TestCounts) -> Result<()> {
@@ -54,12 +54,12 @@ pub(crate) fn kubernetes(counts: &mut TestCounts) -> Result<()> {
     })
 }
 
-/// Runs the tests of every package except `e2e`.
-fn run_tests(counts: &mut TestCounts, cargo_args: &[&str], harness_args: &[&str]) -> Result<()> {
+/// Runs the tests of every package except `e2e`, on `extra_threads` more threads than there are cores. They use the CPU
+/// while other tests wait for a process, a timer or the disk.
+fn run_tests(counts: &mut TestCounts, extra_threads: usize, cargo_args: &[&str], harness_args: &[&str]) -> Result<()> {
     skipped::clear()?;
-    // Use one more thread than there are cores, because some test is always waiting for a process, a timer or the disk.
     let cores = thread::available_parallelism().context("failed to count the cores")?;
-    let threads = env::var("RUST_TEST_THREADS").unwrap_or_else(|_unset| (cores.get() + 1).to_string());
+    let threads = env::var("RUST_TEST_THREADS").unwrap_or_else(|_unset| (cores.get() + extra_threads).to_string());
     let outcome = with_retry(counts, |names, counts| {
         let runner = runner(Packages::Without("e2e"))?;
         let isolation: &[&str] = if names.is_empty() { &[] } else { &["--test-threads", "1", "--exact"] };

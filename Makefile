@@ -28,7 +28,7 @@ help: ## show this list
 # One program has all that the demo starts. Its dependencies have the features of the whole workspace, so `make test` uses them again.
 demo: ## build Dragnet and run a guided hunt on this machine
 	@tools/setup.sh build
-	@echo "building Dragnet; the first build takes about 20 minutes on 2 cores"
+	@echo "building Dragnet; the first build takes about 30 minutes on 2 cores"
 	@cargo build --locked --release --package dragnet
 	@"$(BIN)/dragnet" up --demo
 

@@ -19,12 +19,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "triage",
         "tokens",
         "rules",
+        "alerts",
+        "feeds",
     ]
     .map(|name| format!("proto/dragnet/v1/{name}.proto"));
     let descriptors = protox::compile(services, ["proto"])?;
     tonic_prost_build::configure()
         .bytes(".dragnet.v1.RaftRequest")
         .bytes(".dragnet.v1.RaftResponse")
+        .skip_debug([".dragnet.v1.Secret"])
         .codec_path("crate::codec::SmallBuffers")
         .compile_fds(descriptors)?;
     println!("cargo:rerun-if-changed=proto");

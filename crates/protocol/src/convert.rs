@@ -1,8 +1,8 @@
 //! Validating conversions between Protobuf messages and `types`.
 
 use types::{
-    CorpusKey, Digest, DigestError, Exception, FileOrdinal, Name, NameError, OutcomeCounts, RuleFailures, RulesetKey,
-    Skipped, SkippedSource, Tenant,
+    CorpusKey, DestinationKey, Digest, DigestError, Exception, FileOrdinal, Name, NameError, OutcomeCounts,
+    RuleFailures, RulesetKey, Skipped, SkippedSource, Tenant,
 };
 
 use crate::v1;
@@ -54,6 +54,11 @@ pub fn names(field: &'static str, names: Vec<String>) -> Result<Vec<Name>, Conve
     names.into_iter().map(name).collect()
 }
 
+/// Parses a text field in which an empty string means none.
+pub fn non_empty(text: String) -> Option<String> {
+    Some(text).filter(|text| !text.is_empty())
+}
+
 macro_rules! key {
     ($key:ident) => {
         impl TryFrom<v1::Key> for $key {
@@ -74,6 +79,7 @@ macro_rules! key {
 
 key!(CorpusKey);
 key!(RulesetKey);
+key!(DestinationKey);
 
 macro_rules! log_position {
     ($wire:ident, $id:ident) => {

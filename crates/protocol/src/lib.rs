@@ -8,12 +8,15 @@ mod channel;
 pub mod client;
 mod codec;
 mod convert;
+mod convert_alerts;
 mod convert_archives;
+mod convert_feeds;
 pub mod dialer;
 pub mod files;
+mod secret;
 
 pub use channel::{Channel, WITH_TOKEN, caller_name};
-pub use convert::{ConvertError, names};
+pub use convert::{ConvertError, names, non_empty};
 pub use convert_archives::{problem_from_number, problem_number};
 
 /// Metadata key for the leader's address in a redirect.

@@ -1,0 +1,106 @@
+//! Conversions between the messages of rule feeds and `types`.
+
+use types::{CorpusSelection, FeedRevision, FeedSource, FeedSpec, Name};
+
+use crate::{
+    ConvertError, names, non_empty,
+    v1::{self, feed_settings::Source},
+};
+
+impl From<FeedSource> for Source {
+    fn from(source: FeedSource) -> Self {
+        match source {
+            FeedSource::Git { url, reference, path } => Self::Git(v1::GitSource { url, reference, path }),
+            FeedSource::Url { url } => Self::Url(url),
+        }
+    }
+}
+
+impl From<Source> for FeedSource {
+    fn from(source: Source) -> Self {
+        match source {
+            Source::Git(v1::GitSource { url, reference, path }) => Self::Git { url, reference, path },
+            Source::Url(url) => Self::Url { url },
+        }
+    }
+}
+
+impl From<FeedRevision> for v1::FeedRevision {
+    fn from(FeedRevision { source, revision }: FeedRevision) -> Self {
+        Self { source, revision }
+    }
+}
+
+impl From<&FeedSpec> for v1::FeedSettings {
+    fn from(spec: &FeedSpec) -> Self {
+        Self {
+            source: Some(spec.source.clone().into()),
+            ca_pem: spec.ca_pem.clone().unwrap_or_default(),
+            interval_ms: spec.interval_ms,
+            corpora: match &spec.corpora {
+                CorpusSelection::All => Vec::new(),
+                CorpusSelection::Named(names) => names.iter().map(Name::to_string).collect(),
+            },
+            known_good: spec.known_good.as_ref().map(Name::to_string).unwrap_or_default(),
+            max_loss_percent: Some(spec.max_loss_percent),
+            skip_invalid: spec.skip_invalid,
+            definitions: spec.definitions.clone(),
+        }
+    }
+}
+
+impl v1::FeedSettings {
+    /// Returns the name of the known-good corpus, if there is one.
+    pub fn known_good_corpus(&self) -> Result<Option<Name>, ConvertError> {
+        let name = non_empty(self.known_good.clone()).map(Name::new).transpose();
+        name.map_err(|source| ConvertError::Name { field: "known_good", source })
+    }
+
+    /// Completes the settings with defaults. The result has no credentials, and the caller must
+    /// [validate](FeedSpec::validate) it.
+    pub fn into_spec(self) -> Result<FeedSpec, ConvertError> {
+        Ok(FeedSpec {
+            known_good: self.known_good_corpus()?,
+            source: self.source.ok_or_else(ConvertError::missing("source"))?.into(),
+            sealed: None,
+            ca_pem: non_empty(self.ca_pem),
+            interval_ms: if self.interval_ms == 0 { FeedSpec::DEFAULT_INTERVAL_MS } else { self.interval_ms },
+            corpora: match names("corpora", self.corpora)? {
+                names if names.is_empty() => CorpusSelection::All,
+                names => CorpusSelection::Named(names.into_iter().collect()),
+            },
+            max_loss_percent: self.max_loss_percent.unwrap_or(FeedSpec::DEFAULT_MAX_LOSS_PERCENT),
+            skip_invalid: self.skip_invalid,
+            definitions: self.definitions,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_source_is_required() {
+        let source = FeedSource::Url { url: "https://example.org/rules.zip".to_owned() };
+        let settings = v1::FeedSettings { source: Some(source.clone().into()), ..Default::default() };
+        assert_eq!(settings.into_spec().unwrap(), FeedSpec::new(source));
+        assert_eq!(v1::FeedSettings::default().into_spec().unwrap_err().to_string(), "the field source is missing");
+    }
+
+    #[test]
+    fn every_setting_round_trips() {
+        let source = FeedSource::Git { url: "https://git".into(), reference: "main".into(), path: "yara".into() };
+        let spec = FeedSpec {
+            ca_pem: Some("ca".to_owned()),
+            interval_ms: 5_000,
+            corpora: CorpusSelection::Named(["mail".parse().unwrap()].into()),
+            known_good: Some("clean".parse().unwrap()),
+            max_loss_percent: 0,
+            skip_invalid: true,
+            definitions: vec!["owner=soc".to_owned()],
+            ..FeedSpec::new(source)
+        };
+        assert_eq!(v1::FeedSettings::from(&spec).into_spec().unwrap(), spec);
+    }
+}

@@ -42,6 +42,10 @@ pub enum Error {
     NoSuchRuleset(Name),
     #[error("there is no corpus {0}")]
     NoSuchCorpus(Name),
+    #[error("there is no destination {0}; `dragnet alerts list` shows the names")]
+    NoSuchDestination(Name),
+    #[error("ruleset {0} has no feed; `dragnet feeds list` shows the feeds")]
+    NoSuchFeed(Name),
     /// The cluster's object storage cannot be read directly.
     #[error("cannot access the object storage {url} from here")]
     OpenStorage { url: String, source: OpenError },
@@ -107,7 +111,9 @@ impl Error {
             | Self::Truncated { .. }
             | Self::OpenStorage { .. } => ErrorKind::Unavailable,
             Self::Unsupported { .. } => ErrorKind::Unsupported,
-            Self::NoSuchRuleset(_) | Self::NoSuchCorpus(_) => ErrorKind::NotFound,
+            Self::NoSuchRuleset(_) | Self::NoSuchCorpus(_) | Self::NoSuchDestination(_) | Self::NoSuchFeed(_) => {
+                ErrorKind::NotFound
+            }
             Self::ReadObject { source, .. } if source.is_retryable() => ErrorKind::Unavailable,
             Self::ReadObject { .. }
             | Self::InvalidResponse(_)

@@ -6,16 +6,19 @@
 //! This crate prints nothing. A failure is an [`Error`], which [`Error::kind`] classifies. Events that do not fail a
 //! call are passed to the handler set with [`Cluster::with_notice_handler`].
 
+pub mod alerts;
 mod cluster;
 mod error;
 pub mod eta;
 pub mod exceptions;
+pub mod feeds;
 pub mod files;
 pub mod findings;
 mod members;
 pub mod names;
 mod new_service;
 mod notice;
+mod outbound;
 pub mod receipt;
 mod rule_failures;
 mod rules;

@@ -21,7 +21,21 @@ impl Cluster {
     where
         Fut: Future<Output = Result<Response<Reply>, Status>>,
     {
-        match self.call(TIMEOUT, |channel| call(channel, request.clone())).await.map_err(Error::request(operation)) {
+        self.call_new_service_with_timeout(TIMEOUT, operation, request, call).await
+    }
+
+    /// Like [`Cluster::call_new_service`], for a request that takes longer.
+    pub(crate) async fn call_new_service_with_timeout<Request: Clone, Reply, Fut>(
+        &self,
+        timeout: Duration,
+        operation: &str,
+        request: Request,
+        call: impl Fn(Channel, Request) -> Fut,
+    ) -> Result<Reply>
+    where
+        Fut: Future<Output = Result<Response<Reply>, Status>>,
+    {
+        match self.call(timeout, |channel| call(channel, request.clone())).await.map_err(Error::request(operation)) {
             Err(error) if error.kind() == ErrorKind::Unsupported => {
                 Err(Error::Unsupported { operation: operation.to_owned() })
             }

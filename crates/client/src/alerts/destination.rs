@@ -1,0 +1,188 @@
+//! A destination's settings, receipt and status, and their conversions to and from messages.
+
+use std::fmt;
+
+use protocol::{ConvertError, v1};
+use serde::Serialize;
+use types::{AlertFilter, AlertFormat, DestinationKey, Name, Tenant, Timestamp};
+
+use crate::outbound::Approval;
+
+/// The settings of a destination that are not secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DestinationSettings {
+    pub format: AlertFormat,
+    pub filter: AlertFilter,
+    /// Whether files that could not be scanned alert too.
+    pub unscanned: bool,
+    /// Whether alerts include the matched bytes.
+    pub include_matches: bool,
+    /// `Some(0)` means no cap, and `None` the format's default. The cluster always returns `Some`.
+    pub max_per_rule_per_hour: Option<u32>,
+    /// Maximum number of alerts in one request. `None` means the format's default. The cluster always returns `Some`.
+    pub batch_size: Option<u32>,
+    /// PEM certificates of the CAs that may sign the receiver's certificate.
+    pub ca_pem: Option<String>,
+    /// The web UI's URL, for links. `None` means the orchestrator's `--web-url`.
+    pub web_url: Option<String>,
+    pub paused: bool,
+}
+
+/// A destination as the leader reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Destination {
+    pub tenant: Tenant,
+    pub name: Name,
+    pub settings: DestinationSettings,
+    /// The URL's scheme, host and port. The rest of the URL is secret.
+    pub origin: String,
+    pub approval: Option<Approval>,
+    pub receipt: DestinationReceipt,
+    pub status: DeliveryStatus,
+}
+
+/// Accounts for a destination's alerts: `due = delivered + pending + held_back + failed`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct DestinationReceipt {
+    pub due: u64,
+    pub delivered: u64,
+    pub pending: u64,
+    pub held_back: u64,
+    pub failed: u64,
+    /// Scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
+    pub uncounted_results: u64,
+}
+
+/// The progress of delivery as the current leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DeliveryStatus {
+    pub state: DeliveryState,
+    /// The reason why the last attempt failed. Escape it before printing to a terminal.
+    pub error: Option<String>,
+    pub failing_since: Option<Timestamp>,
+    pub next_attempt_at: Option<Timestamp>,
+    pub last_delivered_at: Option<Timestamp>,
+    /// The time at which the oldest result that is not fully delivered was committed.
+    pub oldest_pending_at: Option<Timestamp>,
+    /// The reason why an alert last counted as failed. Escape it before printing to a terminal.
+    pub last_loss: Option<String>,
+}
+
+/// Summarizes a destination's status. `Display` gives words for people, and `Serialize` a name in snake case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeliveryState {
+    AwaitingApproval,
+    Paused,
+    /// Nothing is pending.
+    CaughtUp,
+    Delivering,
+    /// The last attempt failed and will be repeated.
+    Retrying,
+}
+
+impl DestinationSettings {
+    /// Returns the default settings for a format, which select every finding.
+    pub fn new(format: AlertFormat) -> Self {
+        Self {
+            format,
+            filter: AlertFilter::default(),
+            unscanned: false,
+            include_matches: false,
+            max_per_rule_per_hour: None,
+            batch_size: None,
+            ca_pem: None,
+            web_url: None,
+            paused: false,
+        }
+    }
+}
+
+impl fmt::Display for DeliveryState {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(match self {
+            Self::AwaitingApproval => "awaiting approval",
+            Self::Paused => "paused",
+            Self::CaughtUp => "caught up",
+            Self::Delivering => "delivering",
+            Self::Retrying => "retrying",
+        })
+    }
+}
+
+impl From<DestinationSettings> for v1::DestinationSettings {
+    fn from(settings: DestinationSettings) -> Self {
+        Self {
+            format: v1::AlertFormat::from(settings.format).into(),
+            filter: Some((&settings.filter).into()),
+            unscanned: settings.unscanned,
+            include_matches: settings.include_matches,
+            max_per_rule_per_hour: settings.max_per_rule_per_hour,
+            batch_size: settings.batch_size,
+            ca_pem: settings.ca_pem.unwrap_or_default(),
+            web_url: settings.web_url.unwrap_or_default(),
+            paused: settings.paused,
+        }
+    }
+}
+
+impl TryFrom<v1::DestinationSettings> for DestinationSettings {
+    type Error = ConvertError;
+
+    fn try_from(wire: v1::DestinationSettings) -> Result<Self, ConvertError> {
+        Ok(Self {
+            format: wire.alert_format()?,
+            filter: wire.filter.unwrap_or_default().try_into()?,
+            unscanned: wire.unscanned,
+            include_matches: wire.include_matches,
+            max_per_rule_per_hour: wire.max_per_rule_per_hour,
+            batch_size: wire.batch_size,
+            ca_pem: protocol::non_empty(wire.ca_pem),
+            web_url: protocol::non_empty(wire.web_url),
+            paused: wire.paused,
+        })
+    }
+}
+
+impl TryFrom<v1::Destination> for Destination {
+    type Error = ConvertError;
+
+    fn try_from(wire: v1::Destination) -> Result<Self, ConvertError> {
+        let DestinationKey { tenant, name } = wire.key.ok_or_else(ConvertError::missing("key"))?.try_into()?;
+        let v1::DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results } =
+            wire.receipt.ok_or_else(ConvertError::missing("receipt"))?;
+        Ok(Self {
+            tenant,
+            name,
+            settings: wire.settings.ok_or_else(ConvertError::missing("settings"))?.try_into()?,
+            origin: wire.origin,
+            approval: wire.approval.map(Approval::from),
+            receipt: DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results },
+            status: wire.status.ok_or_else(ConvertError::missing("status"))?.try_into()?,
+        })
+    }
+}
+
+impl TryFrom<v1::DeliveryStatus> for DeliveryStatus {
+    type Error = ConvertError;
+
+    fn try_from(wire: v1::DeliveryStatus) -> Result<Self, ConvertError> {
+        let state = match wire.state() {
+            v1::DeliveryState::Unspecified => return Err(ConvertError::Unknown { field: "state", value: wire.state }),
+            v1::DeliveryState::AwaitingApproval => DeliveryState::AwaitingApproval,
+            v1::DeliveryState::Paused => DeliveryState::Paused,
+            v1::DeliveryState::CaughtUp => DeliveryState::CaughtUp,
+            v1::DeliveryState::Delivering => DeliveryState::Delivering,
+            v1::DeliveryState::Retrying => DeliveryState::Retrying,
+        };
+        Ok(Self {
+            state,
+            error: protocol::non_empty(wire.error),
+            failing_since: wire.failing_since_ms.map(Timestamp),
+            next_attempt_at: wire.next_attempt_at_ms.map(Timestamp),
+            last_delivered_at: wire.last_delivered_at_ms.map(Timestamp),
+            oldest_pending_at: wire.oldest_pending_at_ms.map(Timestamp),
+            last_loss: protocol::non_empty(wire.last_loss),
+        })
+    }
+}

@@ -1,0 +1,152 @@
+//! Alert destinations: the receivers to which a cluster delivers a tenant's findings.
+
+mod destination;
+
+use std::time::Duration;
+
+use base64::{Engine as _, prelude::BASE64_STANDARD};
+use protocol::{
+    Channel, ConvertError, MAX_MESSAGE_BYTES,
+    v1::{self, alerts_client::AlertsClient},
+};
+use types::Name;
+
+pub use destination::{DeliveryState, DeliveryStatus, Destination, DestinationReceipt, DestinationSettings};
+pub use protocol::v1::Secret;
+
+pub use crate::outbound::{Approval, PutMode};
+use crate::{Cluster, Error, ErrorKind, Result};
+
+/// Timeout for a test. It exceeds the leader's timeout for the receiver.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A request to create a destination or to replace its settings.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PutDestination {
+    pub settings: DestinationSettings,
+    /// The receiver's URL. `None` keeps the stored one.
+    pub url: Option<Secret>,
+    /// A webhook's signing secret, or the token of a Splunk HEC. `None` keeps the stored one, unless the origin changes.
+    /// A webhook that would have no secret gets a generated one.
+    pub secret: Option<Secret>,
+    /// Whether an administrator's put is treated like an analyst's, which grants no approval.
+    pub request_approval: bool,
+    pub mode: PutMode,
+}
+
+/// The result of [`Cluster::put_destination`].
+#[derive(Clone, Debug, PartialEq)]
+pub struct SavedDestination {
+    pub destination: Destination,
+    pub created: bool,
+    /// Whether the settings, the secrets or the approval differ from before.
+    pub changed: bool,
+    /// The signing secret, if one was generated. It cannot be read again.
+    pub generated_secret: Option<Secret>,
+}
+
+/// The result of sending a test alert.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TestOutcome {
+    /// The receiver's HTTP status, if it responded.
+    pub http_status: Option<u16>,
+    /// The reason why the alert was not delivered, or `None` if it was. Escape it before printing to a terminal.
+    pub error: Option<String>,
+    pub elapsed: Duration,
+}
+
+impl PutDestination {
+    /// Returns a request that creates or updates a destination, and keeps its URL and secret.
+    pub fn new(settings: DestinationSettings) -> Self {
+        Self { settings, url: None, secret: None, request_approval: false, mode: PutMode::default() }
+    }
+}
+
+/// Returns a random signing secret in the format of Standard Webhooks. Putting it rotates a destination's secret.
+pub fn generate_signing_secret() -> Secret {
+    let mut random = [0; 32];
+    aws_lc_rs::rand::fill(&mut random).expect("the system provides random bytes");
+    Secret::new(format!("whsec_{}", BASE64_STANDARD.encode(random)))
+}
+
+impl Cluster {
+    /// Creates a destination or replaces its settings.
+    pub async fn put_destination(&self, name: &Name, put: PutDestination) -> Result<SavedDestination> {
+        let request = v1::PutDestinationRequest {
+            key: Some(self.key(name)),
+            settings: Some(put.settings.into()),
+            url: put.url,
+            secret: put.secret,
+            default_secret: Some(generate_signing_secret()),
+            request_approval: put.request_approval,
+            mode: v1::PutMode::from(put.mode).into(),
+        };
+        let call = async |channel: Channel, request| AlertsClient::new(channel).put_destination(request).await;
+        let v1::PutDestinationResponse { destination, created, changed, generated_secret } =
+            Box::pin(self.call_new_service(&format!("save destination {name}"), request, call)).await?;
+        Ok(SavedDestination { destination: required(destination)?, created, changed, generated_secret })
+    }
+
+    /// Pauses or resumes a destination. Its approval does not change.
+    pub async fn set_destination_paused(&self, name: &Name, paused: bool) -> Result<Destination> {
+        let settings = DestinationSettings { paused, ..self.destination(name).await?.settings };
+        let put = PutDestination { request_approval: true, mode: PutMode::Update, ..PutDestination::new(settings) };
+        Ok(self.put_destination(name, put).await?.destination)
+    }
+
+    /// Deletes a destination and discards its pending alerts. Returns `false` if it did not exist.
+    pub async fn delete_destination(&self, name: &Name) -> Result<bool> {
+        let request = v1::DeleteDestinationRequest { key: Some(self.key(name)) };
+        let call = async |channel: Channel, request| AlertsClient::new(channel).delete_destination(request).await;
+        Ok(self.call_new_service(&format!("remove destination {name}"), request, call).await?.deleted)
+    }
+
+    /// Lists the tenant's destinations by name. A cluster of an older release has none.
+    pub async fn destinations(&self) -> Result<Vec<Destination>> {
+        let request = v1::ListDestinationsRequest { tenant: self.tenant().to_string() };
+        let call = async |channel: Channel, request| {
+            AlertsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_destinations(request).await
+        };
+        match self.call_new_service("list destinations", request, call).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
+            response => response?.destinations.into_iter().map(|wire| Ok(wire.try_into()?)).collect(),
+        }
+    }
+
+    /// Returns a destination, or [`Error::NoSuchDestination`].
+    pub async fn destination(&self, name: &Name) -> Result<Destination> {
+        let found = self.destinations().await?.into_iter().find(|destination| destination.name == *name);
+        found.ok_or_else(|| Error::NoSuchDestination(name.clone()))
+    }
+
+    /// Approves a destination if it still has the `origin` that the administrator reviewed.
+    pub async fn approve_destination(&self, name: &Name, origin: &str) -> Result<Destination> {
+        let request = v1::ApproveDestinationRequest { key: Some(self.key(name)), origin: origin.to_owned() };
+        let call = async |channel: Channel, request| AlertsClient::new(channel).approve_destination(request).await;
+        required(self.call_new_service(&format!("approve destination {name}"), request, call).await?.destination)
+    }
+
+    /// Sends a test alert to an approved destination. A failed delivery is an outcome, not an error.
+    pub async fn test_destination(&self, name: &Name) -> Result<TestOutcome> {
+        let request = v1::TestDestinationRequest { key: Some(self.key(name)) };
+        let call = async |channel: Channel, request| AlertsClient::new(channel).test_destination(request).await;
+        let operation = format!("test destination {name}");
+        let response = self.call_new_service_with_timeout(TEST_TIMEOUT, &operation, request, call).await?;
+        Ok(TestOutcome {
+            http_status: u16::try_from(response.http_status).ok().filter(|status| *status != 0),
+            error: (!response.delivered).then_some(response.error),
+            elapsed: Duration::from_millis(response.elapsed_ms),
+        })
+    }
+
+    /// Queues all current findings for a destination. Returns their number before the filters by rule, tag and severity.
+    pub async fn replay_destination(&self, name: &Name) -> Result<u64> {
+        let request = v1::ReplayDestinationRequest { key: Some(self.key(name)) };
+        let call = async |channel: Channel, request| AlertsClient::new(channel).replay_destination(request).await;
+        Ok(self.call_new_service(&format!("replay findings to destination {name}"), request, call).await?.findings)
+    }
+}
+
+fn required(destination: Option<v1::Destination>) -> Result<Destination> {
+    Ok(destination.ok_or_else(ConvertError::missing("destination"))?.try_into()?)
+}

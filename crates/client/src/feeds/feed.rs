@@ -1,0 +1,207 @@
+//! A feed's settings, revisions and status, and their conversions to and from messages.
+
+use std::{fmt, time::Duration};
+
+use protocol::{ConvertError, v1};
+use serde::Serialize;
+use types::{FeedSource, Name, RulesetKey, Tenant, Timestamp};
+
+use crate::outbound::Approval;
+
+/// The settings of a feed that are not secret.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FeedSettings {
+    pub source: FeedSource,
+    /// PEM certificates of the CAs that may sign the server's certificate.
+    pub ca_pem: Option<String>,
+    /// The time between polls. `None` means the default. The cluster always returns `Some`.
+    pub interval: Option<Duration>,
+    /// The corpora to hunt in. Empty means all of the tenant's.
+    pub corpora: Vec<Name>,
+    /// A corpus of harmless files. An update whose rules match one is held.
+    pub known_good: Option<Name>,
+    /// An update that loses a larger share of the rules is held. `None` means 50. The cluster always returns `Some`.
+    pub max_loss_percent: Option<u32>,
+    /// Whether rules that do not compile are skipped, instead of rejecting the update.
+    pub skip_invalid: bool,
+    /// External variables, each as `NAME=VALUE`.
+    pub definitions: Vec<String>,
+}
+
+/// A feed as the leader reports it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Feed {
+    pub tenant: Tenant,
+    pub ruleset: Name,
+    pub settings: FeedSettings,
+    /// The source as one line of text.
+    pub source: String,
+    pub has_credentials: bool,
+    pub approval: Option<Approval>,
+    pub applied: Option<AppliedRevision>,
+    pub blocked: Option<BlockedRevision>,
+    pub status: FeedStatus,
+}
+
+/// The last revision that a feed applied.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AppliedRevision {
+    /// A commit ID, or the SHA-256 of a download, in hex.
+    pub revision: String,
+    /// The ruleset version that has the revision's rules.
+    pub version: u32,
+    pub at: Timestamp,
+}
+
+/// A newer revision that a feed did not apply.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BlockedRevision {
+    pub revision: String,
+    /// Whether a user can accept the revision. Otherwise it was rejected, for example because it does not compile.
+    pub is_held: bool,
+    /// Escape it before printing to a terminal.
+    pub reason: String,
+    pub at: Timestamp,
+}
+
+/// The progress of polling as the current leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct FeedStatus {
+    pub state: FeedState,
+    /// The reason why the last poll failed. Escape it before printing to a terminal.
+    pub error: Option<String>,
+    pub last_polled_at: Option<Timestamp>,
+    pub last_success_at: Option<Timestamp>,
+    pub next_poll_at: Option<Timestamp>,
+    pub is_polling: bool,
+}
+
+/// Summarizes a feed's status. `Display` gives words for people, and `Serialize` a name in snake case.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FeedState {
+    AwaitingApproval,
+    /// No revision has been fetched yet.
+    Pending,
+    /// The newest known revision is applied.
+    Current,
+    Held,
+    Rejected,
+    /// The last poll failed and will be repeated.
+    Failing,
+}
+
+impl FeedSettings {
+    /// Returns the default settings for a source.
+    pub fn new(source: FeedSource) -> Self {
+        Self {
+            source,
+            ca_pem: None,
+            interval: None,
+            corpora: Vec::new(),
+            known_good: None,
+            max_loss_percent: None,
+            skip_invalid: false,
+            definitions: Vec::new(),
+        }
+    }
+}
+
+impl fmt::Display for FeedState {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(match self {
+            Self::AwaitingApproval => "awaiting approval",
+            Self::Pending => "pending",
+            Self::Current => "current",
+            Self::Held => "held",
+            Self::Rejected => "rejected",
+            Self::Failing => "failing",
+        })
+    }
+}
+
+impl From<FeedSettings> for v1::FeedSettings {
+    fn from(settings: FeedSettings) -> Self {
+        // 0 would select the default, so a zero interval is sent as 1 ms, which the leader rejects.
+        let milliseconds = |interval: Duration| u64::try_from(interval.as_millis()).unwrap_or(u64::MAX).max(1);
+        Self {
+            source: Some(settings.source.into()),
+            ca_pem: settings.ca_pem.unwrap_or_default(),
+            interval_ms: settings.interval.map_or(0, milliseconds),
+            corpora: settings.corpora.iter().map(Name::to_string).collect(),
+            known_good: settings.known_good.map(|name| name.to_string()).unwrap_or_default(),
+            max_loss_percent: settings.max_loss_percent,
+            skip_invalid: settings.skip_invalid,
+            definitions: settings.definitions,
+        }
+    }
+}
+
+impl TryFrom<v1::FeedSettings> for FeedSettings {
+    type Error = ConvertError;
+
+    fn try_from(wire: v1::FeedSettings) -> Result<Self, ConvertError> {
+        Ok(Self {
+            known_good: wire.known_good_corpus()?,
+            source: wire.source.ok_or_else(ConvertError::missing("source"))?.into(),
+            ca_pem: protocol::non_empty(wire.ca_pem),
+            interval: (wire.interval_ms != 0).then_some(Duration::from_millis(wire.interval_ms)),
+            corpora: protocol::names("corpora", wire.corpora)?,
+            max_loss_percent: wire.max_loss_percent,
+            skip_invalid: wire.skip_invalid,
+            definitions: wire.definitions,
+        })
+    }
+}
+
+impl TryFrom<v1::Feed> for Feed {
+    type Error = ConvertError;
+
+    fn try_from(wire: v1::Feed) -> Result<Self, ConvertError> {
+        let RulesetKey { tenant, name } = wire.key.ok_or_else(ConvertError::missing("key"))?.try_into()?;
+        Ok(Self {
+            tenant,
+            ruleset: name,
+            settings: wire.settings.ok_or_else(ConvertError::missing("settings"))?.try_into()?,
+            source: wire.source,
+            has_credentials: wire.has_credentials,
+            approval: wire.approval.map(Approval::from),
+            applied: wire.applied.map(|v1::AppliedRevision { revision, version, at_ms }| AppliedRevision {
+                revision,
+                version,
+                at: Timestamp(at_ms),
+            }),
+            blocked: wire.blocked.map(|v1::BlockedRevision { revision, held, reason, at_ms }| BlockedRevision {
+                revision,
+                is_held: held,
+                reason,
+                at: Timestamp(at_ms),
+            }),
+            status: wire.status.ok_or_else(ConvertError::missing("status"))?.try_into()?,
+        })
+    }
+}
+
+impl TryFrom<v1::FeedStatus> for FeedStatus {
+    type Error = ConvertError;
+
+    fn try_from(wire: v1::FeedStatus) -> Result<Self, ConvertError> {
+        let state = match wire.state() {
+            v1::FeedState::Unspecified => return Err(ConvertError::Unknown { field: "state", value: wire.state }),
+            v1::FeedState::AwaitingApproval => FeedState::AwaitingApproval,
+            v1::FeedState::Pending => FeedState::Pending,
+            v1::FeedState::Current => FeedState::Current,
+            v1::FeedState::Held => FeedState::Held,
+            v1::FeedState::Rejected => FeedState::Rejected,
+            v1::FeedState::Failing => FeedState::Failing,
+        };
+        Ok(Self {
+            state,
+            error: protocol::non_empty(wire.error),
+            last_polled_at: wire.last_polled_at_ms.map(Timestamp),
+            last_success_at: wire.last_success_at_ms.map(Timestamp),
+            next_poll_at: wire.next_poll_at_ms.map(Timestamp),
+            is_polling: wire.polling,
+        })
+    }
+}

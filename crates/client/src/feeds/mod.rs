@@ -1,0 +1,155 @@
+//! Rule feeds, which keep rulesets up to date with git repositories and URLs.
+
+mod feed;
+
+use std::time::Duration;
+
+use protocol::{
+    Channel, ConvertError, MAX_MESSAGE_BYTES,
+    v1::{self, feeds_client::FeedsClient},
+};
+use serde::Serialize;
+use types::Name;
+
+pub use feed::{AppliedRevision, BlockedRevision, Feed, FeedSettings, FeedState, FeedStatus};
+pub use protocol::v1::Secret;
+
+pub use crate::outbound::{Approval, PutMode};
+use crate::{Cluster, Error, ErrorKind, Result};
+
+/// Timeout for a poll. It exceeds the leader's limit of 10 minutes for fetching, compiling and testing an update.
+const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
+
+/// A request to create a feed or to replace its settings.
+#[derive(Clone, Debug, PartialEq)]
+pub struct PutFeed {
+    pub settings: FeedSettings,
+    pub credentials: Credentials,
+    /// Whether an administrator's put is treated like an analyst's, which grants no approval.
+    pub request_approval: bool,
+    pub mode: PutMode,
+}
+
+/// The change that a put makes to a feed's credentials.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum Credentials {
+    /// Keeps the stored credentials, unless the source's URL changes.
+    #[default]
+    Keep,
+    Clear,
+    /// Sets a password, or a token if there is no user name.
+    Set {
+        username: Option<String>,
+        password: Secret,
+    },
+}
+
+/// The result of [`Cluster::put_feed`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SavedFeed {
+    pub feed: Feed,
+    pub created: bool,
+    /// Whether the settings, the credentials or the approval differ from before.
+    pub changed: bool,
+}
+
+/// The outcome of a poll that reached the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PollOutcome {
+    /// The source has no new rules.
+    Unchanged,
+    /// [`Feed::applied`] is a new revision.
+    Updated,
+    /// [`Feed::blocked`] waits for a user to accept it.
+    Held,
+    /// [`Feed::blocked`] cannot be used.
+    Rejected,
+}
+
+impl PutFeed {
+    /// Returns a request that creates or updates a feed, and keeps its credentials.
+    pub fn new(settings: FeedSettings) -> Self {
+        Self { settings, credentials: Credentials::Keep, request_approval: false, mode: PutMode::default() }
+    }
+}
+
+impl Cluster {
+    /// Creates the feed of a ruleset, which need not exist, or replaces the feed's settings.
+    pub async fn put_feed(&self, ruleset: &Name, put: PutFeed) -> Result<SavedFeed> {
+        let request = v1::PutFeedRequest {
+            key: Some(self.key(ruleset)),
+            settings: Some(put.settings.into()),
+            clear_credentials: put.credentials == Credentials::Clear,
+            credentials: match put.credentials {
+                Credentials::Keep | Credentials::Clear => None,
+                Credentials::Set { username, password } => {
+                    Some(v1::FeedCredentials { username: username.unwrap_or_default(), password: Some(password) })
+                }
+            },
+            request_approval: put.request_approval,
+            mode: v1::PutMode::from(put.mode).into(),
+        };
+        let call = async |channel: Channel, request| FeedsClient::new(channel).put_feed(request).await;
+        let v1::PutFeedResponse { feed, created, changed } =
+            Box::pin(self.call_new_service(&format!("save the feed of {ruleset}"), request, call)).await?;
+        Ok(SavedFeed { feed: required(feed)?, created, changed })
+    }
+
+    /// Deletes a feed. Its ruleset keeps running. Returns `false` if the feed did not exist.
+    pub async fn delete_feed(&self, ruleset: &Name) -> Result<bool> {
+        let request = v1::DeleteFeedRequest { key: Some(self.key(ruleset)) };
+        let call = async |channel: Channel, request| FeedsClient::new(channel).delete_feed(request).await;
+        Ok(self.call_new_service(&format!("remove the feed of {ruleset}"), request, call).await?.deleted)
+    }
+
+    /// Lists the tenant's feeds by ruleset. A cluster of an older release has none.
+    pub async fn feeds(&self) -> Result<Vec<Feed>> {
+        let request = v1::ListFeedsRequest { tenant: self.tenant().to_string() };
+        let call = async |channel: Channel, request| {
+            FeedsClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).list_feeds(request).await
+        };
+        match self.call_new_service("list feeds", request, call).await {
+            Err(error) if error.kind() == ErrorKind::Unsupported => Ok(Vec::new()),
+            response => response?.feeds.into_iter().map(|wire| Ok(wire.try_into()?)).collect(),
+        }
+    }
+
+    /// Returns the feed of a ruleset, or [`Error::NoSuchFeed`].
+    pub async fn feed(&self, ruleset: &Name) -> Result<Feed> {
+        let found = self.feeds().await?.into_iter().find(|feed| feed.ruleset == *ruleset);
+        found.ok_or_else(|| Error::NoSuchFeed(ruleset.clone()))
+    }
+
+    /// Approves a feed if it still has the [`Feed::source`] that the administrator reviewed.
+    pub async fn approve_feed(&self, ruleset: &Name, source: &str) -> Result<Feed> {
+        let request = v1::ApproveFeedRequest { key: Some(self.key(ruleset)), source: source.to_owned() };
+        let call = async |channel: Channel, request| FeedsClient::new(channel).approve_feed(request).await;
+        required(self.call_new_service(&format!("approve the feed of {ruleset}"), request, call).await?.feed)
+    }
+
+    /// Polls an approved feed now, and returns the outcome and the feed after the poll. A failed fetch is an error.
+    ///
+    /// `accept` names a held revision to apply, or at least 7 of its first digits.
+    pub async fn poll_feed(&self, ruleset: &Name, accept: Option<&str>) -> Result<(PollOutcome, Feed)> {
+        let accept_revision = accept.unwrap_or_default().to_owned();
+        let request = v1::PollFeedRequest { key: Some(self.key(ruleset)), accept_revision };
+        let call = async |channel: Channel, request| FeedsClient::new(channel).poll_feed(request).await;
+        let operation = format!("poll the feed of {ruleset}");
+        let response = self.call_new_service_with_timeout(POLL_TIMEOUT, &operation, request, call).await?;
+        let outcome = match response.outcome() {
+            v1::PollOutcome::Unspecified => {
+                return Err(ConvertError::Unknown { field: "outcome", value: response.outcome }.into());
+            }
+            v1::PollOutcome::Unchanged => PollOutcome::Unchanged,
+            v1::PollOutcome::Updated => PollOutcome::Updated,
+            v1::PollOutcome::Held => PollOutcome::Held,
+            v1::PollOutcome::Rejected => PollOutcome::Rejected,
+        };
+        Ok((outcome, required(response.feed)?))
+    }
+}
+
+fn required(feed: Option<v1::Feed>) -> Result<Feed> {
+    Ok(feed.ok_or_else(ConvertError::missing("feed"))?.try_into()?)
+}

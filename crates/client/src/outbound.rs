@@ -1,0 +1,38 @@
+//! Values that alert destinations and rule feeds share.
+
+use protocol::v1;
+use types::Timestamp;
+
+/// An administrator's permission to contact a destination or a feed's source.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Approval {
+    pub user: String,
+    pub at: Timestamp,
+}
+
+/// Selects whether a put may create an object, update it, or both.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum PutMode {
+    #[default]
+    CreateOrUpdate,
+    /// Fails with a conflict if the object exists and the put would change it.
+    Create,
+    /// Fails if the object does not exist.
+    Update,
+}
+
+impl From<v1::OutboundApproval> for Approval {
+    fn from(v1::OutboundApproval { user, at_ms }: v1::OutboundApproval) -> Self {
+        Self { user, at: Timestamp(at_ms) }
+    }
+}
+
+impl From<PutMode> for v1::PutMode {
+    fn from(mode: PutMode) -> Self {
+        match mode {
+            PutMode::CreateOrUpdate => Self::Unspecified,
+            PutMode::Create => Self::Create,
+            PutMode::Update => Self::Update,
+        }
+    }
+}

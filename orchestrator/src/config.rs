@@ -79,6 +79,15 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_HTTP_LISTEN", value_name = "HOST:PORT")]
     http_listen: Option<SocketAddr>,
 
+    /// Directory of the keys that encrypt the secrets of alert destinations and rule feeds. current.key encrypts, and
+    /// any *.key file decrypts. Every member needs the same keys. Create one with `openssl rand -base64 32`
+    #[arg(long, env = "DRAGNET_KEYRING", value_name = "DIR")]
+    keyring: Option<PathBuf>,
+
+    /// URL at which users reach the web UI, for the links in alerts
+    #[arg(long, env = "DRAGNET_WEB_URL", value_name = "URL")]
+    web_url: Option<String>,
+
     /// Location of the scheduled backups that this node writes while it is the leader, such as s3://bucket/prefix. Uses
     /// the same credentials as --storage, or variables with the prefix DRAGNET_BACKUP_STORAGE_, such as
     /// DRAGNET_BACKUP_STORAGE_AWS_ACCESS_KEY_ID
@@ -191,6 +200,10 @@ pub(crate) struct Config {
     pub(crate) http_listen: Option<SocketAddr>,
     /// Authentication for the metrics endpoint.
     pub(crate) metrics_auth: MetricsAuth,
+    /// Directory of the keys that encrypt secrets. Without it, the node can neither store nor use any.
+    pub(crate) keyring: Option<PathBuf>,
+    /// The web UI's URL, without a trailing slash.
+    pub(crate) web_url: Option<String>,
     pub(crate) backup: Option<backup::Schedule>,
     /// Location of on-demand backups that specify no URL.
     pub(crate) backup_default_url: Option<String>,
@@ -222,6 +235,8 @@ pub(crate) enum Error {
     Identity,
     #[error("--local-auth cannot be combined with --access both or strict")]
     LocalAuth,
+    #[error("--web-url must be an http or https URL without credentials or a query, like https://dragnet.example.com")]
+    WebUrl,
     #[error(transparent)]
     MetricsAuth(#[from] service::MetricsAuthError),
 }
@@ -241,6 +256,8 @@ impl Config {
             identity,
             storage,
             http_listen,
+            keyring,
+            web_url,
             backup_url,
             backup_default_url,
             backup_interval,
@@ -297,6 +314,8 @@ impl Config {
             storage_url: storage,
             http_listen,
             metrics_auth: MetricsAuth::new(&metrics_auth)?,
+            keyring,
+            web_url: web_url.filter(|url| !url.is_empty()).as_deref().map(parse_web_url).transpose()?,
             backup,
             backup_default_url,
             session_ttl,
@@ -310,6 +329,16 @@ impl Config {
             drain_timeout,
         })
     }
+}
+
+/// Validates the base of links. It is sent to every receiver, so it must not contain a secret.
+fn parse_web_url(text: &str) -> Result<String, Error> {
+    let url = url::Url::parse(text).map_err(|_| Error::WebUrl)?;
+    let has_credentials = !url.username().is_empty() || url.password().is_some();
+    if !matches!(url.scheme(), "http" | "https") || has_credentials || url.query().or(url.fragment()).is_some() {
+        return Err(Error::WebUrl);
+    }
+    Ok(url.as_str().trim_end_matches('/').to_owned())
 }
 
 #[cfg(test)]
@@ -359,6 +388,16 @@ mod tests {
     fn zero_disables_retries_retention_and_checks() {
         let config = config(&["--retry-failed-after=0", "--retention=0s", "--check-interval=0"]).unwrap();
         assert_eq!((config.retry_failed_after, config.retention, config.check_interval), (None, None, None));
+    }
+
+    #[test]
+    fn web_url_is_a_base_for_links() {
+        let web_url = |url| config(&["--web-url", url]).map(|config| config.web_url);
+        assert_eq!(web_url("https://UI.example.com/dragnet/").unwrap().unwrap(), "https://ui.example.com/dragnet");
+        assert_eq!(web_url("").unwrap(), None);
+        for invalid in ["ui.example.com", "ftp://ui", "https://ada:pw@ui", "https://ui/?a=1", "https://ui/#a"] {
+            assert!(matches!(web_url(invalid), Err(Error::WebUrl)), "{invalid}");
+        }
     }
 
     #[test]

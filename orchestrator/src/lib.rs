@@ -13,15 +13,18 @@
 //!
 //! `server` starts the process, and `node` assembles its components. `cluster` manages membership, `storage` verifies
 //! the object storage, `audit` records actions, and `maintenance` runs backups, garbage collection and rescans. In a
-//! site, `cell` moves tenants to and from other clusters.
+//! site, `cell` moves tenants to and from other clusters. On the leader, `alerts` delivers findings to receivers, and
+//! `feeds` pulls rules from their sources.
 //!
 //! The replicated state holds only digests and counts, not file contents, rules or findings.
 
+mod alerts;
 mod audit;
 mod auth;
 mod cell;
 mod cluster;
 pub mod config;
+mod feeds;
 mod grpc;
 pub mod leader;
 mod low_priority;

@@ -2,15 +2,18 @@
 
 use std::sync::{Arc, atomic::AtomicU64};
 
+use outbound::Keyring;
 use store::Store;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
+    alerts::Alerts,
     audit::{ActionPreparer, AuditLog, ReadAudit},
     auth::{Approvals, Authenticator},
     cell::Cell,
     cluster::{LogVersions, Membership, Readiness, Replica, StateDigests, log_version::NegotiatedVersion},
     config::Config,
+    feeds::Feeds,
     leader::{self, Driver, Proposer, dataset_warnings::DatasetWarnings, on_demand::Dispatcher},
     maintenance::{BackupRunner, ConsistencyCheck, Rescans, Retention},
     metrics::Metrics,
@@ -46,6 +49,12 @@ pub(crate) struct Node {
     pub(crate) ruleset_saves: tokio::sync::RwLock<()>,
 
     pub(crate) cell: Arc<Cell>,
+
+    pub(crate) alerts: Alerts,
+    pub(crate) feeds: Feeds,
+    pub(crate) keyring: Keyring,
+    /// Held from reading a destination or feed until its replacement or deletion is committed.
+    pub(crate) outbound_writes: tokio::sync::Mutex<()>,
 
     pub(crate) backups: BackupRunner,
     pub(crate) consistency_check: ConsistencyCheck,
@@ -94,6 +103,8 @@ impl Node {
         let storage = Arc::new(Storage::new(replica.clone(), store, &config.dir));
         let rescans = Arc::new(Rescans::new(replica.clone(), proposer.clone(), log_versions.clone()));
         let (has_certificates, backup_url) = (authenticator.accepts_certificates(), config.backup_default_url.clone());
+        let (keyring, web_url) = (Keyring::new(config.keyring.clone()), config.web_url.clone());
+        let alerts = Alerts::new(replica.clone(), proposer.clone(), &storage, keyring.clone(), web_url);
 
         let node = Self {
             membership: Membership::new(replica.clone(), log_versions.clone(), tasks.clone(), stop.clone()),
@@ -110,6 +121,10 @@ impl Node {
             backups: BackupRunner::new(replica.clone(), storage.clone(), audit.clone(), metrics.clone(), backup_url),
             consistency_check: ConsistencyCheck::new(replica.clone(), metrics.clone()),
             retention: Retention::new(replica.clone(), proposer.clone(), audit.clone(), storage.clone(), cell.clone()),
+            feeds: Feeds::new(keyring.clone()),
+            outbound_writes: tokio::sync::Mutex::default(),
+            alerts,
+            keyring,
             replica,
             log_versions,
             proposer,

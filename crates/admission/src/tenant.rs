@@ -59,6 +59,15 @@ by_key!(
     SetRulesetStateRequest.key,
     ReadRulesetRequest.key,
     SaveRulesetRequest.key,
+    PutDestinationRequest.key,
+    DeleteDestinationRequest.key,
+    TestDestinationRequest.key,
+    ReplayDestinationRequest.key,
+    ApproveDestinationRequest.key,
+    PutFeedRequest.key,
+    DeleteFeedRequest.key,
+    PollFeedRequest.key,
+    ApproveFeedRequest.key,
     HuntAgainRequest.ruleset
 );
 by_tenant!(
@@ -71,6 +80,8 @@ by_tenant!(
     ListTokensRequest,
     RevokeTokenRequest,
     LookUpTokenRequest,
+    ListDestinationsRequest,
+    ListFeedsRequest,
     ListCorporaRequest,
     ListSegmentsRequest,
     ListDamageRequest,

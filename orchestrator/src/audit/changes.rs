@@ -5,8 +5,10 @@ use std::fmt::Display;
 use scheduling::{ApprovalCommand, Command, Priority, RescanScope, Ruleset, SetTriage, Share, State, TokenCommand};
 use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, RulesetId, RulesetVersion};
 
+use super::outbound::{describe_alert, describe_feed};
+
 /// A name and a value.
-type Setting = (&'static str, String);
+pub(super) type Setting = (&'static str, String);
 
 /// Describes the effect of `command` on `state`. Returns an empty string if the call's name is sufficient.
 pub(super) fn describe(state: &State, command: &Command) -> String {
@@ -53,6 +55,8 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
             versions.len(),
             version_names(state, versions)
         ),
+        Command::Alerts(command) => describe_alert(state, command),
+        Command::Feeds(command) => describe_feed(state, command),
         Command::SetTriage(command) => describe_triage(command),
         Command::Tokens(TokenCommand::Create { name, role, lifetime_ms, .. }) => {
             let lifetime = match lifetime_ms / 1_000 {
@@ -78,6 +82,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::RescanArchives { .. }
         | Command::Cell(_) // described by the caller
         | Command::EnableTriage
+        | Command::EnableAlerts
         | Command::AllocateNode => String::new(),
     }
 }
@@ -133,12 +138,12 @@ fn share_settings(share: Share) -> Vec<Setting> {
     vec![("weight", share.weight.to_string()), ("max_jobs", max_jobs)]
 }
 
-fn created(settings: Vec<Setting>) -> String {
+pub(super) fn created(settings: Vec<Setting>) -> String {
     let settings = settings.into_iter().filter(|(_, value)| value != "[]" && value != "off");
     settings.fold("created".to_owned(), |text, (name, value)| format!("{text}; {name} {value}"))
 }
 
-fn differences(before: Vec<Setting>, after: Vec<Setting>) -> String {
+pub(super) fn differences(before: Vec<Setting>, after: Vec<Setting>) -> String {
     let changed = before.into_iter().zip(after).filter(|(before, after)| before != after);
     let changed: Vec<_> = changed.map(|((name, before), (_, after))| format!("{name} {before} -> {after}")).collect();
     if changed.is_empty() { "no change".to_owned() } else { changed.join("; ") }
@@ -155,7 +160,7 @@ fn version_names(state: &State, versions: &[(RulesetId, RulesetVersion)]) -> Str
 }
 
 /// Lists the first items and counts the rest, so that one long list leaves room for the other settings.
-fn list(items: impl IntoIterator<Item: Display>) -> String {
+pub(super) fn list(items: impl IntoIterator<Item: Display>) -> String {
     const MAX_BYTES: usize = 200;
     let (mut text, mut omitted) = (String::new(), 0);
     for item in items {

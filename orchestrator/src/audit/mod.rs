@@ -12,6 +12,7 @@ mod backlog;
 mod changes;
 mod denials;
 mod gaps;
+mod outbound;
 mod prepare;
 mod reader;
 mod reads;

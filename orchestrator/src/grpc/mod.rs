@@ -1,19 +1,22 @@
 //! The gRPC services. They validate requests and delegate to the driver or the state.
 
+mod alerts;
 mod approvals;
 mod archive_setting;
 mod batch;
 mod cluster;
+mod feeds;
 mod files;
 mod findings;
 mod gate;
 mod lookup;
 mod on_demand;
-mod orders;
+pub(crate) mod orders;
+mod outbound;
 mod raft;
 mod receipts;
 mod retention;
-mod rules;
+pub(crate) mod rules;
 mod ruleset;
 mod scan;
 mod segments;

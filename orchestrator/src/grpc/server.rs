@@ -5,12 +5,12 @@ use std::sync::Arc;
 use protocol::{
     ADDRESSEE_METADATA, MAX_MESSAGE_BYTES,
     v1::{
-        approvals_server::ApprovalsServer, batch_server::BatchServer, cluster_server::ClusterServer,
-        files_server::FilesServer, on_demand_server::OnDemandServer, raft_server::RaftServer,
-        receipts_server::ReceiptsServer, retention_server::RetentionServer, rules_server::RulesServer,
-        scan_server::ScanServer, storage_server::StorageServer, tables_server::TablesServer,
-        tenancies_server::TenanciesServer, tokens_server::TokensServer, triage_server::TriageServer,
-        worker_server::WorkerServer,
+        alerts_server::AlertsServer, approvals_server::ApprovalsServer, batch_server::BatchServer,
+        cluster_server::ClusterServer, feeds_server::FeedsServer, files_server::FilesServer,
+        on_demand_server::OnDemandServer, raft_server::RaftServer, receipts_server::ReceiptsServer,
+        retention_server::RetentionServer, rules_server::RulesServer, scan_server::ScanServer,
+        storage_server::StorageServer, tables_server::TablesServer, tenancies_server::TenanciesServer,
+        tokens_server::TokensServer, triage_server::TriageServer, worker_server::WorkerServer,
     },
 };
 use tokio::net::TcpListener;
@@ -58,6 +58,8 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(InterceptedService::new(service!(ApprovalsServer, approvals), addressee()))
         .add_service(InterceptedService::new(service!(TriageServer, triage), addressee()))
         .add_service(InterceptedService::new(service!(TokensServer, tokens), addressee()))
+        .add_service(InterceptedService::new(service!(AlertsServer, alerts), addressee()))
+        .add_service(InterceptedService::new(service!(FeedsServer, feeds), addressee()))
         .add_service(InterceptedService::new(service!(BatchServer, batch), addressee()))
         .add_service(InterceptedService::new(service!(RulesServer, rules), addressee()))
         .add_service(InterceptedService::new(tenancies, addressee()))

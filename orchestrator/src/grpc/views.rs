@@ -194,6 +194,7 @@ pub(crate) fn version(version: &Version) -> v1::RulesetVersion {
         source_bytes: version.source_bytes,
         units_new: version.units_new,
         units_carried: version.units_carried,
+        feed: version.feed.clone().map(v1::FeedRevision::from),
     }
 }
 

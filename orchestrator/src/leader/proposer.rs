@@ -77,6 +77,7 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
     match rejection {
         Rejection::UnknownCorpus | Rejection::UnknownRuleset => Status::not_found(text),
         Rejection::UnknownApproval { .. } | Rejection::UnknownToken => Status::not_found(text),
+        Rejection::UnknownDestination | Rejection::UnknownFeed => Status::not_found(text),
         Rejection::NotApproved { .. } | Rejection::Curated { .. } | Rejection::OutsideAllowedPrefixes { .. } => {
             Status::permission_denied(text)
         }
@@ -84,6 +85,12 @@ pub(crate) fn rejection_status(rejection: &Rejection) -> Status {
         Rejection::NotHere { tenant, moved_to: None } => client::moving(tenant.0.as_str()),
         Rejection::TenancyConflict { .. } => Status::aborted(text),
         Rejection::NotACell | Rejection::TriageFull | Rejection::TooManyTokens => Status::failed_precondition(text),
+        Rejection::TooManyDestinations
+        | Rejection::TooManyFeeds
+        | Rejection::OutboxFull
+        | Rejection::StaleProgress
+        | Rejection::StalePoll
+        | Rejection::ApprovalMismatch { .. } => Status::failed_precondition(text),
         Rejection::UrlImmutable { .. } => Status::already_exists(text),
         Rejection::Malformed { .. } => Status::invalid_argument(text),
         Rejection::SessionNotLive | Rejection::LeaseNotLive | Rejection::NotPending | Rejection::WrongWork => {

@@ -60,6 +60,7 @@ impl Server {
         tasks.spawn(driver.run(stop));
         tasks.spawn_cluster_jobs(&node, &config);
         tasks.spawn_maintenance_jobs(&node, &config);
+        tasks.spawn_outbound_jobs(&node);
 
         let mut server = Self { node, tasks, _lock: lock };
         server.enter_cluster(&config).await?;

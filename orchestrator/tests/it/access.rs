@@ -59,8 +59,12 @@ impl TestCa {
     }
 
     pub(crate) async fn start(&self, size: usize, access: &str) -> Cluster {
+        self.start_with(size, access, &[]).await
+    }
+
+    pub(crate) async fn start_with(&self, size: usize, access: &str, flags: &[&str]) -> Cluster {
         let member = self.issue("member/one", DAY);
-        let flags = ["--access", access, "--identity", member.to_str().unwrap()];
+        let flags = [&["--access", access, "--identity", member.to_str().unwrap()], flags].concat();
         Cluster::start_with_dialer(self.dialer("admin/root"), size, &flags).await
     }
 }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod access;
+mod alerts;
 mod archives;
 mod audit;
 mod backups;
@@ -16,12 +17,14 @@ mod cluster;
 mod consistency_check;
 mod disk;
 mod faults;
+mod feeds;
 mod files;
 mod findings;
 mod forwarding;
 mod health;
 mod members;
 mod not_here;
+mod receiver;
 mod recovery;
 mod rescans;
 mod ruleset_costs;

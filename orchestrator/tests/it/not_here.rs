@@ -7,11 +7,11 @@ use protocol::{
     Channel,
     client::{Moved, moved_hint},
     v1::{
-        self, MoveStep, approvals_client::ApprovalsClient, batch_client::BatchClient, files_client::FilesClient,
-        on_demand_client::OnDemandClient, receipts_client::ReceiptsClient, rules_client::RulesClient,
-        scan_client::ScanClient, scan_file_request::Part, state_part, storage_client::StorageClient,
-        tables_client::TablesClient, tenancies_client::TenanciesClient, tokens_client::TokensClient,
-        triage_client::TriageClient,
+        self, MoveStep, alerts_client::AlertsClient, approvals_client::ApprovalsClient, batch_client::BatchClient,
+        feeds_client::FeedsClient, files_client::FilesClient, on_demand_client::OnDemandClient,
+        receipts_client::ReceiptsClient, rules_client::RulesClient, scan_client::ScanClient, scan_file_request::Part,
+        state_part, storage_client::StorageClient, tables_client::TablesClient, tenancies_client::TenanciesClient,
+        tokens_client::TokensClient, triage_client::TriageClient,
     },
 };
 use tokio_stream::StreamExt as _;
@@ -141,6 +141,9 @@ async fn reads(cell: &Cluster) -> Replies {
         "Triage/ReadTriage" => TriageClient::new(channel(cell)).read_triage(of_tenant!(ReadTriageRequest)),
         "Tokens/ListTokens" => TokensClient::new(channel(cell)).list_tokens(of_tenant!(ListTokensRequest)),
         "Tokens/LookUpToken" => TokensClient::new(channel(cell)).look_up_token(of_tenant!(LookUpTokenRequest)),
+        "Alerts/ListDestinations" =>
+            AlertsClient::new(channel(cell)).list_destinations(of_tenant!(ListDestinationsRequest)),
+        "Feeds/ListFeeds" => FeedsClient::new(channel(cell)).list_feeds(of_tenant!(ListFeedsRequest)),
         "Tables/ReadTables" => TablesClient::new(channel(cell)).read_tables(of_tenant!(ReadTablesRequest)),
         "OnDemand/ScanFile" => OnDemandClient::new(channel(cell)).scan_file(upload),
         "Files/Inspect" => files.inspect(of_tenant!(InspectFileRequest)),
@@ -156,7 +159,18 @@ async fn writes(cell: &Cluster) -> Replies {
     let triage = v1::SetTriageRequest { tenant: tenant(), findings: vec![0; 16], state: 3, note: None };
     let (sha256, name, role) = (vec![0; 32], "export".to_owned(), String::new());
     let token = v1::CreateTokenRequest { tenant: tenant(), sha256, name, role, lifetime_ms: 60_000 };
+    let (mut alerts, mut feeds) = (AlertsClient::new(channel(cell)), FeedsClient::new(channel(cell)));
     replies! {
+        "Alerts/PutDestination" => alerts.put_destination(v1::PutDestinationRequest { key: key(), ..Default::default() }),
+        "Alerts/DeleteDestination" => alerts.delete_destination(v1::DeleteDestinationRequest { key: key() }),
+        "Alerts/ApproveDestination" =>
+            alerts.approve_destination(v1::ApproveDestinationRequest { key: key(), origin: url() }),
+        "Alerts/TestDestination" => alerts.test_destination(v1::TestDestinationRequest { key: key() }),
+        "Alerts/ReplayDestination" => alerts.replay_destination(v1::ReplayDestinationRequest { key: key() }),
+        "Feeds/PutFeed" => feeds.put_feed(v1::PutFeedRequest { key: key(), ..Default::default() }),
+        "Feeds/DeleteFeed" => feeds.delete_feed(v1::DeleteFeedRequest { key: key() }),
+        "Feeds/ApproveFeed" => feeds.approve_feed(v1::ApproveFeedRequest { key: key(), source: url() }),
+        "Feeds/PollFeed" => feeds.poll_feed(v1::PollFeedRequest { key: key(), ..Default::default() }),
         "Scan/PutCorpus" => scan.put_corpus(v1::PutCorpusRequest { key: key(), url: url(), ..Default::default() }),
         "Scan/DeleteCorpus" => scan.delete_corpus(v1::DeleteCorpusRequest { key: key() }),
         "Rules/Save" => RulesClient::new(channel(cell))

@@ -4,7 +4,10 @@ use std::{env, sync::Arc};
 
 use protocol::{
     client::Error,
-    v1::{self, cluster_client::ClusterClient, scan_client::ScanClient, triage_client::TriageClient},
+    v1::{
+        self, cluster_client::ClusterClient, feeds_client::FeedsClient, scan_client::ScanClient,
+        triage_client::TriageClient,
+    },
 };
 use rustix::process::Signal;
 use tonic::Code;
@@ -39,7 +42,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
         assert!(is_off, "a corpus from before the upgrade keeps its behaviour");
         cluster.check_replicas_agree().await;
         let Some(next) = usize::try_from(number).ok().filter(|next| *next < 3) else {
-            return assert_eq!(result, [true; 3], "every member now supports the new commands");
+            return assert_eq!(result, [true; 4], "every member now supports the new commands");
         };
         assert!(cluster.stop(next).await.success(), "{}", cluster.log(next));
         cluster.set_program(env!("CARGO_BIN_EXE_orchestrator").as_ref());
@@ -50,7 +53,7 @@ async fn members_of_two_releases_read_one_log_and_hold_one_state() {
 
 /// Attempts calls that newer releases added, and returns whether each was accepted. The leader rejects them until every
 /// member supports them.
-async fn try_new_commands(cluster: &Cluster) -> [bool; 3] {
+async fn try_new_commands(cluster: &Cluster) -> [bool; 4] {
     let rescan = |channel| async move {
         // No result is this old, so nothing is rescanned.
         let request = v1::HuntAgainRequest {
@@ -75,7 +78,20 @@ async fn try_new_commands(cluster: &Cluster) -> [bool; 3] {
         Err(error) => panic!("{error:?}"),
     };
     let client = cluster.client();
-    [client.call(TIMEOUT, rescan).await, set_share(cluster).await, client.call(TIMEOUT, triage).await].map(is_accepted)
+    let (rescan, triage) = (client.call(TIMEOUT, rescan).await, client.call(TIMEOUT, triage).await);
+    [rescan, set_share(cluster).await, triage, put_feed(cluster).await].map(is_accepted)
+}
+
+/// Adds a feed that is not approved, and so is never polled.
+async fn put_feed(cluster: &Cluster) -> Result<(), Error> {
+    let put = |channel| async move {
+        let source = Some(v1::feed_settings::Source::Url(format!("https://{}/rules.yar", cluster.address(0))));
+        let settings = Some(v1::FeedSettings { source, ..Default::default() });
+        let request =
+            v1::PutFeedRequest { key: Some(key("fed")), settings, request_approval: true, ..Default::default() };
+        FeedsClient::new(channel).put_feed(request).await.map(drop)
+    };
+    cluster.client().call(TIMEOUT, put).await
 }
 
 /// Sends a command that the first release cannot read.
@@ -95,10 +111,12 @@ async fn new_format_is_not_written_while_a_member_is_unreachable() {
     let away = (cluster.wait_for_leader().await + 1) % 3;
     let id = cluster.wait_for_status(away).await.node_id;
     cluster.signal(away, Signal::STOP);
-    let refused = set_share(&cluster).await.unwrap_err();
-    let Error::Rejected(status) = refused else { panic!("{refused}") };
-    assert_eq!(status.code(), Code::FailedPrecondition);
-    assert!(status.message().starts_with(&format!("member {id} at ")), "{status}");
+    let (share, feed) = tokio::join!(set_share(&cluster), put_feed(&cluster));
+    for refused in [share.unwrap_err(), feed.unwrap_err()] {
+        let Error::Rejected(status) = refused else { panic!("{refused}") };
+        assert_eq!(status.code(), Code::FailedPrecondition);
+        assert!(status.message().starts_with(&format!("member {id} at ")), "{status}");
+    }
     cluster.signal(away, Signal::CONT);
     eventually("the member responds again", async || set_share(&cluster).await.ok()).await;
 }

@@ -38,8 +38,10 @@ const MAX_CALLS: usize = 4096;
 /// Maximum number of uploads in progress per cell. Each keeps up to 4 MiB, which is 256 MiB in total.
 const MAX_UPLOADS: usize = 64;
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
-/// Timeout for the start of a response. It is twice the time for which clients wait for a push, the slowest call.
+/// Timeout for the start of a response. It is twice the time for which clients wait for a push.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
+/// The same for polling a feed. It exceeds the cell's own limit of 10 minutes.
+const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 /// The same for an upload. It exceeds the cell's own limit for the largest file at the lowest rate.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 
@@ -88,6 +90,7 @@ impl Cell {
         source: &Source,
     ) -> Result<Reply, Error> {
         let (permits, time_limit) = match source {
+            Source::Message(_) if path == "/dragnet.v1.Feeds/PollFeed" => (&self.calls, POLL_TIMEOUT),
             Source::Message(_) => (&self.calls, RESPONSE_TIMEOUT),
             Source::Upload(_) => (&self.uploads, UPLOAD_TIMEOUT),
         };

@@ -1,0 +1,126 @@
+//! Describes changes to alert destinations and rule feeds. No description includes a secret or a rule's text.
+
+use scheduling::{AlertCommand, BlockKind, FeedCommand, State};
+use types::{AlertFilter, CorpusSelection, DestinationSpec, Digest, FeedSource, FeedSpec};
+
+use super::changes::{Setting, created, differences, list};
+
+pub(super) fn describe_alert(state: &State, command: &AlertCommand) -> String {
+    match (command, state.destination(command.key())) {
+        (AlertCommand::Put { spec, approve, .. }, None) => added(destination_settings(spec), *approve),
+        (AlertCommand::Put { spec, approve, .. }, Some(old)) => {
+            let is_approved = *approve || (old.is_approved() && spec.keeps_approval_of(&old.spec));
+            let before = with_approval(destination_settings(&old.spec), old.is_approved());
+            let change = differences(before, with_approval(destination_settings(spec), is_approved));
+            with_secrets(change, old.spec.sealed != spec.sealed, "URL or secret")
+        }
+        (AlertCommand::Approve { origin, .. }, _) => format!("approved {origin}"),
+        (AlertCommand::Delete { .. }, Some(old)) => format!("removed; origin {}", old.spec.origin),
+        (AlertCommand::Replay { .. }, Some(old)) => format!("replay of all current findings to {}", old.spec.origin),
+        (AlertCommand::Delete { .. } | AlertCommand::Replay { .. }, None) | (AlertCommand::Progress(_), _) => {
+            String::new()
+        }
+    }
+}
+
+pub(super) fn describe_feed(state: &State, command: &FeedCommand) -> String {
+    match (command, state.feed(command.key())) {
+        (FeedCommand::Put { spec, approve, .. }, None) => added(feed_settings(spec), *approve),
+        (FeedCommand::Put { spec, approve, .. }, Some(old)) => {
+            let is_approved = *approve || (old.is_approved() && spec.keeps_approval_of(&old.spec));
+            let before = with_approval(feed_settings(&old.spec), old.is_approved());
+            let change = differences(before, with_approval(feed_settings(spec), is_approved));
+            let is_replaced = old.spec.sealed.is_some() && spec.sealed.is_some() && old.spec.sealed != spec.sealed;
+            with_secrets(change, is_replaced, "credentials")
+        }
+        (FeedCommand::Approve { .. }, Some(old)) => format!("approved {}", source(&old.spec.source)),
+        (FeedCommand::Delete { .. }, Some(old)) => format!("removed; source {}", source(&old.spec.source)),
+        (FeedCommand::Update(update), old) => {
+            let blocked = old.and_then(|old| old.blocked.as_ref());
+            let was_held = blocked.is_some_and(|it| it.kind == BlockKind::Held && it.revision == update.revision);
+            let verb = if was_held { "accepted" } else { "applied" };
+            format!("{verb} revision {}; rules {}", update.revision, update.rules)
+        }
+        (FeedCommand::Block { revision, kind: BlockKind::Held, .. }, _) => format!("held revision {revision}"),
+        (FeedCommand::Block { revision, kind: BlockKind::Rejected, .. }, _) => format!("rejected revision {revision}"),
+        (FeedCommand::Unblock { .. }, _) => "the source returned to the applied revision".to_owned(),
+        (FeedCommand::Approve { .. } | FeedCommand::Delete { .. }, None) => String::new(),
+    }
+}
+
+fn added(settings: Vec<Setting>, is_approved: bool) -> String {
+    created(with_approval(settings, is_approved))
+}
+
+/// Puts the approval first, so that it survives if a long record is truncated.
+fn with_approval(mut settings: Vec<Setting>, is_approved: bool) -> Vec<Setting> {
+    settings.insert(0, ("approved", if is_approved { "yes" } else { "no" }.to_owned()));
+    settings
+}
+
+fn with_secrets(change: String, is_changed: bool, secrets: &str) -> String {
+    match change.as_str() {
+        _ if !is_changed => change,
+        "no change" => format!("{secrets} replaced or re-encrypted"),
+        _ => format!("{secrets} replaced or re-encrypted; {change}"),
+    }
+}
+
+fn destination_settings(spec: &DestinationSpec) -> Vec<Setting> {
+    let AlertFilter { rulesets, corpora, rules, tags, min_severity } = &spec.filter;
+    vec![
+        ("origin", spec.origin.clone()),
+        ("format", spec.format.to_string()),
+        ("include_matches", switch(spec.include_matches)),
+        ("ca", ca(spec.ca_pem.as_deref())),
+        ("paused", switch(spec.paused)),
+        ("unscanned", switch(spec.unscanned)),
+        ("max_per_rule_per_hour", or_off(Some(spec.max_per_rule_per_hour).filter(|cap| *cap > 0))),
+        ("batch_size", spec.batch_size.to_string()),
+        ("min_severity", or_off(*min_severity)),
+        ("rulesets", list(rulesets)),
+        ("corpora", list(corpora)),
+        ("rules", list(rules)),
+        ("tags", list(tags)),
+        ("web_url", or_off(spec.web_url.as_ref())),
+    ]
+}
+
+fn feed_settings(spec: &FeedSpec) -> Vec<Setting> {
+    let corpora = match &spec.corpora {
+        CorpusSelection::All => "all".to_owned(),
+        CorpusSelection::Named(names) => list(names),
+    };
+    vec![
+        ("source", source(&spec.source)),
+        ("credentials", switch(spec.sealed.is_some())),
+        ("ca", ca(spec.ca_pem.as_deref())),
+        ("interval_ms", spec.interval_ms.to_string()),
+        ("known_good", or_off(spec.known_good.as_ref())),
+        ("max_loss_percent", spec.max_loss_percent.to_string()),
+        ("skip_invalid", switch(spec.skip_invalid)),
+        ("corpora", corpora),
+        ("definitions", list(&spec.definitions)),
+    ]
+}
+
+/// Describes a source without the `#` of its usual form, because a record hides everything after that in a URL.
+fn source(source: &FeedSource) -> String {
+    match source {
+        FeedSource::Git { url, reference, path } => format!("{url} [git, reference {reference:?}, path {path:?}]"),
+        FeedSource::Url { url } => url.clone(),
+    }
+}
+
+/// Identifies CA certificates by the start of their file's SHA-256.
+fn ca(pem: Option<&str>) -> String {
+    or_off(pem.map(|pem| Digest::of(pem.as_bytes()).short()))
+}
+
+fn switch(is_on: bool) -> String {
+    or_off(is_on.then_some("on"))
+}
+
+fn or_off(value: Option<impl ToString>) -> String {
+    value.map_or_else(|| "off".to_owned(), |value| value.to_string())
+}

@@ -1,0 +1,161 @@
+//! The service that manages alert destinations. Delivery itself is in [`crate::alerts`].
+
+mod put;
+mod view;
+
+use std::sync::Arc;
+
+use admission::Caller;
+use protocol::v1::{self, alerts_server};
+use scheduling::{AlertCommand, AuditAction, Command, Destination, Event, Rejection};
+use tonic::{Request, Response, Status};
+use types::DestinationKey;
+
+use super::{
+    gate,
+    outbound::{approves, lock_for_put, parse_key, parse_mode, sees_details, with_keyring, writable_state},
+};
+use crate::{auth::admit, leader::rejection_status, node::Node, raft::clock};
+
+pub(crate) struct Service(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl alerts_server::Alerts for Service {
+    async fn put_destination(
+        &self,
+        request: Request<v1::PutDestinationRequest>,
+    ) -> Result<Response<v1::PutDestinationResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let (key, mode): (DestinationKey, _) = (parse_key(request.key.clone())?, parse_mode(request.mode)?);
+        let approve = approves(&caller, request.request_approval);
+        let (_lock, state) = lock_for_put(&self.0, &key.tenant).await?;
+        let stored = state.destination(&key);
+        if mode == v1::PutMode::Update && stored.is_none() {
+            return Err(unknown());
+        }
+        let (tenant, old) = (key.tenant.clone(), stored.map(|stored| stored.spec.clone()));
+        let plan = with_keyring(&self.0, move |keys| put::plan(keys, &tenant, old.as_ref(), request, clock::wall()));
+        let put::Plan { spec, generated_secret } = plan.await?;
+        let changed = stored.is_none_or(|stored| stored.spec != spec || (approve && !stored.is_approved()));
+        if changed && mode == v1::PutMode::Create && stored.is_some() {
+            return Err(Status::already_exists(format!(
+                "destination {} already exists; change it, or choose another name",
+                key.name
+            )));
+        }
+        if changed {
+            let command = AlertCommand::Put { key: key.clone(), spec: Box::new(spec), by: caller.user_name(), approve };
+            self.propose(&caller, "Alerts/PutDestination", command).await?;
+        }
+        let (destination, created) = (Some(self.current(&key)?), stored.is_none());
+        Ok(Response::new(v1::PutDestinationResponse { destination, created, changed, generated_secret }))
+    }
+
+    async fn delete_destination(
+        &self,
+        request: Request<v1::DeleteDestinationRequest>,
+    ) -> Result<Response<v1::DeleteDestinationResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let key: DestinationKey = parse_key(request.key)?;
+        writable_state(&self.0, &key.tenant).await?;
+        let _lock = self.0.outbound_writes.lock().await;
+        let deleted = self.0.replica.view.read(|state| state.destination(&key).is_some());
+        if deleted {
+            self.propose(&caller, "Alerts/DeleteDestination", AlertCommand::Delete { key }).await?;
+        }
+        Ok(Response::new(v1::DeleteDestinationResponse { deleted }))
+    }
+
+    async fn list_destinations(
+        &self,
+        request: Request<v1::ListDestinationsRequest>,
+    ) -> Result<Response<v1::ListDestinationsResponse>, Status> {
+        let (caller, v1::ListDestinationsRequest { tenant }) = admit(request)?;
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let mut destinations = Vec::new();
+        for (owner, alerts) in state.all_alerts().filter(|(owner, _)| gate::is_listed(&state, &tenant, owner)) {
+            for (name, destination) in alerts.destinations() {
+                let key = DestinationKey { tenant: owner.clone(), name: name.clone() };
+                let status = self.0.alerts.status(&key);
+                destinations.push(view::destination(&key, destination, status, sees_details(&caller)));
+            }
+        }
+        Ok(Response::new(v1::ListDestinationsResponse { destinations }))
+    }
+
+    async fn approve_destination(
+        &self,
+        request: Request<v1::ApproveDestinationRequest>,
+    ) -> Result<Response<v1::ApproveDestinationResponse>, Status> {
+        let (caller, v1::ApproveDestinationRequest { key, origin }) = admit(request)?;
+        let key = parse_key(key)?;
+        let stored = self.stored(&key).await?;
+        // The state machine checks this too, but a whole URL that was passed by mistake must not enter the log.
+        if stored.spec.origin != origin {
+            return Err(rejection_status(&Rejection::ApprovalMismatch { current: stored.spec.origin }));
+        }
+        if !stored.is_approved() {
+            let command = AlertCommand::Approve { key: key.clone(), origin, by: caller.user_name() };
+            self.propose(&caller, "Alerts/ApproveDestination", command).await?;
+        }
+        Ok(Response::new(v1::ApproveDestinationResponse { destination: Some(self.current(&key)?) }))
+    }
+
+    async fn test_destination(
+        &self,
+        request: Request<v1::TestDestinationRequest>,
+    ) -> Result<Response<v1::TestDestinationResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let key = parse_key(request.key)?;
+        let stored = self.stored(&key).await?;
+        if !stored.is_approved() {
+            return Err(Status::failed_precondition(format!(
+                "destination {0} is not approved; ask an admin to run `dragnet alerts approve {0}`",
+                key.name
+            )));
+        }
+        let action = about(&caller, "Alerts/TestDestination", &key);
+        self.0.audit.record(action.with_change(format!("test alert to {}", stored.spec.origin))).await?;
+        Ok(Response::new(view::test_outcome(Box::pin(self.0.alerts.test(&key)).await?)))
+    }
+
+    async fn replay_destination(
+        &self,
+        request: Request<v1::ReplayDestinationRequest>,
+    ) -> Result<Response<v1::ReplayDestinationResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let key = parse_key(request.key)?;
+        self.stored(&key).await?;
+        let events = self.propose(&caller, "Alerts/ReplayDestination", AlertCommand::Replay { key }).await?;
+        let queued = |event| if let Event::ReplayQueued { findings } = event { Some(findings) } else { None };
+        Ok(Response::new(v1::ReplayDestinationResponse { findings: events.into_iter().filter_map(queued).sum() }))
+    }
+}
+
+impl Service {
+    /// Returns the destination that a write refers to. Checking first keeps a mistyped name from raising the log format.
+    async fn stored(&self, key: &DestinationKey) -> Result<Destination, Status> {
+        writable_state(&self.0, &key.tenant).await?.destination(key).cloned().ok_or_else(unknown)
+    }
+
+    /// Returns a destination after a write.
+    fn current(&self, key: &DestinationKey) -> Result<v1::Destination, Status> {
+        let destination = self.0.replica.view.read(|state| state.destination(key).cloned());
+        let destination =
+            destination.ok_or_else(|| Status::unavailable("the destination was just removed or moved"))?;
+        Ok(view::destination(key, &destination, self.0.alerts.status(key), true))
+    }
+
+    async fn propose(&self, caller: &Caller, call: &str, command: AlertCommand) -> Result<Vec<Event>, Status> {
+        let action = about(caller, call, command.key());
+        Box::pin(self.0.proposer.propose(Command::Alerts(command), Some(action))).await
+    }
+}
+
+fn about(caller: &Caller, call: &str, key: &DestinationKey) -> AuditAction {
+    caller.audit_action(call).about(&key.tenant, &key.name)
+}
+
+fn unknown() -> Status {
+    rejection_status(&Rejection::UnknownDestination)
+}

@@ -1,0 +1,142 @@
+//! Turns a request to put a destination into the configuration to store.
+
+use outbound::{DestinationSecrets, Keyring, SecretsChange, UpdatedSecrets};
+use protocol::{ConvertError, v1};
+use tonic::Status;
+use types::{DestinationSpec, Tenant, Timestamp};
+
+use crate::grpc::outbound::{check_ca, invalid, keyring_status};
+
+#[derive(Debug)]
+pub(super) struct Plan {
+    /// Equal to the stored configuration if the request changes nothing.
+    pub(super) spec: DestinationSpec,
+    pub(super) generated_secret: Option<v1::Secret>,
+}
+
+/// Validates a request, merges its secrets with the stored ones, and seals them.
+pub(super) fn plan(
+    keyring: &Keyring,
+    tenant: &Tenant,
+    stored: Option<&DestinationSpec>,
+    request: v1::PutDestinationRequest,
+    now: Timestamp,
+) -> Result<Plan, Status> {
+    let settings = request.settings.ok_or_else(ConvertError::missing("settings"))?;
+    let [url, secret, default_secret] =
+        [&request.url, &request.secret, &request.default_secret].map(|it| it.as_ref().map(v1::Secret::expose));
+    let change = SecretsChange { format: settings.alert_format()?, url, secret };
+    let opened = stored.map(|stored| (stored, keyring.open::<DestinationSecrets>(tenant, &stored.sealed)));
+    let old = match opened {
+        Some((stored, Ok(secrets))) => Some((stored, secrets)),
+        // Other settings can change without the key, so that a destination can always be paused.
+        Some((stored, Err(_))) if url.or(secret).is_none() && change.format == stored.format => {
+            let spec = settings.into_spec(stored.origin.clone(), stored.sealed.clone())?;
+            return Ok(Plan { spec: validated(spec)?, generated_secret: None });
+        }
+        Some((_, Err(error))) if url.is_none() => return Err(keyring_status(error)),
+        Some((_, Err(_))) | None => None,
+    };
+    let updated = update(old.as_ref().map(|(_, secrets)| secrets), change, default_secret, now)?;
+    // Sealing is randomized, so unchanged secrets keep their ciphertext.
+    let sealed = match old {
+        Some((stored, secrets)) if secrets == updated.secrets && keyring.is_current(&stored.sealed) => {
+            stored.sealed.clone()
+        }
+        Some(_) | None => keyring.seal(tenant, &updated.secrets).map_err(keyring_status)?,
+    };
+    Ok(Plan {
+        spec: validated(settings.into_spec(updated.origin, sealed)?)?,
+        generated_secret: updated.generated.map(|secret| v1::Secret::new(secret.expose())),
+    })
+}
+
+/// Like [`DestinationSecrets::update`], but prefers the client's `default_secret` to generating one.
+///
+/// That secret also counts as generated if it is stored already, because the request is then a retry.
+fn update(
+    old: Option<&DestinationSecrets>,
+    change: SecretsChange<'_>,
+    default_secret: Option<&str>,
+    now: Timestamp,
+) -> Result<UpdatedSecrets, Status> {
+    let updated = DestinationSecrets::update(old, change, now).map_err(invalid)?;
+    let Some(default) = default_secret.filter(|_| change.format.is_webhook() && change.secret.is_none()) else {
+        return Ok(updated);
+    };
+    let with_default = DestinationSecrets::update(old, SecretsChange { secret: Some(default), ..change }, now);
+    let with_default = with_default.map_err(invalid)?;
+    if updated.generated.is_some() || with_default.secrets == updated.secrets {
+        return Ok(UpdatedSecrets { generated: Some(outbound::Secret::new(default)), ..with_default });
+    }
+    Ok(updated)
+}
+
+fn validated(spec: DestinationSpec) -> Result<DestinationSpec, Status> {
+    spec.validate().map_err(invalid)?;
+    check_ca(spec.ca_pem.as_deref())?;
+    Ok(spec)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use outbound::{CURRENT_KEY_FILE, generate_signing_secret};
+    use tonic::Code;
+
+    use super::*;
+
+    const URL: &str = "https://example.org/hook";
+
+    fn request(url: Option<&str>, default_secret: Option<&str>) -> v1::PutDestinationRequest {
+        let settings = v1::DestinationSettings { format: v1::AlertFormat::Json.into(), ..Default::default() };
+        let (url, default_secret) = (url.map(v1::Secret::new), default_secret.map(v1::Secret::new));
+        v1::PutDestinationRequest { settings: Some(settings), url, default_secret, ..Default::default() }
+    }
+
+    fn put(keyring: &Keyring, stored: Option<&Plan>, request: v1::PutDestinationRequest) -> Result<Plan, Status> {
+        plan(keyring, &Tenant::default(), stored.map(|plan| &plan.spec), request, Timestamp(0))
+    }
+
+    #[test]
+    fn generated_secret_is_returned_to_a_retry_but_not_to_another_request() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyring = Keyring::create(dir.path()).unwrap();
+        let [mine, other] = [(); 2].map(|()| generate_signing_secret());
+        let first = put(&keyring, None, request(Some(URL), Some(mine.expose()))).unwrap();
+        assert_eq!(first.generated_secret, Some(v1::Secret::new(mine.expose())));
+        let retry = put(&keyring, Some(&first), request(Some(URL), Some(mine.expose()))).unwrap();
+        assert_eq!((&retry.spec, &retry.generated_secret), (&first.spec, &first.generated_secret));
+        for default_secret in [Some(other.expose()), None] {
+            let later = put(&keyring, Some(&first), request(None, default_secret)).unwrap();
+            assert_eq!((&later.spec, later.generated_secret), (&first.spec, None));
+        }
+        let moved = put(&keyring, Some(&first), request(Some("https://example.net/hook"), None)).unwrap();
+        assert_ne!(moved.generated_secret.unwrap().expose(), mine.expose());
+    }
+
+    #[test]
+    fn put_seals_again_after_a_key_rotation_and_survives_a_lost_key() {
+        let dir = tempfile::tempdir().unwrap();
+        let keyring = Keyring::create(dir.path()).unwrap();
+        let first = put(&keyring, None, request(Some(URL), None)).unwrap();
+        fs::rename(dir.path().join(CURRENT_KEY_FILE), dir.path().join("old.key")).unwrap();
+        Keyring::create(dir.path()).unwrap();
+        let rotated = put(&keyring, Some(&first), request(None, None)).unwrap();
+        assert!(keyring.is_current(&rotated.spec.sealed) && rotated.generated_secret.is_none());
+
+        fs::remove_file(dir.path().join("old.key")).unwrap();
+        assert_eq!(put(&keyring, Some(&first), request(None, None)).unwrap().spec, first.spec);
+        let secret = Some(v1::Secret::new(generate_signing_secret().expose()));
+        let refused = put(&keyring, Some(&first), v1::PutDestinationRequest { secret, ..request(None, None) });
+        assert_eq!(refused.unwrap_err().code(), Code::FailedPrecondition);
+        assert!(put(&keyring, Some(&first), request(Some(URL), None)).unwrap().generated_secret.is_some());
+    }
+
+    #[test]
+    fn destination_needs_a_keyring() {
+        let refused = put(&Keyring::new(None), None, request(Some(URL), None)).unwrap_err();
+        assert_eq!((refused.code(), refused.message().contains("--keyring")), (Code::FailedPrecondition, true));
+    }
+}

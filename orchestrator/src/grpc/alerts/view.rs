@@ -1,0 +1,64 @@
+//! Describes destinations for clients, without their secrets.
+
+use protocol::v1;
+use scheduling::Destination;
+use types::DestinationKey;
+
+use crate::grpc::outbound::approval;
+
+/// Replaces an error for viewers, because a receiver's response may quote the findings that it rejects.
+const HIDDEN_ERROR: &str = "delivery failed; an analyst can see the reason";
+
+pub(super) fn destination(
+    key: &DestinationKey,
+    destination: &Destination,
+    status: alerts::Status,
+    with_details: bool,
+) -> v1::Destination {
+    let receipt = v1::DestinationReceipt {
+        due: status.due(),
+        delivered: status.delivered,
+        pending: status.pending,
+        held_back: status.held_back,
+        failed: status.failed,
+        uncounted_results: status.uncounted_entries,
+    };
+    v1::Destination {
+        key: Some(key.into()),
+        settings: Some((&destination.spec).into()),
+        origin: destination.spec.origin.clone(),
+        approval: destination.approval.as_ref().map(approval),
+        receipt: Some(receipt),
+        status: Some(delivery_status(destination, status, with_details)),
+    }
+}
+
+fn delivery_status(destination: &Destination, status: alerts::Status, with_details: bool) -> v1::DeliveryStatus {
+    let failure = status.failure.filter(|_| destination.is_active());
+    let state = match &failure {
+        _ if !destination.is_approved() => v1::DeliveryState::AwaitingApproval,
+        _ if destination.spec.paused => v1::DeliveryState::Paused,
+        Some(_) => v1::DeliveryState::Retrying,
+        None if status.pending > 0 || status.uncounted_entries > 0 => v1::DeliveryState::Delivering,
+        None => v1::DeliveryState::CaughtUp,
+    };
+    let shown = |error: String| if with_details { error } else { HIDDEN_ERROR.to_owned() };
+    v1::DeliveryStatus {
+        state: state.into(),
+        failing_since_ms: failure.as_ref().map(|failure| failure.since.0),
+        next_attempt_at_ms: failure.as_ref().map(|failure| failure.retry_at.0),
+        error: failure.map(|failure| shown(failure.message)).unwrap_or_default(),
+        last_delivered_at_ms: status.last_success.max(destination.last_delivered_at).map(|at| at.0),
+        oldest_pending_at_ms: status.oldest_pending.map(|at| at.0),
+        last_loss: status.last_loss.map(shown).unwrap_or_default(),
+    }
+}
+
+pub(super) fn test_outcome(outcome: alerts::TestOutcome) -> v1::TestDestinationResponse {
+    v1::TestDestinationResponse {
+        delivered: outcome.error.is_none(),
+        http_status: outcome.http_status.map_or(0, u32::from),
+        error: outcome.error.unwrap_or_default(),
+        elapsed_ms: u64::try_from(outcome.elapsed.as_millis()).unwrap_or(u64::MAX),
+    }
+}

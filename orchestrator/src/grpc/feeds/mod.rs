@@ -1,0 +1,129 @@
+//! The service that manages rule feeds. Polling itself is in [`crate::feeds`].
+
+mod put;
+mod view;
+
+use std::sync::Arc;
+
+use admission::Caller;
+use protocol::v1::{self, feeds_server};
+use scheduling::{AuditAction, Command, Feed, FeedCommand, Rejection};
+use tonic::{Request, Response, Status};
+use types::RulesetKey;
+
+use super::{
+    gate,
+    outbound::{approves, lock_for_put, parse_key, parse_mode, sees_details, with_keyring, writable_state},
+};
+use crate::{auth::admit, leader::rejection_status, node::Node};
+
+pub(crate) struct Service(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl feeds_server::Feeds for Service {
+    async fn put_feed(&self, request: Request<v1::PutFeedRequest>) -> Result<Response<v1::PutFeedResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let (key, mode): (RulesetKey, _) = (parse_key(request.key.clone())?, parse_mode(request.mode)?);
+        let approve = approves(&caller, request.request_approval);
+        let (_lock, state) = lock_for_put(&self.0, &key.tenant).await?;
+        let stored = state.feed(&key);
+        if mode == v1::PutMode::Update && stored.is_none() {
+            return Err(unknown());
+        }
+        let (tenant, old) = (key.tenant.clone(), stored.map(|stored| stored.spec.clone()));
+        let spec = with_keyring(&self.0, move |keyring| put::plan(keyring, &tenant, old.as_ref(), request)).await?;
+        let changed = stored.is_none_or(|stored| stored.spec != spec || (approve && !stored.is_approved()));
+        if changed && mode == v1::PutMode::Create && stored.is_some() {
+            return Err(Status::already_exists(format!(
+                "ruleset {} already has a feed; change or remove it",
+                key.name
+            )));
+        }
+        if changed {
+            let command = FeedCommand::Put { key: key.clone(), spec: Box::new(spec), by: caller.user_name(), approve };
+            self.propose(&caller, "Feeds/PutFeed", command).await?;
+        }
+        Ok(Response::new(v1::PutFeedResponse { feed: Some(self.current(&key)?), created: stored.is_none(), changed }))
+    }
+
+    async fn delete_feed(
+        &self,
+        request: Request<v1::DeleteFeedRequest>,
+    ) -> Result<Response<v1::DeleteFeedResponse>, Status> {
+        let (caller, request) = admit(request)?;
+        let key: RulesetKey = parse_key(request.key)?;
+        writable_state(&self.0, &key.tenant).await?;
+        let _lock = self.0.outbound_writes.lock().await;
+        let deleted = self.0.replica.view.read(|state| state.feed(&key).is_some());
+        if deleted {
+            self.propose(&caller, "Feeds/DeleteFeed", FeedCommand::Delete { key }).await?;
+        }
+        Ok(Response::new(v1::DeleteFeedResponse { deleted }))
+    }
+
+    async fn list_feeds(
+        &self,
+        request: Request<v1::ListFeedsRequest>,
+    ) -> Result<Response<v1::ListFeedsResponse>, Status> {
+        let (caller, v1::ListFeedsRequest { tenant }) = admit(request)?;
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let listed = state.feeds().filter(|(key, _)| gate::is_listed(&state, &tenant, &key.tenant));
+        let feeds = listed.map(|(key, feed)| view::feed(&key, feed, self.0.feeds.status(&key), sees_details(&caller)));
+        Ok(Response::new(v1::ListFeedsResponse { feeds: feeds.collect() }))
+    }
+
+    async fn approve_feed(
+        &self,
+        request: Request<v1::ApproveFeedRequest>,
+    ) -> Result<Response<v1::ApproveFeedResponse>, Status> {
+        let (caller, v1::ApproveFeedRequest { key, source }) = admit(request)?;
+        let key = parse_key(key)?;
+        let stored = self.stored(&key).await?;
+        // The state machine checks this too, but credentials that were passed by mistake must not enter the log.
+        let current = stored.spec.source.to_string();
+        if current != source {
+            return Err(rejection_status(&Rejection::ApprovalMismatch { current }));
+        }
+        if !stored.is_approved() {
+            let command = FeedCommand::Approve { key: key.clone(), source, by: caller.user_name() };
+            self.propose(&caller, "Feeds/ApproveFeed", command).await?;
+        }
+        Ok(Response::new(v1::ApproveFeedResponse { feed: Some(self.current(&key)?) }))
+    }
+
+    async fn poll_feed(&self, request: Request<v1::PollFeedRequest>) -> Result<Response<v1::PollFeedResponse>, Status> {
+        let (caller, v1::PollFeedRequest { key, accept_revision }) = admit(request)?;
+        let key = parse_key(key)?;
+        self.stored(&key).await?;
+        let (accept, action) = (protocol::non_empty(accept_revision), about(&caller, "Feeds/PollFeed", &key));
+        let outcome = view::outcome(&Box::pin(crate::feeds::poll(&self.0, &key, accept, action)).await?);
+        Ok(Response::new(v1::PollFeedResponse { outcome: outcome.into(), feed: Some(self.current(&key)?) }))
+    }
+}
+
+impl Service {
+    /// Returns the feed that a write refers to. Checking first keeps a mistyped name from raising the log format.
+    async fn stored(&self, key: &RulesetKey) -> Result<Feed, Status> {
+        writable_state(&self.0, &key.tenant).await?.feed(key).cloned().ok_or_else(unknown)
+    }
+
+    /// Returns a feed after a write.
+    fn current(&self, key: &RulesetKey) -> Result<v1::Feed, Status> {
+        let feed = self.0.replica.view.read(|state| state.feed(key).cloned());
+        let feed = feed.ok_or_else(|| Status::unavailable("the feed was just removed or moved"))?;
+        Ok(view::feed(key, &feed, self.0.feeds.status(key), true))
+    }
+
+    async fn propose(&self, caller: &Caller, call: &str, command: FeedCommand) -> Result<(), Status> {
+        let action = about(caller, call, command.key());
+        Box::pin(self.0.proposer.propose(Command::Feeds(command), Some(action))).await.map(drop)
+    }
+}
+
+fn about(caller: &Caller, call: &str, key: &RulesetKey) -> AuditAction {
+    caller.audit_action(call).about(&key.tenant, &key.name)
+}
+
+fn unknown() -> Status {
+    rejection_status(&Rejection::UnknownFeed)
+}

@@ -1,0 +1,50 @@
+//! Turns a request to put a feed into the configuration to store.
+
+use outbound::{FeedCredentials, Keyring};
+use protocol::{ConvertError, v1};
+use tonic::Status;
+use types::{FeedSpec, Sealed, Tenant};
+
+use crate::grpc::outbound::{check_ca, invalid, keyring_status};
+
+/// Validates a request and seals its credentials. The result equals `stored` if the request changes nothing.
+pub(super) fn plan(
+    keyring: &Keyring,
+    tenant: &Tenant,
+    stored: Option<&FeedSpec>,
+    request: v1::PutFeedRequest,
+) -> Result<FeedSpec, Status> {
+    let spec = request.settings.ok_or_else(ConvertError::missing("settings"))?.into_spec()?;
+    spec.validate().map_err(invalid)?;
+    outbound::parse_url(spec.source.url()).map_err(invalid)?;
+    check_ca(spec.ca_pem.as_deref())?;
+    let kept = stored.filter(|stored| stored.source.url() == spec.source.url()).and_then(|it| it.sealed.as_ref());
+    let sealed = match (request.credentials, request.clear_credentials) {
+        (Some(_), true) => return Err(invalid("credentials cannot be set and cleared at once")),
+        (None, true) => None,
+        (given, false) => seal(keyring, tenant, kept, given.map(parse_credentials).transpose()?)?,
+    };
+    Ok(FeedSpec { sealed, ..spec })
+}
+
+fn parse_credentials(credentials: v1::FeedCredentials) -> Result<FeedCredentials, Status> {
+    let password = credentials.password.ok_or_else(ConvertError::missing("credentials.password"))?;
+    FeedCredentials::new(Some(&credentials.username), password.expose()).map_err(invalid)
+}
+
+/// Seals the given credentials, or else the kept ones, with the current key.
+fn seal(
+    keyring: &Keyring,
+    tenant: &Tenant,
+    kept: Option<&Sealed>,
+    given: Option<FeedCredentials>,
+) -> Result<Option<Sealed>, Status> {
+    let old: Option<FeedCredentials> = kept.and_then(|sealed| keyring.open(tenant, sealed).ok());
+    // Credentials whose key is missing are kept, so that they work again once it is restored.
+    let Some(new) = given.as_ref().or(old.as_ref()) else { return Ok(kept.cloned()) };
+    // Sealing is randomized, so unchanged credentials keep their ciphertext.
+    if old.as_ref() == Some(new) && kept.is_some_and(|sealed| keyring.is_current(sealed)) {
+        return Ok(kept.cloned());
+    }
+    keyring.seal(tenant, new).map(Some).map_err(keyring_status)
+}

@@ -1,0 +1,62 @@
+//! Describes feeds for clients, without their credentials.
+
+use feeds::{PollOutcome, PollStatus};
+use protocol::v1;
+use scheduling::{BlockKind, Feed};
+use types::RulesetKey;
+
+use crate::grpc::outbound::approval;
+
+/// Replaces a reason for viewers, because it may quote rules and name the files that they match.
+const HIDDEN_REASON: &str = "an analyst can see the reason";
+
+pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_details: bool) -> v1::Feed {
+    let shown = |reason: &str| String::from(if with_details { reason } else { HIDDEN_REASON });
+    let error = status.error.as_deref().filter(|_| feed.is_approved());
+    v1::Feed {
+        key: Some(key.into()),
+        settings: Some((&feed.spec).into()),
+        source: feed.spec.source.to_string(),
+        has_credentials: feed.spec.sealed.is_some(),
+        approval: feed.approval.as_ref().map(approval),
+        applied: feed.applied.as_ref().map(|applied| v1::AppliedRevision {
+            revision: applied.revision.clone(),
+            version: applied.version.0,
+            at_ms: applied.at.0,
+        }),
+        blocked: feed.blocked.as_ref().map(|blocked| v1::BlockedRevision {
+            revision: blocked.revision.clone(),
+            held: blocked.kind == BlockKind::Held,
+            reason: shown(&blocked.reason),
+            at_ms: blocked.at.0,
+        }),
+        status: Some(v1::FeedStatus {
+            state: state(feed, error.is_some()).into(),
+            error: error.map(shown).unwrap_or_default(),
+            last_polled_at_ms: status.last_poll_at.map(|at| at.0),
+            next_poll_at_ms: status.next_poll_at.filter(|_| feed.is_approved()).map(|at| at.0),
+            last_success_at_ms: status.last_success_at.map(|at| at.0),
+            polling: status.is_polling,
+        }),
+    }
+}
+
+fn state(feed: &Feed, is_failing: bool) -> v1::FeedState {
+    match feed.blocked.as_ref().map(|blocked| blocked.kind) {
+        _ if !feed.is_approved() => v1::FeedState::AwaitingApproval,
+        _ if is_failing => v1::FeedState::Failing,
+        Some(BlockKind::Held) => v1::FeedState::Held,
+        Some(BlockKind::Rejected) => v1::FeedState::Rejected,
+        None if feed.applied.is_some() => v1::FeedState::Current,
+        None => v1::FeedState::Pending,
+    }
+}
+
+pub(super) fn outcome(outcome: &PollOutcome) -> v1::PollOutcome {
+    match outcome {
+        PollOutcome::Unchanged { .. } => v1::PollOutcome::Unchanged,
+        PollOutcome::Updated { .. } => v1::PollOutcome::Updated,
+        PollOutcome::Held { .. } => v1::PollOutcome::Held,
+        PollOutcome::Rejected { .. } => v1::PollOutcome::Rejected,
+    }
+}

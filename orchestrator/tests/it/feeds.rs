@@ -1,0 +1,98 @@
+//! Tests who may add, approve and poll rule feeds, against a real process that requires certificates.
+
+use axum::http::StatusCode;
+use client::{
+    ErrorKind::{Conflict, InvalidInput, NotFound, PermissionDenied},
+    feeds::{Credentials, FeedSettings, FeedState, PutFeed, PutMode, Secret},
+};
+use types::{FeedSource, Name};
+
+use crate::receiver::{Receiver, SECRET, Team, refusal};
+
+fn name() -> Name {
+    "community".parse().unwrap()
+}
+
+fn put_url(url: &str) -> PutFeed {
+    PutFeed::new(FeedSettings::new(FeedSource::Url { url: url.to_owned() }))
+}
+
+fn with_token(put: PutFeed) -> PutFeed {
+    PutFeed { credentials: Credentials::Set { username: None, password: Secret::new(SECRET) }, ..put }
+}
+
+#[tokio::test]
+async fn feed_is_polled_only_with_approval_and_keeps_its_credentials() {
+    let (team, server) = tokio::join!(Team::start(), Receiver::start(StatusCode::NOT_FOUND));
+    let (url, repository) = (format!("{}/rules.yar", server.origin), format!("{}/rules.git", server.origin));
+    invalid_requests_are_refused(&team, &url).await;
+    analyst_needs_an_approval(&team, &server, &url).await;
+
+    let git = FeedSource::Git { url: repository.clone(), reference: "main".to_owned(), path: "yara".to_owned() };
+    let git = PutFeed::new(FeedSettings::new(git));
+    let moved = team.analyst.put_feed(&name(), git.clone()).await.unwrap().feed;
+    assert_eq!((moved.approval, moved.has_credentials), (None, false));
+    assert!(team.analyst.put_feed(&name(), with_token(git.clone())).await.unwrap().feed.has_credentials);
+    let cleared = team.analyst.put_feed(&name(), PutFeed { credentials: Credentials::Clear, ..git }).await;
+    assert!(!cleared.unwrap().feed.has_credentials);
+    assert!(team.analyst.delete_feed(&name()).await.unwrap());
+    assert!(!team.analyst.delete_feed(&name()).await.unwrap());
+
+    let git = format!(r#"{repository} [git, reference "main", path "yara"]"#);
+    let expected = [
+        format!(
+            "PutFeed: created; approved no; source {url}; credentials on; interval_ms 900000; max_loss_percent 50; \
+             corpora all"
+        ),
+        format!("ApproveFeed: approved {url}"),
+        format!("PutFeed: approved yes -> no; source {url} -> {git}; credentials on -> off"),
+        "PutFeed: credentials off -> on".to_owned(),
+        "PutFeed: credentials on -> off".to_owned(),
+        format!("DeleteFeed: removed; source {git}"),
+    ];
+    assert_eq!(team.changes("Feeds/").await, expected);
+    assert_eq!([url.as_str(), SECRET].map(|text| team.is_on_disk(text)), [true, false]);
+}
+
+async fn invalid_requests_are_refused(team: &Team, url: &str) {
+    let valid = put_url(url);
+    let with = |settings| PutFeed { settings, ..valid.clone() };
+    for (put, expected) in [
+        (put_url(&format!("{url}?token={SECRET}")), InvalidInput),
+        (put_url(&url.replace("://", &format!("://ada:{SECRET}@"))), InvalidInput),
+        (with(FeedSettings { interval: Some(std::time::Duration::ZERO), ..valid.settings.clone() }), InvalidInput),
+        (with(FeedSettings { max_loss_percent: Some(101), ..valid.settings.clone() }), InvalidInput),
+        (PutFeed { mode: PutMode::Update, ..valid.clone() }, NotFound),
+    ] {
+        assert_eq!(refusal(team.admin.put_feed(&name(), put.clone()).await), expected, "{put:?}");
+    }
+    for user in [&team.viewer, &team.stranger] {
+        assert_eq!(refusal(user.put_feed(&name(), valid.clone()).await), PermissionDenied);
+    }
+    assert_eq!(refusal(team.admin.poll_feed(&name(), None).await), NotFound);
+    assert_eq!(refusal(team.admin.feed(&name()).await), NotFound);
+}
+
+async fn analyst_needs_an_approval(team: &Team, server: &Receiver, url: &str) {
+    let saved = team.analyst.put_feed(&name(), with_token(put_url(url))).await.unwrap();
+    assert_eq!((saved.created, saved.feed.status.state), (true, FeedState::AwaitingApproval));
+    for same in [put_url(url), with_token(put_url(url))] {
+        let saved = team.analyst.put_feed(&name(), same).await.unwrap();
+        assert_eq!((saved.changed, saved.feed.has_credentials), (false, true));
+    }
+    let other = PutFeed { mode: PutMode::Create, ..put_url(&server.origin) };
+    assert_eq!(refusal(team.analyst.put_feed(&name(), other).await), Conflict);
+
+    assert_eq!(refusal(team.admin.poll_feed(&name(), None).await), Conflict);
+    assert_eq!(refusal(team.analyst.approve_feed(&name(), url).await), PermissionDenied);
+    assert_eq!(refusal(team.admin.approve_feed(&name(), &server.origin).await), Conflict);
+    assert_eq!(server.requests().len(), 0);
+
+    assert_eq!(team.admin.approve_feed(&name(), url).await.unwrap().approval.unwrap().user, "root");
+    assert_eq!(refusal(team.analyst.poll_feed(&name(), None).await), Conflict);
+    assert_eq!(server.requests()[0].1["authorization"], format!("Bearer {SECRET}"));
+    let status = team.analyst.feed(&name()).await.unwrap().status;
+    assert_eq!((status.state, status.error.unwrap().contains("404")), (FeedState::Failing, true));
+    let for_viewer = team.viewer.feed(&name()).await.unwrap().status;
+    assert_eq!(for_viewer.error.unwrap(), "an analyst can see the reason");
+}

@@ -1,0 +1,30 @@
+//! Makes HTTP requests to addresses that users configure, and encrypts their credentials.
+//!
+//! A URL's user info, path and query can be secret, as in a Slack webhook. Errors from this crate therefore name at
+//! most a URL's [origin].
+
+mod address;
+mod client;
+mod endpoint;
+mod keyring;
+mod retry_after;
+mod secrets;
+mod signature;
+
+pub use address::{Reach, resolve};
+pub use client::{Client, RequestError};
+pub use endpoint::{MAX_URL_BYTES, UrlError, origin, parse_url};
+pub use keyring::{CURRENT_KEY_FILE, Keyring, KeyringError, generate_key};
+pub use retry_after::retry_after;
+pub use secrets::{
+    DestinationSecrets, FeedCredentials, MAX_SECRET_BYTES, Secret, SecretsChange, SecretsError, UpdatedSecrets,
+};
+pub use signature::{SigningKey, SigningKeyError, generate_signing_secret, signature_header};
+pub use url::Url;
+
+/// Returns bytes from the system's secure random generator.
+fn random<const N: usize>() -> [u8; N] {
+    let mut bytes = [0; N];
+    aws_lc_rs::rand::fill(&mut bytes).expect("the system provides random bytes");
+    bytes
+}

@@ -1,0 +1,208 @@
+//! The secrets of destinations and feeds, as they are before [`Keyring::seal`](crate::Keyring::seal).
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use types::{AlertFormat, Timestamp};
+use url::Url;
+
+use crate::{SigningKey, SigningKeyError, UrlError, generate_signing_secret, origin, parse_url};
+
+/// Maximum length of a token, password or user name.
+pub const MAX_SECRET_BYTES: usize = 1024;
+/// How long webhooks also carry a signature by the previous secret: 24 hours.
+const ROTATION_MS: u64 = 24 * 60 * 60 * 1000;
+const SPLUNK_EVENT_PATH: &str = "/services/collector/event";
+
+/// Text that `Debug` does not print.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Secret(String);
+
+impl Secret {
+    pub fn new(text: impl Into<String>) -> Self {
+        Self(text.into())
+    }
+
+    /// Returns the text. It must not be logged.
+    pub fn expose(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret(..)")
+    }
+}
+
+/// The error for secrets that cannot be used. It never repeats them.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum SecretsError {
+    #[error(transparent)]
+    Url(#[from] UrlError),
+    #[error(transparent)]
+    SigningKey(#[from] SigningKeyError),
+    #[error("the destination needs a URL")]
+    MissingUrl,
+    #[error("a splunk-hec destination needs its HEC token as the secret, also when its host or port changes")]
+    MissingToken,
+    #[error("a slack destination takes no secret, because its URL contains one")]
+    UnusedSecret,
+    #[error("the {field} must be one line of 1 to {MAX_SECRET_BYTES} bytes")]
+    InvalidText { field: &'static str },
+    #[error("a HEC token consists of ASCII characters without spaces; omit the prefix \"Splunk\"")]
+    InvalidToken,
+    #[error("the user name must not contain a colon")]
+    InvalidUsername,
+}
+
+/// The URL and credentials of a destination.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct DestinationSecrets {
+    url: Secret,
+    credential: Credential,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Credential {
+    None,
+    Signing { secret: Secret, previous: Option<PreviousSecret> },
+    Token(Secret),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+struct PreviousSecret {
+    secret: Secret,
+    until: Timestamp,
+}
+
+/// The secrets in a request to create or change a destination. `None` keeps the stored value.
+#[derive(Clone, Copy)]
+pub struct SecretsChange<'a> {
+    pub format: AlertFormat,
+    pub url: Option<&'a str>,
+    pub secret: Option<&'a str>,
+}
+
+/// The result of [`DestinationSecrets::update`].
+#[derive(Debug)]
+pub struct UpdatedSecrets {
+    /// Equal to the stored secrets if the request changes nothing.
+    pub secrets: DestinationSecrets,
+    /// The only part of the URL that may be shown.
+    pub origin: String,
+    /// The signing secret, if one was generated. It is returned to the user once.
+    pub generated: Option<Secret>,
+}
+
+impl DestinationSecrets {
+    /// Validates a change, and applies it to the stored secrets, if any.
+    ///
+    /// A stored secret is kept only for the same origin and the same kind of authentication. A webhook without a secret
+    /// gets a generated one. A Splunk URL without a path gets that of the event endpoint.
+    pub fn update(
+        stored: Option<&Self>,
+        change: SecretsChange<'_>,
+        now: Timestamp,
+    ) -> Result<UpdatedSecrets, SecretsError> {
+        let url = change.url.or(stored.map(|stored| stored.url.expose())).ok_or(SecretsError::MissingUrl)?;
+        let mut url = parse_url(url)?;
+        if change.format == AlertFormat::SplunkHec && url.path() == "/" {
+            url.set_path(SPLUNK_EVENT_PATH);
+        }
+        let same_origin = stored.filter(|stored| stored.url().is_ok_and(|old| old.origin() == url.origin()));
+        let kept = same_origin.map_or(&Credential::None, |stored| &stored.credential);
+        let given = change.secret.map(|text| single_line("secret", text)).transpose()?;
+        let (credential, generated) = match change.format {
+            AlertFormat::Json | AlertFormat::Ocsf | AlertFormat::Ecs => signing_credential(kept, given, now)?,
+            AlertFormat::SplunkHec => (token_credential(kept, given)?, None),
+            AlertFormat::Slack if given.is_some() => return Err(SecretsError::UnusedSecret),
+            AlertFormat::Slack => (Credential::None, None),
+        };
+        Ok(UpdatedSecrets { origin: origin(&url), secrets: Self { url: Secret::new(url), credential }, generated })
+    }
+
+    /// Returns the whole URL, which is secret.
+    pub fn url(&self) -> Result<Url, UrlError> {
+        parse_url(self.url.expose())
+    }
+
+    /// Returns the token of a Splunk destination.
+    pub fn token(&self) -> Option<&Secret> {
+        match &self.credential {
+            Credential::Token(token) => Some(token),
+            Credential::None | Credential::Signing { .. } => None,
+        }
+    }
+
+    /// Returns the keys that sign a webhook at `now`: the current one, and for 24 hours after a rotation the previous.
+    pub fn signing_keys(&self, now: Timestamp) -> Vec<SigningKey> {
+        let Credential::Signing { secret, previous } = &self.credential else { return Vec::new() };
+        let previous = previous.as_ref().filter(|previous| now < previous.until).map(|previous| &previous.secret);
+        [Some(secret), previous].into_iter().flatten().filter_map(|secret| SigningKey::new(secret).ok()).collect()
+    }
+}
+
+/// Returns the credential of a webhook, and its secret if that was generated.
+fn signing_credential(
+    kept: &Credential,
+    given: Option<Secret>,
+    now: Timestamp,
+) -> Result<(Credential, Option<Secret>), SecretsError> {
+    let old = match kept {
+        Credential::Signing { secret, .. } => Some(secret),
+        Credential::None | Credential::Token(_) => None,
+    };
+    match given {
+        Some(secret) if old != Some(&secret) => {
+            SigningKey::new(&secret)?;
+            let until = Timestamp(now.0.saturating_add(ROTATION_MS));
+            let previous = old.map(|old| PreviousSecret { secret: old.clone(), until });
+            Ok((Credential::Signing { secret, previous }, None))
+        }
+        _ if old.is_some() => Ok((kept.clone(), None)),
+        _ => {
+            let secret = generate_signing_secret();
+            Ok((Credential::Signing { secret: secret.clone(), previous: None }, Some(secret)))
+        }
+    }
+}
+
+fn token_credential(kept: &Credential, given: Option<Secret>) -> Result<Credential, SecretsError> {
+    match (given, kept) {
+        (Some(token), _) if token.expose().bytes().all(|byte| byte.is_ascii_graphic()) => Ok(Credential::Token(token)),
+        (Some(_), _) => Err(SecretsError::InvalidToken),
+        (None, Credential::Token(_)) => Ok(kept.clone()),
+        (None, Credential::None | Credential::Signing { .. }) => Err(SecretsError::MissingToken),
+    }
+}
+
+/// The credentials of a feed.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct FeedCredentials {
+    /// The user name for basic authentication. Without one, `secret` is a token.
+    pub username: Option<Secret>,
+    /// The password or token.
+    pub secret: Secret,
+}
+
+impl FeedCredentials {
+    /// Validates credentials, ignoring surrounding whitespace. An empty user name counts as none.
+    pub fn new(username: Option<&str>, secret: &str) -> Result<Self, SecretsError> {
+        let username = username.filter(|name| !name.trim().is_empty());
+        if username.is_some_and(|name| name.contains(':')) {
+            return Err(SecretsError::InvalidUsername);
+        }
+        let username = username.map(|name| single_line("user name", name)).transpose()?;
+        Ok(Self { username, secret: single_line("password or token", secret)? })
+    }
+}
+
+/// Trims text that may come from a file, and checks that it is safe in a header.
+fn single_line(field: &'static str, text: &str) -> Result<Secret, SecretsError> {
+    let text = text.trim();
+    let is_valid = (1..=MAX_SECRET_BYTES).contains(&text.len()) && !text.chars().any(char::is_control);
+    is_valid.then(|| Secret::new(text)).ok_or(SecretsError::InvalidText { field })
+}

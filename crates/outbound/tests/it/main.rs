@@ -1,0 +1,7 @@
+//! Tests of the keyring, secrets and the client, with real files and loopback servers.
+
+#![cfg(test)]
+
+mod client;
+mod keyring;
+mod secrets;

@@ -1,0 +1,33 @@
+//! The delay between attempts.
+
+use std::time::Duration;
+
+const FIRST_DELAY: Duration = Duration::from_millis(250);
+const MAX_DELAY: Duration = Duration::from_secs(5 * 60);
+
+/// Returns the delay after a number of consecutive failures.
+///
+/// The delay doubles up to 5 minutes, and `random` removes up to half of it. It is at least `retry_after`.
+pub(crate) fn delay(failures: u32, retry_after: Option<Duration>, random: u64) -> Duration {
+    let ceiling = FIRST_DELAY.saturating_mul(2_u32.saturating_pow(failures.saturating_sub(1))).min(MAX_DELAY);
+    let permille = u32::try_from(500 + random % 501).expect("at most 1000");
+    (ceiling * permille / 1000).max(retry_after.unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn delay_doubles_up_to_5_minutes_with_jitter() {
+        let range = |failures| [0, 500].map(|random| delay(failures, None, random).as_millis());
+        assert_eq!([1, 2, 3].map(range), [[125, 250], [250, 500], [500, 1000]]);
+        assert_eq!([12, u32::MAX].map(range), [[150_000, 300_000]; 2]);
+    }
+
+    #[test]
+    fn retry_after_only_lengthens_the_delay() {
+        assert_eq!(delay(1, Some(Duration::from_secs(3600)), 0), Duration::from_secs(3600));
+        assert_eq!(delay(3, Some(Duration::ZERO), 500), Duration::from_secs(1));
+    }
+}

@@ -1,0 +1,93 @@
+//! Counts a destination's pending alerts by reading ahead of its cursor.
+//!
+//! The state does not know how many of an entry's findings are new and pass the filter. The counter reads each entry
+//! once and keeps only a sum, so its memory does not depend on the backlog.
+
+use std::time::Duration;
+
+use scheduling::{Cursor, Destination};
+use tokio::time::sleep;
+use types::AlertFilter;
+
+use crate::{
+    reader::{Item, ReadError, ReadPlan},
+    shared::{Context, Observed, Shared},
+};
+
+/// A head start for the sender. The entries that it handles in this time are read only once.
+const START_DELAY: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+/// Fewer than the sender's, so that counting leaves most reads to delivery.
+const CONCURRENT_READS: usize = 2;
+
+/// The number of alerts that are due before a position. Delivering them does not change it.
+#[derive(Clone)]
+pub(crate) struct Count {
+    due: u64,
+    pub(crate) next: Cursor,
+    filter: AlertFilter,
+    unscanned: bool,
+    overflowed: u64,
+}
+
+impl Count {
+    fn at_cursor(destination: &Destination) -> Self {
+        let Destination { spec, cursor, overflowed, .. } = destination;
+        let (filter, unscanned) = (spec.filter.clone(), spec.unscanned);
+        Self { due: handled(destination), next: *cursor, filter, unscanned, overflowed: *overflowed }
+    }
+
+    /// Returns false if the cursor has overtaken the count, or other alerts are due than were counted.
+    pub(crate) fn is_valid_for(&self, destination: &Destination) -> bool {
+        let Destination { spec, cursor, overflowed, .. } = destination;
+        *cursor <= self.next
+            && (&spec.filter, spec.unscanned, *overflowed) == (&self.filter, self.unscanned, self.overflowed)
+    }
+
+    pub(crate) fn pending(&self, destination: &Destination) -> u64 {
+        if destination.cursor == self.next { 0 } else { self.due.saturating_sub(handled(destination)) }
+    }
+}
+
+fn handled(destination: &Destination) -> u64 {
+    destination.delivered.saturating_add(destination.held_back).saturating_add(destination.failed)
+}
+
+/// Keeps the count up to date, also while the destination is paused or not approved. Never returns.
+pub(crate) async fn run(context: &Context, shared: &Shared) {
+    let mut signal = shared.signal.subscribe();
+    loop {
+        signal.mark_unchanged();
+        match count_more(context, shared).await {
+            Ok(true) => tokio::task::yield_now().await,
+            Ok(false) => {
+                let _ = signal.changed().await; // `shared` holds the sender
+                sleep(START_DELAY).await;
+            }
+            Err(error) => {
+                tracing::debug!(destination = %shared.key, %error, "failed to count pending alerts");
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+}
+
+/// Counts the next entries. Returns false if there are none.
+async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadError> {
+    let Observed { count: known, recounts, .. } = shared.observed().clone();
+    let next = context.host.read(|state| {
+        let (destination, outbox) = shared.find(state)?;
+        let is_ahead = |count: &Count| count.is_valid_for(destination) && count.next > destination.cursor;
+        let count = known.filter(is_ahead).unwrap_or_else(|| Count::at_cursor(destination));
+        Some((ReadPlan::new(&shared.key, &destination.spec, outbox, count.next)?, count))
+    });
+    let Some((plan, mut count)) = next else { return Ok(false) };
+    count.next = plan.end;
+    let mut add = |items: Vec<Item>| count.due = count.due.saturating_add(items.iter().map(Item::alerts).sum());
+    context.reader.read(plan, CONCURRENT_READS, &mut add).await?;
+    let mut observed = shared.observed();
+    if observed.recounts == recounts {
+        observed.count = Some(count);
+    }
+    Ok(true)
+}

@@ -1,0 +1,174 @@
+//! Runs a task for each destination while this member leads, and answers status and test requests.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use formats::{Alert, Subject};
+use outbound::Keyring;
+use scheduling::State;
+use store::Store;
+use tokio::{
+    sync::Semaphore,
+    task::{AbortHandle, JoinSet},
+    time::{Instant, sleep, timeout},
+};
+use types::DestinationKey;
+
+use crate::{
+    Host, Status, counter,
+    endpoint::{Attempt, Endpoint},
+    ledger::Reply,
+    reader::Reader,
+    sender::Sender,
+    shared::{Context, Shared, Signal},
+};
+
+/// The minimum time between looks at the state, which can change thousands of times per second.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
+/// The maximum time. A member can lose the leadership without a change of its state.
+const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_CONCURRENT_TESTS: usize = 16;
+
+/// Delivers the alerts of all tenants.
+pub struct Engine {
+    context: Arc<Context>,
+    running: Mutex<BTreeMap<DestinationKey, Task>>,
+    tests: Semaphore,
+}
+
+struct Task {
+    shared: Arc<Shared>,
+    handle: AbortHandle,
+}
+
+/// The result of sending a test alert.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TestOutcome {
+    /// The alert's ID.
+    pub id: String,
+    /// `None` if the receiver did not respond.
+    pub http_status: Option<u16>,
+    /// `None` if the receiver accepted the alert.
+    pub error: Option<String>,
+    pub elapsed: Duration,
+}
+
+/// The error for a test that was not attempted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum TestError {
+    #[error("there is no such destination; `dragnet alerts list` shows them")]
+    Unknown,
+    #[error("the destination is not approved; ask an administrator to run `dragnet alerts approve`")]
+    NotApproved,
+    #[error("{MAX_CONCURRENT_TESTS} tests are already running; try again in a few seconds")]
+    Busy,
+}
+
+impl Engine {
+    /// Creates an engine. `web_url` is for the links of destinations that have none of their own.
+    pub fn new(host: Arc<dyn Host>, store: Store, keyring: Keyring, web_url: Option<String>) -> Self {
+        let context = Arc::new(Context { host, reader: Reader::new(store), keyring, web_url });
+        Self { context, running: Mutex::default(), tests: Semaphore::new(MAX_CONCURRENT_TESTS) }
+    }
+
+    /// Delivers alerts whenever this member leads. Never returns; dropping the future stops all deliveries.
+    ///
+    /// # Panics
+    /// If the task of a destination panics.
+    pub async fn run(&self) {
+        let (mut changes, mut tasks) = (self.context.host.watch_state(), JoinSet::new());
+        self.running().clear();
+        loop {
+            changes.mark_unchanged();
+            self.reconcile(&mut tasks);
+            while let Some(ended) = tasks.try_join_next() {
+                if let Some(panic) = ended.err().and_then(|error| error.try_into_panic().ok()) {
+                    std::panic::resume_unwind(panic);
+                }
+            }
+            sleep(MIN_CHECK_INTERVAL).await;
+            let _ = timeout(MAX_CHECK_INTERVAL, changes.changed()).await;
+        }
+    }
+
+    /// Returns a destination's status, or `None` if it does not exist. Only the leader counts pending alerts.
+    pub fn status(&self, key: &DestinationKey) -> Option<Status> {
+        let observed = self.shared(key).map(|shared| (shared.generation, shared.observed().clone()));
+        self.context.host.read(|state| {
+            let destination = state.destination(key)?;
+            let observed = observed.filter(|(generation, _)| *generation == destination.generation);
+            Some(Status::new(destination, state.outbox(&key.tenant)?, observed.unwrap_or_default().1))
+        })
+    }
+
+    /// Sends one test alert, without retries. The destination may be paused. The receipt does not count the alert.
+    pub async fn test(&self, key: &DestinationKey) -> Result<TestOutcome, TestError> {
+        let _permit = self.tests.try_acquire().map_err(|_| TestError::Busy)?;
+        let spec = self.context.host.read(|state| {
+            let destination = state.destination(key).ok_or(TestError::Unknown)?;
+            destination.is_approved().then(|| destination.spec.clone()).ok_or(TestError::NotApproved)
+        })?;
+        let alert = Arc::new(Alert { at: self.context.host.now(), subject: Subject::Test });
+        let (id, started) = (alert.id(key.tenant.0.as_str()).to_string(), Instant::now());
+        let attempt = match Endpoint::open(&self.context, key, &spec).await {
+            Ok(endpoint) => endpoint.send(vec![alert]).await,
+            Err(message) => Attempt::unavailable(message),
+        };
+        let error = (attempt.reply != Reply::Accepted).then_some(attempt.message);
+        if let Some(shared) = self.shared(key).filter(|_| error.is_none()) {
+            shared.signal.send_modify(|signal| signal.passed_tests += 1);
+        }
+        Ok(TestOutcome { id, http_status: attempt.http_status, error, elapsed: started.elapsed() })
+    }
+
+    /// Starts, wakes and stops tasks to match the state.
+    fn reconcile(&self, tasks: &mut JoinSet<()>) {
+        let wanted = if self.context.host.is_leader() { self.context.host.read(signals) } else { BTreeMap::new() };
+        let mut running = self.running();
+        running.retain(|key, task| {
+            let is_wanted = wanted.get(key).is_some_and(|(generation, _)| *generation == task.shared.generation);
+            if !is_wanted {
+                task.handle.abort();
+            }
+            is_wanted
+        });
+        for (key, (generation, new)) in wanted {
+            let task = running.entry(key).or_insert_with_key(|key| self.spawn(tasks, key, generation));
+            task.shared.signal.send_if_modified(|signal| {
+                let new = Signal { passed_tests: signal.passed_tests, ..new };
+                std::mem::replace(signal, new) != new
+            });
+        }
+    }
+
+    fn spawn(&self, tasks: &mut JoinSet<()>, key: &DestinationKey, generation: u64) -> Task {
+        let shared = Arc::new(Shared::new(key.clone(), generation));
+        let (context, own) = (Arc::clone(&self.context), Arc::clone(&shared));
+        let handle = tasks.spawn(async move {
+            tokio::join!(Box::pin(Sender::new(&context, &own).run()), Box::pin(counter::run(&context, &own)));
+        });
+        Task { shared, handle }
+    }
+
+    fn shared(&self, key: &DestinationKey) -> Option<Arc<Shared>> {
+        self.running().get(key).map(|task| Arc::clone(&task.shared))
+    }
+
+    fn running(&self) -> MutexGuard<'_, BTreeMap<DestinationKey, Task>> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Returns the generation and the signal of each destination whose tenant this cell serves.
+fn signals(state: &State) -> BTreeMap<DestinationKey, (u64, Signal)> {
+    let served = state.destinations().filter(|(key, _)| state.check_write(&key.tenant).is_ok());
+    let signals = served.filter_map(|(key, destination)| {
+        let (revision, end) = (destination.revision, state.outbox(&key.tenant)?.end());
+        let signal = Signal { revision, end, is_active: destination.is_active(), passed_tests: 0 };
+        Some((key, (destination.generation, signal)))
+    });
+    signals.collect()
+}

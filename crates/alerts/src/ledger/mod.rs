@@ -1,0 +1,163 @@
+//! Groups alerts into requests, and remembers the responses until the cursor has passed them.
+//!
+//! Requests are sent in waves: a few at once, then the next few. A rejected batch is halved until the offending alert is
+//! alone. That alert fails only if the receiver has accepted another one since it first rejected this one, so a
+//! misconfigured receiver that rejects everything loses nothing.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+use formats::AlertId;
+use scheduling::Cursor;
+
+/// The number of times that an alert must be rejected on its own before it fails.
+const REJECTIONS_TO_FAIL: u32 = 3;
+
+/// Identifies something to send.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Key {
+    Notice(AlertId),
+    Alert(Cursor),
+}
+
+/// The kind of response to a request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Reply {
+    Accepted,
+    /// The receiver objects to the request's contents.
+    Rejected,
+    /// Any other failure.
+    Unavailable,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Outcome {
+    Delivered,
+    Failed,
+}
+
+/// The most that a destination allows.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) batch_size: usize,
+    pub(crate) concurrency: usize,
+}
+
+struct Rejections {
+    first_wave: u64,
+    last_wave: u64,
+    alone: u32,
+}
+
+pub(crate) struct Ledger {
+    outcomes: BTreeMap<Key, Outcome>,
+    rejections: BTreeMap<Key, Rejections>,
+    limits: Limits,
+    /// The current batch size, which shrinks on rejections and grows back.
+    batch_size: usize,
+    /// The number of the last wave, and of the last one in which a request was accepted. The first is 1.
+    wave: u64,
+    accepting_wave: u64,
+    /// Whether the whole last wave was accepted. Until then, requests are sent one at a time.
+    is_healthy: bool,
+}
+
+impl Ledger {
+    pub(crate) fn new(limits: Limits) -> Self {
+        Self {
+            outcomes: BTreeMap::new(),
+            rejections: BTreeMap::new(),
+            limits,
+            batch_size: limits.batch_size,
+            wave: 0,
+            accepting_wave: 0,
+            is_healthy: false,
+        }
+    }
+
+    /// Forgets the receiver's behaviour after a change of configuration, but not what was delivered.
+    pub(crate) fn reconfigure(&mut self, limits: Limits) {
+        *self = Self { outcomes: std::mem::take(&mut self.outcomes), ..Self::new(limits) };
+    }
+
+    /// Forgets the alerts before `cursor`, and the notices other than `notices`.
+    pub(crate) fn advance_to(&mut self, cursor: Cursor, notices: &[Key]) {
+        let is_needed = |key: &Key| *key >= Key::Alert(cursor) || notices.contains(key);
+        self.outcomes.retain(|key, _| is_needed(key));
+        self.rejections.retain(|key, _| is_needed(key));
+    }
+
+    pub(crate) fn outcome(&self, key: Key) -> Option<Outcome> {
+        self.outcomes.get(&key).copied()
+    }
+
+    pub(crate) fn has_rejections(&self) -> bool {
+        !self.rejections.is_empty()
+    }
+
+    /// Returns the next requests, as indices into `keys`.
+    ///
+    /// Returns none if the only keys without an outcome are rejected ones that cannot fail yet.
+    pub(crate) fn next_wave(&self, keys: &[Key]) -> Vec<Vec<usize>> {
+        let can_fail = |key: &Key| self.rejected_alone(key).is_some_and(|it| it.first_wave < self.accepting_wave);
+        if self.has_rejections()
+            && let Some(index) = keys.iter().position(can_fail)
+        {
+            return vec![vec![index]];
+        }
+        let requests = if self.is_healthy { self.limits.concurrency } else { 1 };
+        let is_open = |key: &Key| !self.outcomes.contains_key(key) && self.rejected_alone(key).is_none();
+        let open = keys.iter().enumerate().filter(|(_, key)| is_open(key)).map(|(index, _)| index);
+        let open: Vec<_> = open.take(requests * self.batch_size).collect();
+        open.chunks(self.batch_size).map(<[usize]>::to_vec).collect()
+    }
+
+    /// Returns the rejected key that has waited longest, to find out whether the receiver has been fixed.
+    pub(crate) fn next_probe(&self, keys: &[Key]) -> Option<usize> {
+        let waves =
+            keys.iter().enumerate().filter_map(|(index, key)| Some((self.rejected_alone(key)?.last_wave, index)));
+        waves.min().map(|(_, index)| index)
+    }
+
+    /// Records the responses to a wave. Returns the keys that have failed as a result.
+    pub(crate) fn record(&mut self, wave: &[(Vec<Key>, Reply)]) -> Vec<Key> {
+        self.wave += 1;
+        let mut failed = Vec::new();
+        for (keys, _) in wave.iter().filter(|(_, reply)| *reply == Reply::Rejected) {
+            self.batch_size = self.batch_size.min(keys.len().div_ceil(2));
+            failed.extend(keys.iter().copied().filter(|key| self.reject(*key, keys.len() == 1)));
+        }
+        for (keys, _) in wave.iter().filter(|(_, reply)| *reply == Reply::Accepted) {
+            self.accepting_wave = self.wave;
+            keys.iter().for_each(|key| self.settle(*key, Outcome::Delivered));
+        }
+        self.is_healthy = wave.iter().all(|(_, reply)| *reply == Reply::Accepted);
+        if self.is_healthy {
+            self.batch_size = self.limits.batch_size.min(self.batch_size + self.batch_size.div_ceil(4));
+        }
+        failed
+    }
+
+    /// Records a rejection, and returns whether it makes the key fail.
+    fn reject(&mut self, key: Key, is_alone: bool) -> bool {
+        let new = Rejections { first_wave: self.wave, last_wave: self.wave, alone: 0 };
+        let rejections = self.rejections.entry(key).or_insert(new);
+        (rejections.last_wave, rejections.alone) = (self.wave, rejections.alone.saturating_add(is_alone.into()));
+        let fails = rejections.alone >= REJECTIONS_TO_FAIL && rejections.first_wave < self.accepting_wave;
+        if fails {
+            self.settle(key, Outcome::Failed);
+        }
+        fails
+    }
+
+    fn settle(&mut self, key: Key, outcome: Outcome) {
+        self.rejections.remove(&key);
+        self.outcomes.insert(key, outcome);
+    }
+
+    fn rejected_alone(&self, key: &Key) -> Option<&Rejections> {
+        self.rejections.get(key).filter(|rejections| rejections.alone > 0)
+    }
+}

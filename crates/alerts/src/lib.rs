@@ -1,0 +1,38 @@
+//! Delivers alerts from the replicated outbox to destinations.
+//!
+//! ```text
+//! outbox ─► reader ─► queue ─► policy ─► ledger ─► endpoint ─► receiver
+//!    ▲         └─► counter                  │
+//!    └───────────── Progress ◄──────────────┘
+//! ```
+//! The leader runs one task for each destination. `policy`, `ledger` and `backoff` make the decisions and do no I/O.
+//! `docs/design/alerts.md` describes the guarantees.
+
+mod backoff;
+mod counter;
+mod endpoint;
+mod engine;
+mod host;
+mod ledger;
+mod notices;
+mod policy;
+mod queue;
+mod reader;
+mod round;
+mod sender;
+mod shared;
+mod status;
+
+pub use engine::{Engine, TestError, TestOutcome};
+pub use host::Host;
+pub use status::{Failure, Status};
+
+/// Runs CPU-bound or blocking work off the async threads, which also serve Raft.
+async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    match tokio::task::spawn_blocking(work).await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(value) => value,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down, and will drop the caller.
+        Err(Err(_cancelled)) => std::future::pending().await,
+    }
+}

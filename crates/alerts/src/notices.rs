@@ -1,0 +1,132 @@
+//! Decides when to report held-back alerts, by a cap notice or a retrohunt summary.
+//!
+//! A capped rule gets at most two notices for an hour: one soon after it reaches the cap, and one for the rest when the
+//! hour ends.
+
+use std::sync::Arc;
+
+use formats::{Alert, CapNotice, RetrohuntSummary, Subject};
+use scheduling::{CapWindow, HuntKey, HuntTally, RuleKey, State, Tallies};
+use types::{CorpusId, CorpusKey, Name, RulesetKey, Tenant, Timestamp};
+
+use crate::policy::{Policy, has_ended};
+
+/// The time for which the first notice of an hour waits for the rule's hunts to catch up.
+const FIRST_NOTICE_MS: u64 = 60 * 1000;
+const SUMMARY_INTERVAL_MS: u64 = 15 * 60 * 1000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Activity {
+    Running,
+    CaughtUp,
+    /// Paused, retired or deleted.
+    Stopped,
+}
+
+/// How far a destination has come.
+#[derive(Clone, Copy)]
+pub(crate) struct Horizon {
+    /// The time of the first result that is not handled, or else the current time.
+    pub(crate) at: Timestamp,
+    /// Whether every result is handled.
+    pub(crate) is_drained: bool,
+}
+
+pub(crate) struct Notice {
+    pub(crate) alert: Arc<Alert>,
+    source: Source,
+}
+
+enum Source {
+    Cap(RuleKey),
+    Hunt(HuntKey),
+}
+
+/// Returns the notices to send. `activity` describes a ruleset's hunt in one corpus, or with `None` in all of them.
+pub(crate) fn due(
+    policy: Policy,
+    tallies: &Tallies,
+    horizon: Horizon,
+    activity: &dyn Fn(&Name, Option<&Name>) -> Activity,
+) -> Vec<Notice> {
+    let caps = tallies.windows.iter().filter(|(rule, window)| {
+        let is_first = window.sent <= policy.cap;
+        let is_quiet = || horizon.is_drained && activity(&rule.ruleset, None) != Activity::Running;
+        let is_ready = || horizon.at >= window.started_at.plus_ms(FIRST_NOTICE_MS) || is_quiet();
+        window.held_back > 0 && (has_ended(window, horizon.at) || is_first && is_ready())
+    });
+    let summaries = tallies.hunts.iter().filter_map(|(hunt, tally)| {
+        let activity = if horizon.is_drained { activity(&hunt.ruleset, Some(&hunt.corpus)) } else { Activity::Running };
+        let is_due = activity != Activity::Running || horizon.at >= tally.started_at.plus_ms(SUMMARY_INTERVAL_MS);
+        is_due.then(|| Notice::summary(hunt, tally, activity == Activity::CaughtUp, horizon.at))
+    });
+    caps.map(|(rule, window)| Notice::cap(rule, window, policy, horizon.at)).chain(summaries).collect()
+}
+
+/// Returns whether the tallies hold alerts that no notice has reported.
+pub(crate) fn is_any_waiting(tallies: &Tallies) -> bool {
+    !tallies.hunts.is_empty() || tallies.windows.values().any(|window| window.held_back > 0)
+}
+
+/// Returns the activity of a ruleset's hunt in one corpus, or with `None`, of its busiest hunt.
+pub(crate) fn activity(state: &State, tenant: &Tenant, ruleset: &Name, corpus: Option<&Name>) -> Activity {
+    let of = |corpus: CorpusId| {
+        let id = state.ruleset_id(&RulesetKey { tenant: tenant.clone(), name: ruleset.clone() })?;
+        let (coverage, corpus) = (state.coverage(corpus, id)?, state.corpus(corpus)?);
+        let ruleset = state.ruleset(id).filter(|ruleset| state.hunts_in(ruleset, corpus))?;
+        let hunt = coverage.hunt(ruleset.current().number)?;
+        Some(if hunt.caught_up_at.is_some() { Activity::CaughtUp } else { Activity::Running })
+    };
+    let found = match corpus {
+        Some(name) => state.corpus_id(&CorpusKey { tenant: tenant.clone(), name: name.clone() }).and_then(of),
+        None => {
+            let own = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
+            own.filter_map(|(id, _)| of(id)).max_by_key(|activity| *activity == Activity::Running)
+        }
+    };
+    found.unwrap_or(Activity::Stopped)
+}
+
+impl Notice {
+    fn cap(rule: &RuleKey, window: &CapWindow, policy: Policy, at: Timestamp) -> Self {
+        let notice = CapNotice {
+            ruleset: rule.ruleset.to_string(),
+            rule: rule.rule.clone(),
+            // The cap may have been removed since.
+            cap: if policy.cap > 0 { policy.cap } else { window.sent },
+            held_back: window.held_back,
+            since: window.started_at,
+        };
+        Self { alert: Arc::new(Alert { at, subject: Subject::CapNotice(notice) }), source: Source::Cap(rule.clone()) }
+    }
+
+    fn summary(hunt: &HuntKey, tally: &HuntTally, is_complete: bool, at: Timestamp) -> Self {
+        let subject = Subject::RetrohuntSummary(RetrohuntSummary {
+            ruleset: hunt.ruleset.to_string(),
+            version: tally.version.0,
+            corpus: hunt.corpus.to_string(),
+            findings: tally.findings,
+            rules: tally.rules.clone().into_iter().collect(),
+            unscanned: tally.unscanned,
+            since: tally.started_at,
+            is_complete,
+        });
+        Self { alert: Arc::new(Alert { at, subject }), source: Source::Hunt(hunt.clone()) }
+    }
+
+    /// Removes the counts that the notice reports from the tallies that it was made of.
+    pub(crate) fn record(&self, tallies: &mut Tallies) {
+        match &self.source {
+            Source::Hunt(hunt) => drop(tallies.hunts.remove(hunt)),
+            Source::Cap(rule) => {
+                let Some(window) = tallies.windows.get_mut(rule) else { return };
+                // Counting the notice as sent marks the hour as having had its first one. A notice's ID depends on the
+                // start, so moving that by 1 ms keeps receivers from dropping a second notice with the same count.
+                (window.sent, window.held_back) = (window.sent.saturating_add(1), 0);
+                if !has_ended(window, self.alert.at) {
+                    window.started_at = window.started_at.plus_ms(1);
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Decides which alerts are sent, and tallies those that are held back.
+//!
+//! A cap's hours are measured by the times of the results, not of their delivery. An outage or a retry therefore does
+//! not change which findings are held back.
+
+use formats::{Discovery, Subject};
+use scheduling::{CapWindow, HuntTally, RuleKey, Tallies};
+use types::{AlertFormat, DestinationSpec, RulesetVersion, Timestamp};
+
+use crate::reader::Candidate;
+
+const HOUR_MS: u64 = 60 * 60 * 1000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    Send,
+    HoldBack,
+}
+
+/// The settings that hold alerts back.
+#[derive(Clone, Copy)]
+pub(crate) struct Policy {
+    /// Maximum number of findings per rule and hour, or 0 for no limit.
+    pub(crate) cap: u32,
+    /// Whether retroactive alerts are replaced by a summary.
+    pub(crate) summarizes: bool,
+}
+
+impl Policy {
+    pub(crate) fn of(spec: &DestinationSpec) -> Self {
+        Self { cap: spec.max_per_rule_per_hour, summarizes: spec.format == AlertFormat::Slack }
+    }
+
+    /// Decides about the next alert that is not a false positive, and records it in the tallies.
+    ///
+    /// If the tallies have no room for another hunt or rule, its alerts are sent rather than dropped without a notice.
+    pub(crate) fn decide(self, tallies: &mut Tallies, candidate: &Candidate) -> Verdict {
+        let is_summarized = self.summarizes && is_retroactive(candidate) && summarize(tallies, candidate);
+        if is_summarized || self.is_over_cap(tallies, candidate) { Verdict::HoldBack } else { Verdict::Send }
+    }
+
+    /// Returns whether an alert would start a new hour for a rule whose last hour still needs a notice.
+    pub(crate) fn needs_notice_before(self, tallies: &Tallies, candidate: &Candidate) -> bool {
+        let window = self.capped_rule(candidate).and_then(|rule| tallies.windows.get(&rule));
+        window.is_some_and(|window| window.held_back > 0 && has_ended(window, candidate.alert.at))
+    }
+
+    fn is_over_cap(self, tallies: &mut Tallies, candidate: &Candidate) -> bool {
+        let (Some(rule), at) = (self.capped_rule(candidate), candidate.alert.at) else { return false };
+        if tallies.windows.len() >= Tallies::MAX_WINDOWS && !tallies.windows.contains_key(&rule) {
+            return false;
+        }
+        let window = tallies.windows.entry(rule).or_insert(CapWindow { started_at: at, sent: 0, held_back: 0 });
+        if has_ended(window, at) {
+            // Findings that no notice has reported yet are left for the next one.
+            (window.started_at, window.sent) = (at, 0);
+        }
+        let is_over = window.sent >= self.cap;
+        if is_over {
+            window.held_back += 1;
+        } else {
+            window.sent += 1;
+        }
+        is_over
+    }
+
+    fn capped_rule(self, candidate: &Candidate) -> Option<RuleKey> {
+        let rule = rule_of(candidate).filter(|_| self.cap > 0)?;
+        Some(RuleKey { ruleset: candidate.hunt.ruleset.clone(), rule: rule.to_owned() })
+    }
+}
+
+pub(crate) fn has_ended(window: &CapWindow, at: Timestamp) -> bool {
+    at >= window.started_at.plus_ms(HOUR_MS)
+}
+
+/// Adds an alert to the summary of its hunt. Returns false if there is no room.
+fn summarize(tallies: &mut Tallies, candidate: &Candidate) -> bool {
+    if tallies.hunts.len() >= Tallies::MAX_HUNTS && !tallies.hunts.contains_key(&*candidate.hunt) {
+        return false;
+    }
+    let new = || HuntTally { started_at: candidate.alert.at, ..HuntTally::default() };
+    let tally = tallies.hunts.entry((*candidate.hunt).clone()).or_insert_with(new);
+    match &candidate.alert.subject {
+        Subject::Finding { finding, .. } => {
+            (tally.version, tally.findings) = (RulesetVersion(finding.version), tally.findings + 1);
+        }
+        Subject::Unscanned { file, .. } => {
+            (tally.version, tally.unscanned) = (RulesetVersion(file.version), tally.unscanned + 1);
+        }
+        Subject::CapNotice(_) | Subject::RetrohuntSummary(_) | Subject::Test => {}
+    }
+    if let Some(rule) = rule_of(candidate)
+        && (tally.rules.len() < Tallies::MAX_RULES_PER_HUNT || tally.rules.contains_key(rule))
+    {
+        *tally.rules.entry(rule.to_owned()).or_default() += 1;
+    }
+    true
+}
+
+fn is_retroactive(candidate: &Candidate) -> bool {
+    matches!(
+        candidate.alert.subject,
+        Subject::Finding { discovery: Discovery::Retroactive, .. }
+            | Subject::Unscanned { discovery: Discovery::Retroactive, .. }
+    )
+}
+
+/// Returns the rule of a finding, shortened to the length that tallies allow.
+fn rule_of(candidate: &Candidate) -> Option<&str> {
+    let Subject::Finding { finding, .. } = &candidate.alert.subject else { return None };
+    Some(&finding.rule[..finding.rule.floor_char_boundary(Tallies::MAX_NAME_BYTES)])
+}

@@ -1,0 +1,142 @@
+//! Turns the contents of an outbox entry into numbered alerts.
+//!
+//! A finding's offset is its rank by ID among all findings of the object, and unscanned files follow the last possible
+//! finding. Offsets therefore stay the same if the filter changes or another object is lost. Cursors are stored, so
+//! this numbering must never change.
+
+use std::{collections::HashSet, os::unix::ffi::OsStringExt as _, sync::Arc};
+
+use corpus::Manifest;
+use findings::{Finding, FindingId};
+use formats::{Alert, Discovery, Subject, UnscannedFile};
+use outbound::Url;
+use scheduling::{Cursor, HuntKey, OutboxEntry};
+use types::AlertFilter;
+
+/// An alert that is due, with its position in the outbox.
+pub(crate) struct Item {
+    pub(crate) position: Cursor,
+    pub(crate) content: Content,
+}
+
+pub(crate) enum Content {
+    Alert(Candidate),
+    /// Stands for the alerts of an object that is missing or corrupt. Their number is an upper bound.
+    Lost {
+        alerts: u64,
+        key: String,
+    },
+}
+
+/// An alert that will be sent unless the policy holds it back.
+pub(crate) struct Candidate {
+    pub(crate) alert: Arc<Alert>,
+    pub(crate) hunt: Arc<HuntKey>,
+    /// `None` for an unscanned file.
+    pub(crate) finding: Option<FindingId>,
+}
+
+impl Item {
+    pub(super) fn lost(position: Cursor, alerts: u64, key: &str) -> Self {
+        Self { position, content: Content::Lost { alerts, key: key.to_owned() } }
+    }
+
+    /// Returns the number of alerts that the item adds to the receipt.
+    pub(crate) fn alerts(&self) -> u64 {
+        match self.content {
+            Content::Alert(_) => 1,
+            Content::Lost { alerts, .. } => alerts,
+        }
+    }
+}
+
+/// Returns the findings from `from` on that are not `known` and pass the filter.
+pub(super) fn of_findings(
+    entry: &OutboxEntry,
+    findings: Vec<Finding>,
+    known: &HashSet<FindingId>,
+    filter: &AlertFilter,
+    from: Cursor,
+) -> Vec<Item> {
+    let own = findings.into_iter().filter(|it| (it.version, it.segment) == (entry.version.0, entry.segment.0));
+    let mut findings: Vec<_> = own.map(|finding| (finding.id(), Box::new(finding))).collect();
+    findings.sort_by_key(|(id, _)| *id);
+    findings.dedup_by_key(|(id, _)| *id);
+
+    let is_selected = |finding: &Finding| {
+        // Finding the severity means parsing the metadata.
+        let severity = filter.min_severity.and_then(|_| formats::severity(finding));
+        filter.selects_finding(&finding.rule, &finding.tags, severity)
+    };
+    let (hunt, discovery) = (hunt_of(entry), discovery_of(entry));
+    (0..first_unscanned(entry))
+        .zip(findings)
+        .filter(|(offset, (id, finding))| *offset >= from.offset && !known.contains(id) && is_selected(finding))
+        .map(|(offset, (id, finding))| {
+            let alert = Arc::new(Alert { at: entry.at, subject: Subject::Finding { finding, discovery } });
+            let candidate = Candidate { alert, hunt: Arc::clone(&hunt), finding: Some(id) };
+            Item { position: Cursor { offset, ..from }, content: Content::Alert(candidate) }
+        })
+        .collect()
+}
+
+/// Returns the unscanned files from `from` on. `manifest` is `None` if the object at `key` is lost.
+pub(super) fn of_unscanned(entry: &OutboxEntry, manifest: Option<&Manifest>, key: &str, from: Cursor) -> Vec<Item> {
+    let (hunt, discovery) = (hunt_of(entry), discovery_of(entry));
+    let root = root_path(&entry.corpus_url);
+    let files = (first_unscanned(entry)..u32::MAX).zip(&entry.unscanned).filter(|(offset, _)| *offset >= from.offset);
+    let items = files.map(|(offset, &(ordinal, exception))| {
+        let position = Cursor { offset, ..from };
+        let Some(listed) = manifest.and_then(|manifest| manifest.files.get(ordinal.0 as usize)) else {
+            return Item::lost(position, 1, key);
+        };
+        let file = UnscannedFile {
+            ruleset: entry.ruleset.to_string(),
+            version: entry.version.0,
+            corpus: entry.corpus.to_string(),
+            segment: entry.segment.0,
+            file: ordinal.0,
+            path: [&root[..], &listed.key].concat(),
+            size: listed.size,
+            exception,
+        };
+        let alert = Arc::new(Alert { at: entry.at, subject: Subject::Unscanned { file, discovery } });
+        Item { position, content: Content::Alert(Candidate { alert, hunt: Arc::clone(&hunt), finding: None }) }
+    });
+    items.collect()
+}
+
+fn first_unscanned(entry: &OutboxEntry) -> u32 {
+    entry.findings.map_or(0, |object| object.findings)
+}
+
+fn hunt_of(entry: &OutboxEntry) -> Arc<HuntKey> {
+    Arc::new(HuntKey { ruleset: entry.ruleset.clone(), corpus: entry.corpus.clone() })
+}
+
+fn discovery_of(entry: &OutboxEntry) -> Discovery {
+    if entry.live { Discovery::Live } else { Discovery::Retroactive }
+}
+
+/// Returns the prefix that workers give to the paths of a corpus's files: its directory or URL, and a slash.
+fn root_path(corpus_url: &str) -> Vec<u8> {
+    let local = Url::parse(corpus_url).ok().filter(|url| url.scheme() == "file");
+    let directory = local.and_then(|url| url.to_file_path().ok());
+    let mut root = directory.map_or_else(|| corpus_url.as_bytes().to_vec(), |path| path.into_os_string().into_vec());
+    if root.last() != Some(&b'/') {
+        root.push(b'/');
+    }
+    root
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn root_is_a_directory_or_a_url() {
+        assert_eq!(root_path("file:///my%20files"), b"/my files/");
+        assert_eq!(root_path("file:///"), b"/");
+        assert_eq!(root_path("s3://bucket/mail/"), b"s3://bucket/mail/");
+    }
+}

@@ -1,0 +1,143 @@
+//! Reads the alerts of outbox entries from object storage.
+
+mod items;
+mod plan;
+
+use std::{collections::HashSet, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use corpus::Manifest;
+use findings::Finding;
+use futures::{StreamExt as _, future::BoxFuture, stream};
+use scheduling::{Cursor, FindingsObject, OutboxEntry};
+use store::{Store, keys};
+use tokio::{sync::Semaphore, time::timeout};
+use types::{CorpusKey, RulesetKey};
+
+use crate::blocking;
+pub(crate) use items::{Candidate, Content, Item};
+pub(crate) use plan::ReadPlan;
+
+const READ_TIMEOUT: Duration = Duration::from_secs(60);
+/// Limits for all destinations together. They bound the memory and the CPU that a backlog takes from scheduling.
+const MAX_CONCURRENT_ENTRIES: usize = 16;
+const MAX_CONCURRENT_DECODES: usize = 2;
+
+/// The error for an object that exists, or may exist, but cannot be read now.
+#[derive(Debug, thiserror::Error)]
+#[error("failed to read {key} from the object storage: {reason}")]
+pub(crate) struct ReadError {
+    key: String,
+    reason: String,
+}
+
+enum DecodeError {
+    Corrupt,
+    /// A newer release wrote the object.
+    Unsupported(String),
+}
+
+pub(crate) struct Reader {
+    store: Store,
+    entries: Semaphore,
+    decodes: Semaphore,
+}
+
+impl Reader {
+    pub(crate) fn new(store: Store) -> Self {
+        Self { store, entries: Semaphore::new(MAX_CONCURRENT_ENTRIES), decodes: Semaphore::new(MAX_CONCURRENT_DECODES) }
+    }
+
+    /// Calls `each` with the items of every planned entry, in order.
+    pub(crate) async fn read(
+        &self,
+        plan: ReadPlan,
+        concurrency: usize,
+        each: &mut (dyn FnMut(Vec<Item>) + Send),
+    ) -> Result<(), ReadError> {
+        let reads: Vec<BoxFuture<'_, _>> =
+            plan.entries.iter().map(|entry| Box::pin(self.read_entry(&plan, entry)) as BoxFuture<'_, _>).collect();
+        let mut reads = stream::iter(reads).buffered(concurrency);
+        while let Some(items) = reads.next().await {
+            each(items?);
+        }
+        Ok(())
+    }
+
+    async fn read_entry(&self, plan: &ReadPlan, entry: &Arc<OutboxEntry>) -> Result<Vec<Item>, ReadError> {
+        let _permit = self.entries.acquire().await;
+        let from = plan.from.max(Cursor::at(entry.sequence));
+        let mut items = Vec::new();
+        if let Some(object) = entry.findings.filter(|object| from.offset < object.findings) {
+            items = self.read_findings(plan, entry, object, from).await?;
+        }
+        if plan.unscanned && !entry.unscanned.is_empty() {
+            let (key, digest) = (keys::manifest(&entry.manifest), entry.manifest);
+            let manifest = self.fetch(&key, move |bytes| decode_manifest(&digest, &bytes)).await?;
+            items.extend(items::of_unscanned(entry, manifest.as_ref(), &key, from));
+        }
+        Ok(items)
+    }
+
+    async fn read_findings(
+        &self,
+        plan: &ReadPlan,
+        entry: &Arc<OutboxEntry>,
+        object: FindingsObject,
+        from: Cursor,
+    ) -> Result<Vec<Item>, ReadError> {
+        let mut known = HashSet::new();
+        for previous in &entry.previous {
+            let ids = |bytes| Ok(decode_findings(bytes)?.iter().map(Finding::id).collect::<Vec<_>>());
+            // If the object is lost, its findings alert again, which is better than missing new ones.
+            known.extend(self.fetch(&findings_key(plan, entry, previous), ids).await?.unwrap_or_default());
+        }
+        let key = findings_key(plan, entry, &object);
+        let (shared, filter, known) = (Arc::clone(entry), Arc::clone(&plan.filter), Arc::new(known));
+        let select = move |bytes| Ok(items::of_findings(&shared, decode_findings(bytes)?, &known, &filter, from));
+        let items = self.fetch(&key, select).await?;
+        Ok(items.unwrap_or_else(|| vec![Item::lost(from, u64::from(object.findings - from.offset), &key)]))
+    }
+
+    /// Reads and decodes an object. Returns `None` if it is missing, or corrupt on two reads.
+    async fn fetch<T: Send + 'static>(
+        &self,
+        key: &str,
+        decode: impl Fn(Bytes) -> Result<T, DecodeError> + Clone + Send + 'static,
+    ) -> Result<Option<T>, ReadError> {
+        for _ in 0..2 {
+            let Some(bytes) = Box::pin(self.get(key)).await? else { break };
+            let (_permit, decode) = (self.decodes.acquire().await, decode.clone());
+            match blocking(move || decode(bytes)).await {
+                Ok(value) => return Ok(Some(value)),
+                Err(DecodeError::Unsupported(reason)) => return Err(ReadError { key: key.to_owned(), reason }),
+                Err(DecodeError::Corrupt) => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// The store checks the cluster's marker, so unmounted storage is an error and not a missing object.
+    async fn get(&self, key: &str) -> Result<Option<Bytes>, ReadError> {
+        let failed = |reason| ReadError { key: key.to_owned(), reason };
+        let read = timeout(READ_TIMEOUT, self.store.get_optional(key)).await;
+        read.map_err(|_| failed("timed out".to_owned()))?.map_err(|error| failed(error.summary()))
+    }
+}
+
+fn findings_key(plan: &ReadPlan, entry: &OutboxEntry, object: &FindingsObject) -> String {
+    let ruleset = RulesetKey { tenant: plan.tenant.clone(), name: entry.ruleset.clone() };
+    let corpus = CorpusKey { tenant: plan.tenant.clone(), name: entry.corpus.clone() };
+    keys::findings(&ruleset, object.version, &corpus, entry.segment, object.lease)
+}
+
+fn decode_findings(bytes: Bytes) -> Result<Vec<Finding>, DecodeError> {
+    findings::decode(bytes).map_err(|error| match error {
+        findings::Error::Format { .. } => DecodeError::Unsupported(error.to_string()),
+        _ => DecodeError::Corrupt,
+    })
+}
+
+fn decode_manifest(digest: &types::Digest, bytes: &[u8]) -> Result<Manifest, DecodeError> {
+    Manifest::decode(digest, bytes).map_err(|_| DecodeError::Corrupt)
+}

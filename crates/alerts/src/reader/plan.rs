@@ -1,0 +1,41 @@
+//! Chooses the outbox entries to read next.
+
+use std::sync::Arc;
+
+use scheduling::{Cursor, Outbox, OutboxEntry};
+use types::{AlertFilter, DestinationKey, DestinationSpec, Tenant};
+
+/// A plan ends once it has this many entries, or they may hold this many alerts.
+const MAX_ENTRIES: usize = 64;
+const MAX_ALERTS: u64 = 4_000;
+/// Maximum number of entries to look at, which bounds the time for which the state is locked.
+const MAX_VISITED: usize = 4_096;
+
+/// A copy of the entries that can hold a destination's alerts between two positions.
+pub(crate) struct ReadPlan {
+    pub(super) tenant: Tenant,
+    pub(super) filter: Arc<AlertFilter>,
+    pub(super) unscanned: bool,
+    pub(super) from: Cursor,
+    pub(crate) end: Cursor,
+    pub(super) entries: Vec<Arc<OutboxEntry>>,
+}
+
+impl ReadPlan {
+    /// Returns the plan that starts at `from`, or `None` at the end of the outbox.
+    pub(crate) fn new(key: &DestinationKey, spec: &DestinationSpec, outbox: &Outbox, from: Cursor) -> Option<Self> {
+        let (mut entries, mut alerts, mut end) = (Vec::new(), 0, None);
+        for entry in outbox.entries_from(from.sequence).take(MAX_VISITED) {
+            end = Some(Cursor::at(entry.sequence + 1));
+            if entry.is_for(&key.name, spec) {
+                entries.push(Arc::new(entry.clone()));
+                alerts += entry.max_alerts(spec);
+            }
+            if entries.len() >= MAX_ENTRIES || alerts >= MAX_ALERTS {
+                break;
+            }
+        }
+        let (end, filter) = (end?, Arc::new(spec.filter.clone()));
+        Some(Self { tenant: key.tenant.clone(), filter, unscanned: spec.unscanned, from, end, entries })
+    }
+}

@@ -1,0 +1,128 @@
+//! Plans one round of delivery, and turns its outcomes into progress.
+//!
+//! The policy runs twice: over the whole window to choose what to send, and afterwards over the items that the cursor
+//! can pass. The stored tallies therefore never include an alert at or after the cursor.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use formats::Alert;
+use scheduling::Tallies;
+
+use crate::{
+    ledger::{Key, Ledger, Outcome},
+    notices::{Horizon, Notice},
+    policy::{self, Policy, Verdict},
+    reader::{Content, Item},
+};
+
+/// The inputs of a round, taken from one state.
+pub(crate) struct Round {
+    policy: Policy,
+    tallies: Tallies,
+    notices: Vec<(Key, Notice)>,
+    /// Whether each item is a false positive. The round covers this many items of the window.
+    false_positives: Vec<bool>,
+}
+
+/// The notices and alerts to send, in order.
+pub(crate) struct Outgoing {
+    pub(crate) keys: Vec<Key>,
+    pub(crate) alerts: Vec<Arc<Alert>>,
+}
+
+/// The result of a round, for the longest prefix of the window that needs no further request.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Settled {
+    /// The length of the prefix.
+    pub(crate) items: usize,
+    pub(crate) delivered: u64,
+    pub(crate) held_back: u64,
+    pub(crate) failed: u64,
+    /// The new tallies, if they have changed.
+    pub(crate) tallies: Option<Tallies>,
+}
+
+impl Round {
+    pub(crate) fn new(
+        tenant: &str,
+        policy: Policy,
+        mut tallies: Tallies,
+        horizon: Horizon,
+        notices: Vec<Notice>,
+        false_positives: Vec<bool>,
+    ) -> Self {
+        tallies.windows.retain(|_, window| window.held_back > 0 || !policy::has_ended(window, horizon.at));
+        let notices = notices.into_iter().map(|notice| (Key::Notice(notice.alert.id(tenant)), notice)).collect();
+        Self { policy, tallies, notices, false_positives }
+    }
+
+    pub(crate) fn notice_keys(&self) -> Vec<Key> {
+        self.notices.iter().map(|(key, _)| *key).collect()
+    }
+
+    /// Ends the round before the first item that should follow a notice, which the next round then sends.
+    pub(crate) fn end_before_next_notice(&mut self, window: &[Item]) {
+        let mut tallies = self.tallies.clone();
+        let must_wait = |(index, item): (usize, &Item)| {
+            let needs_notice =
+                matches!(&item.content, Content::Alert(it) if self.policy.needs_notice_before(&tallies, it));
+            self.decide(&mut tallies, index, item);
+            needs_notice && index > 0
+        };
+        if let Some(length) = window.iter().enumerate().position(must_wait) {
+            self.false_positives.truncate(length);
+        }
+    }
+
+    pub(crate) fn outgoing(&self, window: &[Item]) -> Outgoing {
+        let notices = self.notices.iter().map(|(key, notice)| (*key, Arc::clone(&notice.alert)));
+        let (mut keys, mut alerts): (Vec<_>, Vec<_>) = notices.unzip();
+        let mut tallies = self.tallies.clone();
+        for (index, item) in window.iter().enumerate().take(self.false_positives.len()) {
+            if let Content::Alert(candidate) = &item.content
+                && self.decide(&mut tallies, index, item) == Verdict::Send
+            {
+                keys.push(Key::Alert(item.position));
+                alerts.push(Arc::clone(&candidate.alert));
+            }
+        }
+        Outgoing { keys, alerts }
+    }
+
+    pub(crate) fn settle(&self, window: &[Item], ledger: &Ledger) -> Settled {
+        let mut settled = Settled::default();
+        let mut tallies = self.tallies.clone();
+        for (index, item) in window.iter().enumerate().take(self.false_positives.len()) {
+            match (&item.content, ledger.outcome(Key::Alert(item.position)), self.decide(&mut tallies, index, item)) {
+                (Content::Lost { alerts, .. }, ..) => settled.failed += alerts,
+                (_, Some(Outcome::Delivered), _) => settled.delivered += 1,
+                (_, Some(Outcome::Failed), _) => settled.failed += 1,
+                (_, None, Verdict::HoldBack) => settled.held_back += 1,
+                (_, None, Verdict::Send) => break,
+            }
+            settled.items += 1;
+        }
+        settled.tallies = Some(self.tallies_after(&window[..settled.items], ledger)).filter(|it| *it != self.tallies);
+        settled
+    }
+
+    fn tallies_after(&self, handled: &[Item], ledger: &Ledger) -> Tallies {
+        let mut tallies = self.tallies.clone();
+        let sent = self.notices.iter().filter(|(key, _)| ledger.outcome(*key).is_some());
+        sent.for_each(|(_, notice)| notice.record(&mut tallies));
+        for (index, item) in handled.iter().enumerate() {
+            self.decide(&mut tallies, index, item);
+        }
+        tallies
+    }
+
+    fn decide(&self, tallies: &mut Tallies, index: usize, item: &Item) -> Verdict {
+        match &item.content {
+            Content::Alert(candidate) if !self.false_positives[index] => self.policy.decide(tallies, candidate),
+            Content::Alert(_) | Content::Lost { .. } => Verdict::HoldBack,
+        }
+    }
+}

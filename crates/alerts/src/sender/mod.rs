@@ -1,0 +1,209 @@
+//! Delivers the alerts of one destination, in rounds: read, decide, send, commit.
+
+mod retry;
+mod waves;
+
+use std::{sync::Arc, time::Duration};
+
+use scheduling::{Cursor, Destination, Progress, State, TriageState};
+use tokio::time::{sleep, timeout};
+use types::{AlertFormat, DestinationSpec, Timestamp};
+
+use crate::{
+    endpoint::{Attempt, Endpoint},
+    ledger::{Ledger, Limits},
+    notices::{self, Horizon},
+    policy::Policy,
+    queue::Queue,
+    reader::{Content, Item, ReadError, ReadPlan},
+    round::{Round, Settled},
+    shared::{Context, Shared},
+};
+
+const CONCURRENT_READS: usize = 8;
+const CONCURRENT_REQUESTS: usize = 4;
+/// The pause after catching up. It limits a steady stream of results to 50 commits per second and destination.
+const COMMIT_INTERVAL: Duration = Duration::from_millis(20);
+/// The interval between checks for conditions that the signal does not cover, such as a hunt catching up.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The step after a round.
+enum Next {
+    Continue,
+    /// Wait for new entries or settings.
+    Idle,
+    /// Like `Idle`, for at most [`POLL_INTERVAL`].
+    Poll,
+    Retry(Attempt),
+}
+
+pub(crate) struct Sender<'a> {
+    context: &'a Context,
+    shared: &'a Shared,
+    /// The revision of the destination, and its settings, that the other fields are for.
+    settings: Option<(u64, DestinationSpec)>,
+    /// Opened when there is something to send.
+    endpoint: Option<Arc<Endpoint>>,
+    queue: Queue,
+    ledger: Ledger,
+}
+
+impl<'a> Sender<'a> {
+    pub(crate) fn new(context: &'a Context, shared: &'a Shared) -> Self {
+        let ledger = Ledger::new(Limits { batch_size: 1, concurrency: 1 });
+        Self { context, shared, settings: None, endpoint: None, queue: Queue::default(), ledger }
+    }
+
+    /// Delivers alerts whenever the destination is approved and not paused. Never returns.
+    pub(crate) async fn run(mut self) {
+        let mut signal = self.shared.signal.subscribe();
+        loop {
+            let seen = *signal.borrow_and_update();
+            // Waiting cannot fail, because `shared` holds the signal's sender.
+            match Box::pin(self.round()).await {
+                Next::Continue => tokio::task::yield_now().await,
+                Next::Idle => _ = signal.changed().await,
+                Next::Poll => _ = timeout(POLL_INTERVAL, signal.changed()).await,
+                Next::Retry(attempt) => self.back_off(attempt, seen).await,
+            }
+        }
+    }
+
+    async fn round(&mut self) -> Next {
+        // A stale state could still show an approval that has been withdrawn.
+        if !self.context.host.confirm_leadership().await {
+            return Next::Poll;
+        }
+        let found = self.context.host.read(|state| self.shared.find(state).map(|(found, _)| found.clone()));
+        let Some(destination) = found.filter(Destination::is_active) else {
+            (self.queue, self.endpoint) = (Queue::default(), None);
+            // The tenant may be served again before the engine notices that it was not.
+            return if self.shared.signal.borrow().is_active { Next::Poll } else { Next::Idle };
+        };
+        self.adopt(&destination);
+        let read_error = self.fill(&destination.spec).await.err();
+        let now = self.context.host.now();
+        let round = self.context.host.read(|state| self.plan(state, &destination, now));
+        let round = self.prepare(round, destination.cursor);
+        let failure = self.send(&destination, round.outgoing(self.queue.window())).await.err();
+        let settled = round.settle(self.queue.window(), &self.ledger);
+        let read_error = read_error.filter(|_| self.queue.window().is_empty());
+        let committed = self.commit(&destination, settled).await;
+        match (failure.or(read_error.map(|error| Attempt::unavailable(error.to_string()))), committed) {
+            (Some(attempt), _) => Next::Retry(attempt),
+            (None, Err(error)) => Next::Retry(Attempt::unavailable(format!("failed to record deliveries: {error}"))),
+            (None, Ok(has_advanced)) => self.after_success(&destination, has_advanced).await,
+        }
+    }
+
+    /// Catches up with the destination's settings and cursor.
+    fn adopt(&mut self, destination: &Destination) {
+        let Destination { spec, revision, cursor, .. } = destination;
+        if self.settings.as_ref().is_none_or(|(known, _)| known != revision) {
+            if self
+                .settings
+                .as_ref()
+                .is_some_and(|(_, old)| (&old.filter, old.unscanned) != (&spec.filter, spec.unscanned))
+            {
+                // The last round may have been committed under the old filter, after counting began under the new one.
+                self.shared.recount();
+            }
+            (self.settings, self.endpoint, self.queue) = (Some((*revision, spec.clone())), None, Queue::default());
+            self.ledger.reconfigure(limits(spec));
+            self.shared.observed().failure = None;
+        }
+        self.queue.advance_to(*cursor);
+    }
+
+    /// Reads the next entries into the queue, unless it is full.
+    async fn fill(&mut self, spec: &DestinationSpec) -> Result<(), ReadError> {
+        let plan = self.context.host.read(|state| {
+            let (_, outbox) = self.shared.find(state).filter(|_| !self.queue.is_full())?;
+            ReadPlan::new(&self.shared.key, spec, outbox, self.queue.end())
+        });
+        let Some(plan) = plan else { return Ok(()) };
+        let (end, mut items) = (plan.end, Vec::new());
+        self.context.reader.read(plan, CONCURRENT_READS, &mut |more| items.extend(more)).await?;
+        self.queue.extend(items, end);
+        Ok(())
+    }
+
+    /// Takes a round's inputs from the state. Triage is read anew each time, so it also applies to pending alerts.
+    fn plan(&self, state: &State, destination: &Destination, now: Timestamp) -> Round {
+        let (tenant, policy) = (&self.shared.key.tenant, Policy::of(&destination.spec));
+        let first = state.outbox(tenant).and_then(|outbox| outbox.get(self.queue.position_after(0).sequence));
+        let horizon = Horizon { at: first.map_or(now, |entry| entry.at), is_drained: first.is_none() };
+        let notices = notices::due(policy, &destination.tallies, horizon, &|ruleset, corpus| {
+            notices::activity(state, tenant, ruleset, corpus)
+        });
+        let triage = state.triage(tenant);
+        let is_false_positive = |item: &Item| {
+            let Content::Alert(candidate) = &item.content else { return false };
+            let decision =
+                triage.zip(candidate.finding).and_then(|(it, id)| it.get(u128::from_be_bytes(*id.as_bytes())));
+            decision.is_some_and(|decision| decision.state == TriageState::FalsePositive)
+        };
+        let false_positives = self.queue.window().iter().map(is_false_positive).collect();
+        Round::new(tenant.0.as_str(), policy, destination.tallies.clone(), horizon, notices, false_positives)
+    }
+
+    fn prepare(&mut self, mut round: Round, cursor: Cursor) -> Round {
+        self.ledger.advance_to(cursor, &round.notice_keys());
+        // A rejected alert can only fail once a later one is accepted, so those must not be left out.
+        if !self.ledger.has_rejections() {
+            round.end_before_next_notice(self.queue.window());
+        }
+        round
+    }
+
+    /// Commits a round's result. Returns false if there was nothing to commit.
+    async fn commit(&self, destination: &Destination, settled: Settled) -> Result<bool, String> {
+        let Settled { items, delivered, held_back, failed, tallies } = settled;
+        let (from, to) = (destination.cursor, self.queue.position_after(items));
+        if from == to && tallies.is_none() {
+            return Ok(false);
+        }
+        let (key, generation) = (self.shared.key.clone(), self.shared.generation);
+        self.context.host.commit(Progress { key, generation, from, to, delivered, held_back, failed, tallies }).await?;
+        self.report_lost(&self.queue.window()[..items]);
+        Ok(true)
+    }
+
+    fn report_lost(&self, handled: &[Item]) {
+        let mut lost = handled.iter().filter_map(|item| match &item.content {
+            Content::Lost { alerts, key } => Some((*alerts, key)),
+            Content::Alert(_) => None,
+        });
+        let Some((first, object)) = lost.next() else { return };
+        let alerts = first + lost.map(|(alerts, _)| alerts).sum::<u64>();
+        tracing::error!(destination = %self.shared.key, alerts, %object, "alerts lost with a missing or corrupt object");
+        self.shared.observed().last_loss = Some(format!("the object {object} is missing or corrupt"));
+        self.shared.recount();
+    }
+
+    async fn after_success(&self, destination: &Destination, has_advanced: bool) -> Next {
+        let failure = self.shared.observed().failure.take();
+        if let Some(failure) = failure {
+            tracing::info!(destination = %self.shared.key, attempts = failure.attempts, "alert delivery recovered");
+        }
+        let is_behind = self.queue.is_full() || self.queue.end() < self.shared.signal.borrow().end;
+        if has_advanced && !is_behind {
+            sleep(COMMIT_INTERVAL).await;
+        }
+        if has_advanced || !self.queue.window().is_empty() {
+            Next::Continue
+        } else if notices::is_any_waiting(&destination.tallies) {
+            Next::Poll
+        } else {
+            Next::Idle
+        }
+    }
+}
+
+fn limits(spec: &DestinationSpec) -> Limits {
+    Limits {
+        batch_size: (spec.batch_size as usize).clamp(1, formats::max_batch_size(spec.format)),
+        // Slack allows about one message per second, and people read its messages in order.
+        concurrency: if spec.format == AlertFormat::Slack { 1 } else { CONCURRENT_REQUESTS },
+    }
+}

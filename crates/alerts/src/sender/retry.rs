@@ -1,0 +1,71 @@
+//! Reports a failed round, and waits before the next one.
+
+use std::{
+    hash::{BuildHasher as _, RandomState},
+    time::Duration,
+};
+
+use tokio::time::{sleep, timeout};
+
+use super::Sender;
+use crate::{Failure, backoff, endpoint::Attempt, ledger::Reply, queue::Queue, shared::Signal};
+
+/// The queue is freed for longer delays, so that a destination that is down holds no findings in memory.
+const MAX_DELAY_WITH_QUEUE: Duration = Duration::from_secs(5);
+/// The minimum delay before new alerts are tried on a receiver that has rejected the others.
+const REJECTION_DELAY: Duration = Duration::from_secs(1);
+
+impl Sender<'_> {
+    /// Waits until the next attempt is due. `seen` is the signal at the start of the round.
+    ///
+    /// A change of the destination ends the wait. So does a successful test, unless the receiver set the time.
+    pub(super) async fn back_off(&mut self, attempt: Attempt, seen: Signal) {
+        let delay = self.record_failure(&attempt);
+        let is_rejected = attempt.reply == Reply::Rejected;
+        if delay > MAX_DELAY_WITH_QUEUE && !is_rejected {
+            self.queue = Queue::default();
+        }
+        let may_shorten = attempt.retry_after.is_none();
+        // New alerts must not wait behind a rejected one, and show whether the receiver accepts others.
+        let read_to = Some(self.queue.end()).filter(|_| may_shorten && is_rejected && !self.queue.is_full());
+        let (mut changes, mut entries) = (self.shared.signal.subscribe(), self.shared.signal.subscribe());
+        let revision = self.settings.as_ref().map_or(0, |(revision, _)| *revision);
+        let changed = async {
+            let is_retested = |signal: &Signal| may_shorten && signal.passed_tests != seen.passed_tests;
+            changes.wait_for(|signal| signal.revision > revision || is_retested(signal)).await.is_ok()
+        };
+        let has_more = async {
+            sleep(REJECTION_DELAY).await;
+            entries.wait_for(|signal| read_to.is_some_and(|read_to| signal.end > read_to)).await.is_ok()
+        };
+        let interrupted = async {
+            tokio::select! {
+                _ = changed => {}
+                _ = has_more => {}
+            }
+        };
+        let _ = timeout(delay, interrupted).await;
+    }
+
+    /// Restarts the backoff, because a receiver that accepts some requests is not down.
+    pub(super) fn note_acceptance(&self) {
+        let now = self.context.host.now();
+        if let Some(failure) = &mut self.shared.observed().failure {
+            (failure.attempts, failure.since) = (0, now);
+        }
+    }
+
+    /// Updates the status, and returns the delay. Logs only the first of a series of equal errors.
+    fn record_failure(&self, attempt: &Attempt) -> Duration {
+        let now = self.context.host.now();
+        let last = self.shared.observed().failure.clone();
+        let (since, attempts) = last.as_ref().map_or((now, 1), |last| (last.since, last.attempts.saturating_add(1)));
+        let delay = backoff::delay(attempts, attempt.retry_after, RandomState::new().hash_one(attempts));
+        if last.is_none_or(|last| last.message != attempt.message) {
+            tracing::warn!(destination = %self.shared.key, error = attempt.message, "alert delivery failed; retrying");
+        }
+        let retry_at = now.plus_ms(u64::try_from(delay.as_millis()).unwrap_or(u64::MAX));
+        self.shared.observed().failure = Some(Failure { message: attempt.message.clone(), since, attempts, retry_at });
+        delay
+    }
+}

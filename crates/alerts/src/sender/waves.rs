@@ -1,0 +1,101 @@
+//! Sends the requests of a round.
+
+use std::{sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use scheduling::Destination;
+use tokio::time::Instant;
+
+use super::Sender;
+use crate::{
+    endpoint::{Attempt, Endpoint},
+    ledger::{Key, Reply},
+    round::Outgoing,
+};
+
+/// A round starts no request after this time, which bounds what a new leader sends again.
+const ROUND_TIME: Duration = Duration::from_secs(1);
+/// The number of waves in a row that may be rejected before backing off. Halving the largest batch takes 11.
+const MAX_REJECTED_WAVES: u32 = 16;
+
+impl Sender<'_> {
+    /// Sends waves until everything has an outcome, the round's time is up or the destination changes. Returns the
+    /// failure if it should back off.
+    pub(super) async fn send(&mut self, destination: &Destination, outgoing: Outgoing) -> Result<(), Attempt> {
+        let (mut keys, mut alerts) = (&outgoing.keys[..], &outgoing.alerts[..]);
+        let (deadline, mut rejected_waves, mut rejection) = (Instant::now() + ROUND_TIME, 0, None);
+        loop {
+            let settled = keys.iter().take_while(|key| self.ledger.outcome(**key).is_some()).count();
+            (keys, alerts) = (&keys[settled..], &alerts[settled..]);
+            if keys.is_empty() || !self.is_current(destination) {
+                return Ok(());
+            }
+            let mut wave = self.ledger.next_wave(keys);
+            let is_stuck = wave.is_empty() || rejected_waves >= MAX_REJECTED_WAVES;
+            if let Some(rejection) = rejection.take().filter(|_| is_stuck) {
+                return Err(rejection);
+            }
+            if wave.is_empty() {
+                wave.extend(self.ledger.next_probe(keys).map(|index| vec![index]));
+            }
+            let endpoint = self.endpoint(destination).await?;
+            let requests = wave.iter().map(|batch| batch.iter().map(|index| Arc::clone(&alerts[*index])).collect());
+            let requests: Vec<_> = requests.map(|batch| Arc::clone(&endpoint).send(batch)).collect();
+            let attempts = join_all(requests).await;
+            let has_settled = self.record(keys, alerts, &wave, &attempts);
+            rejected_waves = if has_settled { 0 } else { rejected_waves + 1 };
+            match worst(attempts) {
+                Some(attempt) if attempt.reply == Reply::Unavailable || attempt.retry_after.is_some() => {
+                    return Err(attempt);
+                }
+                attempt => rejection = attempt,
+            }
+            if has_settled && Instant::now() >= deadline {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Returns whether the destination still has the settings and the approval that the round began with.
+    fn is_current(&self, destination: &Destination) -> bool {
+        let revision = self.context.host.read(|state| self.shared.find(state).map(|(found, _)| found.revision));
+        revision == Some(destination.revision)
+    }
+
+    async fn endpoint(&mut self, destination: &Destination) -> Result<Arc<Endpoint>, Attempt> {
+        if let Some(endpoint) = &self.endpoint {
+            return Ok(Arc::clone(endpoint));
+        }
+        let opened = Endpoint::open(self.context, &self.shared.key, &destination.spec).await;
+        Ok(Arc::clone(self.endpoint.insert(opened.map_err(Attempt::unavailable)?)))
+    }
+
+    /// Records the responses to a wave. Returns whether any alert got an outcome.
+    fn record(
+        &mut self,
+        keys: &[Key],
+        alerts: &[Arc<formats::Alert>],
+        wave: &[Vec<usize>],
+        attempts: &[Attempt],
+    ) -> bool {
+        let keys_of = |batch: &Vec<usize>| batch.iter().map(|index| keys[*index]).collect::<Vec<_>>();
+        let replies: Vec<_> = wave.iter().map(keys_of).zip(attempts.iter().map(|attempt| attempt.reply)).collect();
+        let failed = self.ledger.record(&replies);
+        for (batch, attempt) in wave.iter().zip(attempts).filter(|(batch, _)| failed.contains(&keys[batch[0]])) {
+            let id = alerts[batch[0]].id(self.shared.key.tenant.0.as_str());
+            tracing::warn!(destination = %self.shared.key, %id, status = attempt.http_status, "alert rejected");
+            self.shared.observed().last_loss = Some(format!("alert {id} was rejected: {}", attempt.message));
+        }
+        let is_accepted = attempts.iter().any(|attempt| attempt.reply == Reply::Accepted);
+        if is_accepted {
+            self.note_acceptance();
+        }
+        is_accepted || !failed.is_empty()
+    }
+}
+
+/// Returns the failed attempt that calls for the longest wait.
+fn worst(attempts: Vec<Attempt>) -> Option<Attempt> {
+    let failures = attempts.into_iter().filter(|attempt| attempt.reply != Reply::Accepted);
+    failures.max_by_key(|attempt| (attempt.retry_after, attempt.reply == Reply::Unavailable))
+}

@@ -1,0 +1,73 @@
+//! The data that the engine shares with the sender and the counter of a destination.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use outbound::Keyring;
+use scheduling::{Cursor, Destination, Outbox, State};
+use tokio::sync::watch;
+use types::DestinationKey;
+
+use crate::{Failure, Host, counter::Count, reader::Reader};
+
+/// The services that all destinations use.
+pub(crate) struct Context {
+    pub(crate) host: Arc<dyn Host>,
+    pub(crate) reader: Reader,
+    pub(crate) keyring: Keyring,
+    /// The default address of the web UI.
+    pub(crate) web_url: Option<String>,
+}
+
+/// One generation of a destination, for as long as this member leads and serves its tenant.
+pub(crate) struct Shared {
+    pub(crate) key: DestinationKey,
+    pub(crate) generation: u64,
+    /// Wakes the sender and the counter.
+    pub(crate) signal: watch::Sender<Signal>,
+    observed: Mutex<Observed>,
+}
+
+/// The values whose change can give a destination work.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(crate) struct Signal {
+    pub(crate) revision: u64,
+    pub(crate) end: Cursor,
+    /// Whether the destination is approved and not paused.
+    pub(crate) is_active: bool,
+    /// The number of tests that the receiver has accepted. Each one ends the current backoff.
+    pub(crate) passed_tests: u64,
+}
+
+/// The part of a destination's status that is not replicated.
+#[derive(Clone, Default)]
+pub(crate) struct Observed {
+    pub(crate) count: Option<Count>,
+    /// The number of times that `count` was discarded.
+    pub(crate) recounts: u64,
+    pub(crate) failure: Option<Failure>,
+    pub(crate) last_loss: Option<String>,
+}
+
+impl Shared {
+    pub(crate) fn new(key: DestinationKey, generation: u64) -> Self {
+        Self { key, generation, signal: watch::Sender::default(), observed: Mutex::default() }
+    }
+
+    pub(crate) fn observed(&self) -> MutexGuard<'_, Observed> {
+        self.observed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the destination and its outbox, unless it was deleted or this cell does not serve its tenant.
+    pub(crate) fn find<'a>(&self, state: &'a State) -> Option<(&'a Destination, &'a Outbox)> {
+        state.check_write(&self.key.tenant).ok()?;
+        let destination = state.destination(&self.key).filter(|found| found.generation == self.generation)?;
+        Some((destination, state.outbox(&self.key.tenant)?))
+    }
+
+    /// Makes the counter start again from the cursor.
+    pub(crate) fn recount(&self) {
+        let mut observed = self.observed();
+        (observed.count, observed.recounts) = (None, observed.recounts + 1);
+        self.signal.send_modify(|_| {});
+    }
+}

@@ -1,0 +1,62 @@
+//! The receipt and the delivery status of a destination.
+
+use scheduling::{Destination, Outbox};
+use types::Timestamp;
+
+use crate::shared::Observed;
+
+/// A destination's receipt and status. The counts are taken at one instant.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Status {
+    pub delivered: u64,
+    pub pending: u64,
+    pub held_back: u64,
+    pub failed: u64,
+    /// Outbox entries that the leader has not read yet. Their alerts are not included in `pending`.
+    pub uncounted_entries: u64,
+    /// The time of the oldest result that is not fully handled.
+    pub oldest_pending: Option<Timestamp>,
+    /// The time at which an alert was last delivered.
+    pub last_success: Option<Timestamp>,
+    /// Set if the last attempt failed.
+    pub failure: Option<Failure>,
+    /// The reason why an alert last counted as failed under this leader.
+    pub last_loss: Option<String>,
+}
+
+/// Consecutive attempts that failed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    /// The last error. It contains no secrets.
+    pub message: String,
+    /// The time of the first attempt.
+    pub since: Timestamp,
+    pub attempts: u32,
+    pub retry_at: Timestamp,
+}
+
+impl Status {
+    pub(crate) fn new(destination: &Destination, outbox: &Outbox, observed: Observed) -> Self {
+        let count = observed.count.filter(|count| count.is_valid_for(destination));
+        let (pending, counted_to) =
+            count.map_or((0, destination.cursor), |count| (count.pending(destination), count.next));
+        let uncounted_entries = outbox.end().sequence.saturating_sub(counted_to.sequence);
+        let oldest = outbox.get(destination.cursor.sequence).filter(|_| pending + uncounted_entries > 0);
+        Self {
+            delivered: destination.delivered,
+            pending,
+            held_back: destination.held_back,
+            failed: destination.failed,
+            uncounted_entries,
+            oldest_pending: oldest.map(|entry| entry.at),
+            last_success: destination.last_delivered_at,
+            failure: observed.failure.filter(|_| destination.is_active()),
+            last_loss: observed.last_loss,
+        }
+    }
+
+    /// Returns the number of alerts that passed the destination's filter.
+    pub fn due(&self) -> u64 {
+        [self.delivered, self.pending, self.held_back, self.failed].into_iter().fold(0, u64::saturating_add)
+    }
+}

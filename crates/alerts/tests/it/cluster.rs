@@ -1,0 +1,209 @@
+//! An engine with one corpus and one ruleset, whose results the tests commit.
+
+use std::{path::PathBuf, sync::Arc};
+
+use alerts::{Engine, Host as _, Status};
+use corpus::{FileEntry, Manifest};
+use findings::{Finding, Match};
+use outbound::{DestinationSecrets, Keyring, SecretsChange};
+use scheduling::{
+    AlertCommand, AttemptResult, Command, Event, Grant, ListingResult, Priority, RulesetResult, ScanDone, Target, Work,
+};
+use store::{Store, keys};
+use tempfile::TempDir;
+use tokio::task::JoinSet;
+use types::{
+    AlertFormat, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey, DestinationSpec, Digest, Exception,
+    FileOrdinal, LeaseId, RulesetKey, SegmentOrdinal, Skipped, Tenant,
+};
+
+use crate::{host::Member, receiver::Receiver, wait_for};
+
+pub(crate) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
+const FILES_PER_SEGMENT: u32 = 1_000;
+
+pub(crate) struct Cluster {
+    pub(crate) member: Arc<Member>,
+    pub(crate) engine: Arc<Engine>,
+    pub(crate) store: Store,
+    keyring: Keyring,
+    corpus: CorpusId,
+    running: JoinSet<()>,
+    dir: TempDir,
+}
+
+/// A committed result.
+pub(crate) struct Scanned {
+    /// The IDs of the findings, in the order of the arguments.
+    pub(crate) ids: Vec<String>,
+    pub(crate) object: String,
+}
+
+pub(crate) fn key(name: &str) -> DestinationKey {
+    DestinationKey { tenant: Tenant::default(), name: name.parse().unwrap() }
+}
+
+fn corpus_key() -> CorpusKey {
+    CorpusKey { tenant: Tenant::default(), name: "files".parse().unwrap() }
+}
+
+fn ruleset_key() -> RulesetKey {
+    RulesetKey { tenant: Tenant::default(), name: "rules".parse().unwrap() }
+}
+
+impl Cluster {
+    /// Starts a cluster whose corpus had `segments` segments before the hunt began.
+    pub(crate) async fn start(segments: u32) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}/store", dir.path().display())).unwrap();
+        let (member, keyring) = (Arc::<Member>::default(), Keyring::create(&dir.path().join("keys")).unwrap());
+        let spec = CorpusSpec {
+            url: "file:///data".to_owned(),
+            max_file_bytes: 1 << 30,
+            listing_interval_ms: 3_600_000,
+            datasets: Vec::new(),
+            include: Vec::new(),
+            exclude: Vec::new(),
+            archives: None,
+        };
+        member.apply(Command::PutCorpus { key: corpus_key(), spec });
+        let corpus = member.state.lock().unwrap().corpus_id(&corpus_key()).unwrap();
+        let engine = Arc::new(Engine::new(member.clone(), store.clone(), keyring.clone(), None));
+        let mut cluster = Self { member, engine, store, keyring, corpus, running: JoinSet::new(), dir };
+        cluster.list(segments).await;
+        cluster.push("first");
+        cluster.restart().await;
+        cluster
+    }
+
+    /// Replaces the engine with one that knows only the replicated state, as a new leader does.
+    pub(crate) async fn restart(&mut self) {
+        self.running.shutdown().await;
+        let web_url = Some("https://dragnet.example".to_owned());
+        self.engine = Arc::new(Engine::new(self.member.clone(), self.store.clone(), self.keyring.clone(), web_url));
+        let engine = Arc::clone(&self.engine);
+        self.running.spawn(async move { engine.run().await });
+    }
+
+    pub(crate) fn path(&self, relative: &str) -> PathBuf {
+        self.dir.path().join(relative)
+    }
+
+    pub(crate) fn spec(&self, format: AlertFormat, receiver: &Receiver) -> DestinationSpec {
+        let secret = Some(SECRET).filter(|_| format != AlertFormat::Slack);
+        let change = SecretsChange { format, url: Some(&receiver.url), secret };
+        let updated = DestinationSecrets::update(None, change, self.member.now()).unwrap();
+        DestinationSpec::new(format, updated.origin, self.keyring.seal(&Tenant::default(), &updated.secrets).unwrap())
+    }
+
+    pub(crate) fn put(&self, name: &str, spec: DestinationSpec, approve: bool) {
+        let put = AlertCommand::Put { key: key(name), spec: Box::new(spec), by: "alice".to_owned(), approve };
+        self.member.apply(Command::Alerts(put));
+    }
+
+    /// Adds an approved JSON webhook with the default settings.
+    pub(crate) fn add(&self, name: &str, receiver: &Receiver) {
+        self.put(name, self.spec(AlertFormat::Json, receiver), true);
+    }
+
+    /// Waits until everything is counted, and the receipt is `[delivered, pending, held back, failed]`.
+    pub(crate) async fn receipt(&self, name: &str, expected: [u64; 4]) -> Status {
+        let is_expected = |it: &Status| [it.delivered, it.pending, it.held_back, it.failed] == expected;
+        let status = || self.engine.status(&key(name)).filter(|it| it.uncounted_entries == 0 && is_expected(it));
+        wait_for(&format!("{name} to have the receipt {expected:?}"), status).await
+    }
+
+    /// Waits until the last attempt failed with a message that contains `text`.
+    pub(crate) async fn failure(&self, name: &str, text: &str) -> alerts::Failure {
+        wait_for(text, || self.engine.status(&key(name))?.failure.filter(|it| it.message.contains(text))).await
+    }
+
+    /// Adds a version of the ruleset.
+    pub(crate) fn push(&self, source: &str) {
+        let (digest, corpora, priority) = (Digest::of(source.as_bytes()), CorpusSelection::All, Priority::default());
+        let (key, units) = (ruleset_key(), vec![digest]);
+        self.member.apply(Command::PutRuleset { key, digest, units, corpora, source_bytes: 1, priority });
+    }
+
+    /// Appends segments, whose files are named by their ordinals.
+    pub(crate) async fn list(&self, count: u32) {
+        let lease = self.lease(Work::List { corpus: self.corpus });
+        let file = |ordinal: u32| FileEntry { key: ordinal.to_string().into(), size: 7, etag: format!("{lease:?}") };
+        let mut segments = Vec::new();
+        for discriminator in 0..count {
+            let manifest = Manifest { files: (0..FILES_PER_SEGMENT).map(file).collect(), discriminator };
+            let (digest, bytes) = manifest.encode();
+            self.store.put(&keys::manifest(&digest), bytes).await.unwrap();
+            segments.push(manifest.descriptor());
+        }
+        self.member.apply(Command::AppendSegments { lease, segments, gone: Vec::new() });
+        self.member
+            .apply(Command::SettleListing { lease, result: ListingResult::Done { skipped: Skipped::default() } });
+    }
+
+    /// Commits a result in which `rules[n]` matches file `n`, and the `timed_out` files have no result.
+    pub(crate) async fn scan(&self, segment: u32, rules: &[&str], timed_out: &[u32]) -> Scanned {
+        let (segment, target) = (SegmentOrdinal(segment), self.target(SegmentOrdinal(segment)));
+        let lease = self.lease(Work::Scan { corpus: self.corpus, segment, targets: vec![target] });
+        let rows: Vec<_> = (0..).zip(rules).map(|(file, rule)| finding(target.to.0, segment.0, file, rule)).collect();
+        let object = keys::findings(&ruleset_key(), target.to, &corpus_key(), segment, lease);
+        self.store.put(&object, findings::encode(&rows).unwrap()).await.unwrap();
+        let count = u32::try_from(rows.len()).unwrap();
+        let excepted = timed_out.iter().map(|file| (FileOrdinal(*file), Exception::TimedOut)).collect();
+        let outcome =
+            AttemptResult::Done(ScanDone { matched: count, findings: count, excepted, ..ScanDone::default() });
+        let results = vec![RulesetResult { ruleset: target.ruleset, to: target.to, outcome }];
+        self.member.apply(Command::SettleAttempt { lease, results });
+        Scanned { ids: rows.iter().map(|row| row.id().to_string()).collect(), object }
+    }
+
+    fn target(&self, segment: SegmentOrdinal) -> Target {
+        let state = self.member.state.lock().unwrap();
+        let ruleset = state.ruleset_id(&ruleset_key()).unwrap();
+        let from = state.coverage(self.corpus, ruleset).unwrap().done_version(segment);
+        Target { ruleset, from, to: state.ruleset(ruleset).unwrap().current().number }
+    }
+
+    fn lease(&self, work: Work) -> LeaseId {
+        let opened = self.member.apply(Command::OpenSession { worker: "worker".to_owned() });
+        let [.., Event::SessionOpened { session }] = opened[..] else { panic!("{opened:?}") };
+        let granted = self.member.apply(Command::GrantLeases { grants: vec![Grant { session, work }] });
+        let [Event::LeaseGranted { lease, .. }] = granted[..] else { panic!("{granted:?}") };
+        lease
+    }
+}
+
+/// Returns a finding. Rules whose name starts with `high` have that severity.
+fn finding(version: u32, segment: u32, file: u32, rule: &str) -> Finding {
+    Finding {
+        tenant: "default".to_owned(),
+        ruleset: "rules".to_owned(),
+        version,
+        corpus: "files".to_owned(),
+        segment,
+        file,
+        key: file.to_string().into(),
+        path: format!("/data/{file}").into(),
+        size: 7,
+        sha256: Digest::of(&segment.to_le_bytes()),
+        member: None,
+        namespace: "default".to_owned(),
+        rule: rule.to_owned(),
+        tags: Vec::new(),
+        metadata: if rule.starts_with("high") { r#"[["severity","high"]]"# } else { "[]" }.to_owned(),
+        unit: Digest::of(rule.as_bytes()),
+        engine: "yara".to_owned(),
+        engine_version: "4".to_owned(),
+        matches: vec![Match { pattern: "$a".to_owned(), offset: 0, length: 7, data: b"payload".into(), xor_key: None }],
+        matches_truncated: false,
+        found_in: version,
+        first_found: None,
+        enrichment: Vec::new(),
+    }
+}
+
+pub(crate) fn sorted(ids: &[&[String]]) -> Vec<String> {
+    let mut ids = ids.concat();
+    ids.sort();
+    ids
+}

@@ -1,0 +1,130 @@
+//! Delivery when receivers, the leader, the keyring or the storage fail.
+
+use std::{fs, sync::atomic::Ordering};
+
+use alerts::Host as _;
+use scheduling::{AlertCommand, Command};
+use types::{AlertFormat, DestinationSpec};
+
+use crate::{
+    cluster::{Cluster, key, sorted},
+    receiver::{Behavior, Receiver},
+    wait_for,
+};
+
+#[tokio::test]
+async fn backlog_outlasts_an_outage_and_does_not_delay_other_destinations() {
+    let mut cluster = Cluster::start(6).await;
+    let (down, hanging) = (Receiver::start(Behavior::Fail(503, None)).await, Receiver::start(Behavior::Hang).await);
+    let fast = Receiver::start(Behavior::Accept).await;
+    for (name, receiver) in [("down", &down), ("hanging", &hanging), ("fast", &fast)] {
+        cluster.add(name, receiver);
+    }
+    let mut ids = Vec::new();
+    for segment in 0..6 {
+        ids.extend(cluster.scan(segment, &["a"; 900], &[]).await.ids);
+    }
+    cluster.receipt("fast", [5400, 0, 0, 0]).await;
+    cluster.receipt("hanging", [0, 5400, 0, 0]).await;
+    let failure = cluster.failure("down", "503").await;
+    assert_eq!(failure.message, "the receiver responded with 503 Service Unavailable");
+
+    cluster.member.apply(Command::Alerts(AlertCommand::Delete { key: key("hanging") }));
+    cluster.restart().await;
+    cluster.receipt("down", [0, 5400, 0, 0]).await;
+    down.set(Behavior::Accept);
+    cluster.receipt("down", [5400, 0, 0, 0]).await;
+    wait_for("the failure to clear", || cluster.engine.status(&key("down")).filter(|it| it.failure.is_none())).await;
+    assert_eq!((down.ids(), fast.accepted().len()), (sorted(&[&ids]), 54));
+    assert!(cluster.member.state.lock().unwrap().outbox(&key("down").tenant).unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn uncommitted_deliveries_are_repeated_only_by_a_new_leader_and_counted_once() {
+    let (mut cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
+    cluster.add("hook", &receiver);
+    cluster.member.lacks_quorum.store(true, Ordering::SeqCst);
+    let scanned = cluster.scan(0, &["a"; 3], &[]).await;
+    wait_for("a retry", || cluster.engine.status(&key("hook"))?.failure.filter(|it| it.attempts >= 2)).await;
+    assert_eq!(receiver.ids(), sorted(&[&scanned.ids]));
+
+    cluster.member.is_follower.store(true, Ordering::SeqCst);
+    wait_for("the old leader to stop", || cluster.engine.status(&key("hook")).filter(|it| it.failure.is_none())).await;
+    cluster.restart().await;
+    cluster.member.lacks_quorum.store(false, Ordering::SeqCst);
+    cluster.member.is_follower.store(false, Ordering::SeqCst);
+    cluster.receipt("hook", [3, 0, 0, 0]).await;
+    assert_eq!(receiver.ids(), sorted(&[&scanned.ids, &scanned.ids]));
+}
+
+#[tokio::test]
+async fn retry_after_holds_until_the_destination_changes() {
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Fail(429, Some("3600"))).await);
+    let spec = cluster.spec(AlertFormat::Json, &receiver);
+    cluster.put("hook", spec.clone(), true);
+    let before = cluster.member.now();
+    cluster.scan(0, &["a"], &[]).await;
+    assert!(cluster.failure("hook", "429").await.retry_at >= before.plus_ms(3_600_000));
+
+    receiver.set(Behavior::Fail(308, None));
+    let outcome = cluster.engine.test(&key("hook")).await.unwrap();
+    assert_eq!(outcome.http_status, Some(308));
+    assert!(outcome.error.unwrap().ends_with("redirects are not followed, so set the final URL"));
+    receiver.set(Behavior::Accept);
+    let outcome = cluster.engine.test(&key("hook")).await.unwrap();
+    assert_eq!((outcome.error, receiver.ids()), (None, vec![outcome.id]));
+    cluster.receipt("hook", [0, 1, 0, 0]).await;
+    assert_eq!(receiver.attempts(), 3);
+
+    cluster.put("hook", DestinationSpec { batch_size: 5, ..spec }, true);
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+}
+
+#[tokio::test]
+async fn rejected_alert_fails_only_once_the_receiver_accepts_another() {
+    let (cluster, receiver) = (Cluster::start(2).await, Receiver::start(Behavior::Reject("poison".to_owned())).await);
+    cluster.add("hook", &receiver);
+    let poison = cluster.scan(0, &["poison"], &[]).await;
+    wait_for("3 rejections", || (receiver.attempts() >= 3).then_some(())).await;
+    cluster.failure("hook", "400 Bad Request").await;
+    cluster.receipt("hook", [0, 1, 0, 0]).await;
+
+    let good = cluster.scan(1, &["a"; 20], &[]).await;
+    let status = cluster.receipt("hook", [20, 0, 0, 1]).await;
+    assert!(status.last_loss.unwrap().starts_with(&format!("alert {} was rejected", poison.ids[0])));
+    assert_eq!(receiver.ids(), sorted(&[&good.ids]));
+}
+
+#[tokio::test]
+async fn missing_key_keeps_alerts_pending() {
+    let (cluster, receiver) = (Cluster::start(1).await, Receiver::start(Behavior::Accept).await);
+    cluster.add("hook", &receiver);
+    fs::rename(cluster.path("keys/current.key"), cluster.path("moved")).unwrap();
+    cluster.scan(0, &["a"], &[]).await;
+    cluster.failure("hook", "restore the key, or set the URL and secret again").await;
+    cluster.receipt("hook", [0, 1, 0, 0]).await;
+
+    fs::rename(cluster.path("moved"), cluster.path("keys/restored.key")).unwrap();
+    cluster.receipt("hook", [1, 0, 0, 0]).await;
+}
+
+#[tokio::test]
+async fn lost_findings_count_as_failed_and_alert_after_a_rescan() {
+    let (cluster, receiver) = (Cluster::start(3).await, Receiver::start(Behavior::Accept).await);
+    let spec = cluster.spec(AlertFormat::Json, &receiver);
+    cluster.put("hook", DestinationSpec { paused: true, ..spec.clone() }, true);
+    let (missing, corrupt) = (cluster.scan(0, &["a"; 2], &[]).await, cluster.scan(1, &["a"; 3], &[]).await);
+    let intact = cluster.scan(2, &["a"], &[]).await;
+    cluster.receipt("hook", [0, 6, 0, 0]).await;
+
+    cluster.store.remove(&missing.object).await.unwrap();
+    cluster.store.put(&corrupt.object, "garbage".into()).await.unwrap();
+    cluster.put("hook", spec, true);
+    let status = cluster.receipt("hook", [1, 0, 0, 5]).await;
+    assert_eq!(status.last_loss, Some(format!("the object {} is missing or corrupt", missing.object)));
+
+    cluster.push("second");
+    cluster.scan(0, &["a"; 2], &[]).await;
+    cluster.receipt("hook", [3, 0, 0, 5]).await;
+    assert_eq!(receiver.ids(), sorted(&[&missing.ids, &intact.ids]));
+}

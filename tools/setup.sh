@@ -152,6 +152,15 @@ install_buf() {
     npm install --prefix "$prefix" --no-audit --no-fund --silent "$buf" || fail "npm could not install $buf"
 }
 
+# Installs the field definitions of the Elastic Common Schema, which the tests of output formats read.
+ecs=@elastic/ecs@9.4.0
+install_ecs() {
+    local prefix=${XDG_CACHE_HOME:-$HOME/.cache}/dragnet/tools/ecs
+    ! grep -qsF "\"version\": \"${ecs##*@}\"" "$prefix/node_modules/@elastic/ecs/package.json" || return 0
+    say "installing $ecs"
+    npm install --prefix "$prefix" --ignore-scripts --no-audit --no-fund --silent "$ecs" || fail "npm could not install $ecs"
+}
+
 # Installs the web UI's build tools, linters and Playwright. The copy of the lock file marks them as complete.
 install_ui_tools() {
     local lock=web/ui/package-lock.json marker=web/ui/node_modules/.installed found
@@ -240,6 +249,8 @@ if [ "$for" = check ] || [ "$for" = everything ]; then
 fi
 if [ "$for" = everything ]; then
     install_python_tools schemathesis web/tests/schemathesis/requirements.txt schemathesis
+    install_python_tools validators crates/formats/tests/validators/requirements.txt "the validators of output formats"
+    install_ecs
     check_java
     check_go
     install_go_programs

@@ -1,0 +1,176 @@
+//! Alerts and their stable IDs.
+
+use std::fmt;
+
+use findings::{Finding, FindingId};
+use types::{Digest, Exception, Timestamp};
+
+use crate::{RequestOptions, link};
+
+/// One message for a destination.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Alert {
+    /// The time of the event, such as the commit of a finding. It is not the time of the delivery attempt.
+    pub at: Timestamp,
+    pub subject: Subject,
+}
+
+/// The event that an alert reports.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Subject {
+    Finding {
+        finding: Box<Finding>,
+        discovery: Discovery,
+    },
+    Unscanned {
+        file: UnscannedFile,
+        discovery: Discovery,
+    },
+    CapNotice(CapNotice),
+    RetrohuntSummary(RetrohuntSummary),
+    /// A test that a user requested.
+    Test,
+}
+
+/// Distinguishes new files from files that were already stored.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Discovery {
+    /// The file arrived after the hunt began, and this is its first scan.
+    Live,
+    /// The file is older than the rule, or the alert is replayed.
+    Retroactive,
+}
+
+/// A file that has no scan result.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct UnscannedFile {
+    pub ruleset: String,
+    pub version: u32,
+    pub corpus: String,
+    /// Ordinal of the segment in its corpus.
+    pub segment: u32,
+    /// Ordinal of the file in its segment.
+    pub file: u32,
+    /// The file's location, as in [`Finding::path`].
+    pub path: Vec<u8>,
+    /// File size in bytes.
+    pub size: u64,
+    pub exception: Exception,
+}
+
+/// The number of a rule's findings that were held back because it exceeded the destination's hourly cap.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CapNotice {
+    pub ruleset: String,
+    pub rule: String,
+    /// Maximum number of alerts per rule and hour.
+    pub cap: u32,
+    pub held_back: u64,
+    /// The start of the hour that the cap applied to.
+    pub since: Timestamp,
+}
+
+/// The number of retroactive findings of a hunt, sent to chat in place of the findings.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RetrohuntSummary {
+    pub ruleset: String,
+    pub version: u32,
+    pub corpus: String,
+    /// Number of findings since the previous summary.
+    pub findings: u64,
+    /// Rule names with their numbers of findings, in any order. The numbers may add up to less than `findings`.
+    pub rules: Vec<(String, u64)>,
+    /// Number of files that could not be scanned since the previous summary.
+    pub unscanned: u64,
+    /// The time of the first result that the summary covers.
+    pub since: Timestamp,
+    /// Whether the hunt has caught up.
+    pub is_complete: bool,
+}
+
+/// Identifies an alert across retries, leader changes and moves. Displayed as 32 hex digits.
+///
+/// Receivers deduplicate by this ID, so the way in which it is computed must never change.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct AlertId(FindingId);
+
+impl Alert {
+    pub fn finding(at: Timestamp, finding: Finding, discovery: Discovery) -> Self {
+        Self { at, subject: Subject::Finding { finding: Box::new(finding), discovery } }
+    }
+
+    /// Returns the alert's ID. For a finding, it is the finding's ID.
+    pub fn id(&self, tenant: &str) -> AlertId {
+        let id = |names: &[&[u8]], numbers: &[u64]| {
+            let numbers: Vec<u8> = numbers.iter().flat_map(|number| number.to_le_bytes()).collect();
+            let kind = [self.subject.kind().as_bytes(), tenant.as_bytes()];
+            AlertId::of_parts(kind.into_iter().chain(names.iter().copied()).chain([&numbers[..]]))
+        };
+        match &self.subject {
+            Subject::Finding { finding, .. } => AlertId(finding.id()),
+            Subject::Unscanned { file, .. } => id(
+                &[file.ruleset.as_bytes(), file.corpus.as_bytes(), &file.path, file.exception.as_str().as_bytes()],
+                &[file.segment.into(), file.file.into(), file.size],
+            ),
+            // The counts are included so that a receiver does not drop a notice whose count grew before a retry.
+            Subject::CapNotice(notice) => {
+                id(&[notice.ruleset.as_bytes(), notice.rule.as_bytes()], &[notice.since.0, notice.held_back])
+            }
+            Subject::RetrohuntSummary(summary) => id(
+                &[summary.ruleset.as_bytes(), summary.corpus.as_bytes()],
+                &[summary.since.0, summary.findings, summary.unscanned, summary.is_complete.into()],
+            ),
+            Subject::Test => id(&[], &[self.at.0]),
+        }
+    }
+
+    /// Returns the URL of the alert's page in the web UI, or `None` if the UI's URL is unknown.
+    pub fn link(&self, options: &RequestOptions<'_>) -> Option<String> {
+        options.web_url.map(|web_url| link::to(&self.subject, web_url, options.tenant, options.destination))
+    }
+}
+
+impl Subject {
+    /// Returns the name of the variant, as the formats show it.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Self::Finding { .. } => "finding",
+            Self::Unscanned { .. } => "unscanned_file",
+            Self::CapNotice(_) => "cap_notice",
+            Self::RetrohuntSummary(_) => "retrohunt_summary",
+            Self::Test => "test",
+        }
+    }
+}
+
+impl Discovery {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Live => "live",
+            Self::Retroactive => "retroactive",
+        }
+    }
+}
+
+impl AlertId {
+    pub(crate) fn of_parts<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> Self {
+        let digest = Digest::of_parts(parts);
+        Self(FindingId::from_bytes(*digest.as_bytes().first_chunk().expect("a digest has 32 bytes")))
+    }
+
+    pub const fn as_bytes(&self) -> &[u8; 16] {
+        self.0.as_bytes()
+    }
+}
+
+impl From<FindingId> for AlertId {
+    fn from(id: FindingId) -> Self {
+        Self(id)
+    }
+}
+
+impl fmt::Display for AlertId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

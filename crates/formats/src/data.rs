@@ -1,0 +1,172 @@
+//! Renders the `data` object of Dragnet's JSON. OCSF and ECS embed the fields that their schemas have no place for.
+
+use std::{borrow::Cow, cmp::Reverse, fmt::Write as _};
+
+use findings::{Enrichment, Finding, Match};
+use serde_json::{Map, Value, json};
+
+use crate::{
+    RetrohuntSummary,
+    event::{Body, Event},
+    text::{self, fields, non_empty, non_empty_array, object, rfc3339, shorten},
+};
+
+/// Maximum number of bytes per match, as in `dragnet findings --json`.
+const MAX_MATCH_BYTES: usize = 120;
+/// Maximum number of rules that a summary names.
+const MAX_SUMMARY_RULES: usize = 10;
+
+/// Returns all fields of an event. Fields without a value are omitted.
+pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
+    let mut data = fields([
+        ("id", event.id.to_string().into()),
+        ("title", event.title().into()),
+        ("url", event.url.as_deref().into()),
+        ("tenant", non_empty(event.tenant)),
+        ("severity", event.severity.map(|severity| severity.to_string()).into()),
+        ("discovery", event.discovery.map(|discovery| discovery.as_str()).into()),
+    ]);
+    data.extend(match event.body {
+        Body::Finding(finding) => finding_fields(event, finding),
+        Body::Unscanned(file) => fields([
+            ("ruleset", file.ruleset.as_str().into()),
+            ("version", file.version.into()),
+            ("corpus", file.corpus.as_str().into()),
+            ("path", text::path(&file.path).into()),
+            ("path_hex", path_hex(&file.path).into()),
+            ("size", file.size.into()),
+            ("reason", file.exception.as_str().into()),
+        ]),
+        Body::CapNotice(notice) => fields([
+            ("ruleset", notice.ruleset.as_str().into()),
+            ("rule", notice.rule.as_str().into()),
+            ("max_per_hour", notice.cap.into()),
+            ("held_back", notice.held_back.into()),
+            ("since", rfc3339(notice.since).into()),
+        ]),
+        Body::RetrohuntSummary(hunt) => summary_fields(hunt),
+        Body::Test { destination } => fields([("destination", destination.into())]),
+    });
+    data
+}
+
+/// Returns the fields of an event, except those that a format has mapped to its own.
+pub(crate) fn except(event: &Event<'_>, mapped: &[&str]) -> Map<String, Value> {
+    let mut data = of(event);
+    data.retain(|name, _| !mapped.contains(&name.as_str()));
+    data
+}
+
+/// Returns the rules with the most findings, most first.
+pub(crate) fn top_rules(hunt: &RetrohuntSummary) -> Vec<&(String, u64)> {
+    let mut rules: Vec<_> = hunt.rules.iter().collect();
+    rules.sort_by_key(|&(rule, findings)| (Reverse(*findings), rule));
+    rules.truncate(MAX_SUMMARY_RULES);
+    rules
+}
+
+/// Returns the rule's tags, up to the event's limit.
+pub(crate) fn tags(event: &Event<'_>, finding: &Finding) -> Vec<Value> {
+    finding.tags.iter().take(event.limits.entries).map(|tag| tag.as_str().into()).collect()
+}
+
+/// Returns the matched bytes with ASCII escapes such as `\n` and `\xff`.
+pub(crate) fn matched_text(found: &Match) -> String {
+    found.data[..found.data.len().min(MAX_MATCH_BYTES)].escape_ascii().to_string()
+}
+
+fn finding_fields(event: &Event<'_>, finding: &Finding) -> Map<String, Value> {
+    let limits = event.limits;
+    let mut is_truncated = finding.matches_truncated
+        || finding.matches.len() > limits.matches
+        || finding.tags.len().max(event.metadata.len()) > limits.entries;
+    let mut limit = |value: Value| {
+        let shortened = shorten_value(&value, limits.value_chars);
+        is_truncated |= shortened.is_some();
+        shortened.map_or(value, Value::from)
+    };
+    let entries = event.metadata.iter().take(limits.entries);
+    let meta: Vec<_> = entries.map(|(name, value)| json!({"name": name, "value": limit(value.clone())})).collect();
+    let enrichment = finding.enrichment.iter().map(|entry| enrichment(entry, limit(entry.json().into()))).collect();
+    let matches = finding.matches.iter().take(limits.matches);
+    fields([
+        ("ruleset", finding.ruleset.as_str().into()),
+        ("version", Some(finding.version).filter(|version| *version > 0).into()),
+        ("namespace", finding.namespace.as_str().into()),
+        ("rule", finding.rule.as_str().into()),
+        ("tags", tags(event, finding).into()),
+        ("meta", meta.into()),
+        ("corpus", non_empty(&finding.corpus)),
+        ("path", text::path(&finding.path).into()),
+        ("path_hex", path_hex(&finding.path).into()),
+        ("sha256", finding.sha256.to_string().into()),
+        ("size", finding.size.into()),
+        ("member", json!(finding.member)),
+        ("first_found", finding.first_found.map(rfc3339).into()),
+        ("matches", matches.map(|found| pattern_match(found, event.include_matches)).collect()),
+        ("enrichment", non_empty_array(enrichment)),
+        ("triage", triage(event)),
+        ("truncated", is_truncated.into()),
+    ])
+}
+
+fn summary_fields(hunt: &RetrohuntSummary) -> Map<String, Value> {
+    let rules = top_rules(hunt).into_iter().map(|(rule, findings)| json!({"rule": rule, "findings": findings}));
+    fields([
+        ("ruleset", hunt.ruleset.as_str().into()),
+        ("version", hunt.version.into()),
+        ("corpus", hunt.corpus.as_str().into()),
+        ("findings", hunt.findings.into()),
+        ("rules", rules.collect()),
+        ("unscanned", hunt.unscanned.into()),
+        ("since", rfc3339(hunt.since).into()),
+        ("complete", hunt.is_complete.into()),
+    ])
+}
+
+fn pattern_match(found: &Match, include_bytes: bool) -> Value {
+    object([
+        ("identifier", found.pattern.as_str().into()),
+        ("offset", found.offset.into()),
+        ("length", found.length.into()),
+        ("match", include_bytes.then(|| matched_text(found)).into()),
+        ("xor_key", found.xor_key.filter(|_| include_bytes).into()),
+    ])
+}
+
+fn enrichment(entry: &Enrichment, value: Value) -> Value {
+    object([
+        ("dataset", entry.dataset.as_str().into()),
+        ("version", non_empty(&entry.version)),
+        ("state", entry.result.state().into()),
+        ("value", value),
+    ])
+}
+
+fn triage(event: &Event<'_>) -> Value {
+    let Some(decision) = event.decision else { return Value::Null };
+    json!({"state": decision.state.as_str(), "note": decision.note, "user": decision.user, "at": rfc3339(decision.at)})
+}
+
+/// Returns the shortened text of a value that is too long, or `None` if it fits.
+fn shorten_value(value: &Value, max_chars: usize) -> Option<String> {
+    let text: Cow<'_, str> = match value {
+        Value::String(text) => text.into(),
+        Value::Array(_) | Value::Object(_) => value.to_string().into(),
+        Value::Null | Value::Bool(_) | Value::Number(_) => return None,
+    };
+    match shorten(&text, max_chars) {
+        Cow::Owned(shortened) => Some(shortened),
+        Cow::Borrowed(_) => None,
+    }
+}
+
+/// Returns the bytes of a path in hex if it is not valid UTF-8.
+fn path_hex(path: &[u8]) -> Option<String> {
+    str::from_utf8(path).is_err().then(|| {
+        path.iter().fold(String::new(), |mut hex, byte| {
+            write!(hex, "{byte:02x}").expect("writing to a string does not fail");
+            hex
+        })
+    })
+}

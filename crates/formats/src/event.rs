@@ -1,0 +1,154 @@
+//! The view of an alert, or of a finding in a report, that all formats render.
+
+use findings::Finding;
+use serde_json::Value;
+use types::{Exception, Severity, Timestamp};
+
+use crate::{
+    Alert, AlertId, CapNotice, Decision, Discovery, ReportOptions, RequestOptions, RetrohuntSummary, Subject,
+    UnscannedFile,
+    text::{plural, printable, shorten},
+};
+
+const MAX_TITLE_PATH_CHARS: usize = 300;
+const MAX_TITLE_RULE_CHARS: usize = 200;
+
+pub(crate) struct Event<'a> {
+    pub(crate) id: AlertId,
+    /// See [`Subject::kind`].
+    pub(crate) kind: &'static str,
+    pub(crate) at: Timestamp,
+    /// Empty for a local scan.
+    pub(crate) tenant: &'a str,
+    pub(crate) body: Body<'a>,
+    pub(crate) url: Option<String>,
+    pub(crate) severity: Option<Severity>,
+    pub(crate) discovery: Option<Discovery>,
+    pub(crate) decision: Option<Decision<'a>>,
+    /// The rule's metadata in source order. Empty unless the event is a finding.
+    pub(crate) metadata: Vec<(String, Value)>,
+    pub(crate) include_matches: bool,
+    pub(crate) limits: Limits,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Body<'a> {
+    Finding(&'a Finding),
+    Unscanned(&'a UnscannedFile),
+    CapNotice(&'a CapNotice),
+    RetrohuntSummary(&'a RetrohuntSummary),
+    Test { destination: &'a str },
+}
+
+/// Limits on the parts of a finding that rules and datasets can make arbitrarily large.
+#[derive(Clone, Copy)]
+pub(crate) struct Limits {
+    pub(crate) matches: usize,
+    /// Maximum number of tags, and of metadata entries.
+    pub(crate) entries: usize,
+    /// Maximum length of a metadata value or a dataset's value.
+    pub(crate) value_chars: usize,
+}
+
+impl Limits {
+    /// Keeps a typical alert well below the 20 kB that Standard Webhooks recommends.
+    const ALERT: Self = Self { matches: 20, entries: 32, value_chars: 1024 };
+    const NONE: Self = Self { matches: usize::MAX, entries: usize::MAX, value_chars: usize::MAX };
+}
+
+impl<'a> Event<'a> {
+    pub(crate) fn of_alert(alert: &'a Alert, options: &RequestOptions<'a>) -> Self {
+        let (body, severity, discovery) = match &alert.subject {
+            Subject::Finding { finding, discovery } => {
+                (Body::Finding(finding), crate::severity(finding), Some(*discovery))
+            }
+            Subject::Unscanned { file, discovery } => (Body::Unscanned(file), Some(Severity::Low), Some(*discovery)),
+            Subject::CapNotice(notice) => (Body::CapNotice(notice), Some(Severity::Informational), None),
+            Subject::RetrohuntSummary(hunt) => (Body::RetrohuntSummary(hunt), Some(Severity::Informational), None),
+            Subject::Test => (Body::Test { destination: options.destination }, Some(Severity::Informational), None),
+        };
+        Self {
+            id: alert.id(options.tenant),
+            kind: alert.subject.kind(),
+            at: alert.at,
+            tenant: options.tenant,
+            body,
+            url: alert.link(options),
+            severity,
+            discovery,
+            decision: None,
+            metadata: if let Body::Finding(finding) = body { metadata(finding) } else { Vec::new() },
+            include_matches: options.include_matches,
+            limits: Limits::ALERT,
+        }
+    }
+
+    pub(crate) fn of_finding(finding: &'a Finding, decision: Option<Decision<'a>>, options: ReportOptions) -> Self {
+        Self {
+            id: finding.id().into(),
+            kind: "finding",
+            at: finding.first_found.unwrap_or(options.now),
+            tenant: &finding.tenant,
+            body: Body::Finding(finding),
+            url: None,
+            severity: crate::severity(finding),
+            discovery: None,
+            decision,
+            metadata: metadata(finding),
+            include_matches: options.include_matches,
+            limits: Limits::NONE,
+        }
+    }
+
+    /// Returns one line for people, without control characters.
+    pub(crate) fn title(&self) -> String {
+        let path = |path: &[u8]| shorten(&corpus::display_key(path), MAX_TITLE_PATH_CHARS).into_owned();
+        let rule = |rule: &str| shorten(&printable(rule), MAX_TITLE_RULE_CHARS).into_owned();
+        match self.body {
+            Body::Finding(finding) => format!("Rule {} matched {}", rule(&finding.rule), path(&finding.full_path())),
+            Body::Unscanned(file) => format!("File {} was not scanned: {}", path(&file.path), reason(file.exception)),
+            Body::CapNotice(notice) => format!(
+                "Held back {} of rule {}, which exceeded {} per hour",
+                plural(notice.held_back, "finding"),
+                rule(&notice.rule),
+                plural(notice.cap.into(), "alert")
+            ),
+            Body::RetrohuntSummary(hunt) => format!(
+                "Retrohunt of {} v{} in {} {}: {}",
+                hunt.ruleset,
+                hunt.version,
+                hunt.corpus,
+                if hunt.is_complete { "has caught up" } else { "is running" },
+                plural(hunt.findings, "new finding")
+            ),
+            Body::Test { destination } => format!("Test alert for destination {destination}"),
+        }
+    }
+
+    /// Returns the first metadata value of this name that is a non-empty string, shortened to the limit.
+    pub(crate) fn meta(&self, name: &str) -> Option<String> {
+        let values = self.metadata.iter().filter(|(candidate, _)| candidate.eq_ignore_ascii_case(name));
+        let text = values.filter_map(|(_, value)| value.as_str()).find(|text| !text.trim().is_empty())?;
+        Some(shorten(text, self.limits.value_chars).into_owned())
+    }
+}
+
+/// Returns a name for a rule that is unique in its tenant.
+pub(crate) fn rule_id(finding: &Finding) -> String {
+    format!("{}/{}/{}", finding.ruleset, finding.namespace, finding.rule)
+}
+
+fn metadata(finding: &Finding) -> Vec<(String, Value)> {
+    serde_json::from_str(&finding.metadata).unwrap_or_default()
+}
+
+const fn reason(exception: Exception) -> &'static str {
+    match exception {
+        Exception::TimedOut => "the scan timed out",
+        Exception::Crashed => "the scanner crashed",
+        Exception::TooLarge => "it exceeds a size limit",
+        Exception::Unreadable => "it is unreadable",
+        Exception::Gone => "it was deleted or changed before the scan",
+        Exception::Abandoned => "every attempt to scan its segment failed",
+    }
+}

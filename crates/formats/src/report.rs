@@ -1,0 +1,88 @@
+//! Renders a stream of findings as the lines of a file.
+
+use findings::Finding;
+use serde_json::Value;
+use types::Timestamp;
+
+use crate::{Decision, Problem, csv, ecs, event::Event, ocsf, sarif};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ReportFormat {
+    /// A header, and one row per finding.
+    Csv,
+    /// One OCSF Detection Finding per line.
+    Ocsf,
+    /// One ECS document per line.
+    Ecs,
+    /// One SARIF 2.1.0 log, which is valid only once the report is finished.
+    Sarif,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct ReportOptions {
+    /// Whether to include matched bytes. Pattern names and offsets are always included.
+    pub include_matches: bool,
+    /// The time for findings that were stored without one, in formats that require it.
+    pub now: Timestamp,
+}
+
+/// A report in progress. Its methods return the text to append to the file.
+#[derive(Debug)]
+pub struct Report {
+    format: ReportFormat,
+    options: ReportOptions,
+    has_started: bool,
+    sarif: sarif::Log,
+}
+
+impl Report {
+    pub fn new(format: ReportFormat, options: ReportOptions) -> Self {
+        Self { format, options, has_started: false, sarif: sarif::Log::default() }
+    }
+
+    /// Returns whether the format shows the problems that are passed to [`Self::problem`].
+    pub fn shows_problems(&self) -> bool {
+        self.format == ReportFormat::Sarif
+    }
+
+    /// Returns the text for a finding, preceded by the header if it is the first.
+    pub fn finding(&mut self, finding: &Finding, decision: Option<Decision<'_>>) -> String {
+        let event = Event::of_finding(finding, decision, self.options);
+        let header = self.header();
+        let text = match self.format {
+            ReportFormat::Csv => csv::row(&event, finding),
+            ReportFormat::Ocsf => ocsf::detection_finding(&event).to_string() + "\n",
+            ReportFormat::Ecs => ecs::document(&event).to_string() + "\n",
+            ReportFormat::Sarif => self.sarif.result(&event, finding),
+        };
+        header + &text
+    }
+
+    /// Records a reason why the findings may be incomplete.
+    pub fn problem(&mut self, problem: &Problem<'_>) {
+        if self.shows_problems() {
+            self.sarif.notify(problem);
+        }
+    }
+
+    /// Returns the rest of the file. `is_successful` is false if the command was interrupted or failed. SARIF stores
+    /// `receipt` as a property of the run.
+    pub fn finish(mut self, is_successful: bool, receipt: Option<Value>) -> String {
+        let header = self.header();
+        match self.format {
+            ReportFormat::Csv | ReportFormat::Ocsf | ReportFormat::Ecs => header,
+            ReportFormat::Sarif => header + &self.sarif.finish(is_successful, receipt),
+        }
+    }
+
+    fn header(&mut self) -> String {
+        if std::mem::replace(&mut self.has_started, true) {
+            return String::new();
+        }
+        match self.format {
+            ReportFormat::Csv => csv::header(),
+            ReportFormat::Ocsf | ReportFormat::Ecs => String::new(),
+            ReportFormat::Sarif => sarif::header(),
+        }
+    }
+}

@@ -1,0 +1,198 @@
+//! Renders findings as a SARIF 2.1.0 log.
+//!
+//! Results are written as they arrive. Rules, archive members and notifications are kept in memory, and follow the
+//! results at the end.
+
+mod artifacts;
+mod uri;
+
+use std::collections::{BTreeSet, HashMap};
+
+use findings::{Finding, Match};
+use serde_json::{Value, json};
+use types::Severity;
+
+use self::artifacts::Artifacts;
+use crate::{
+    TriageState, data,
+    event::{Event, rule_id},
+    text::{non_empty, non_empty_array, object, plural, printable},
+};
+
+const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os/schemas/sarif-schema-2.1.0.json";
+/// Maximum number of notifications. At about 400 bytes each, they take 40 MB.
+const MAX_NOTIFICATIONS: usize = 100_000;
+/// Maximum number of matches that a result has locations for.
+const MAX_MATCHES: usize = 100;
+/// The fields of Dragnet's JSON that are not repeated in the properties of a result.
+const MAPPED: [&str; 7] = ["id", "title", "rule", "tags", "meta", "path", "matches"];
+
+/// A reason why a report's findings may be incomplete, such as a file that was not scanned.
+#[derive(Clone, Copy, Debug)]
+pub struct Problem<'a> {
+    /// A stable name for programs, such as `timed_out`.
+    pub kind: &'a str,
+    /// The path or URL of the file, if the problem concerns one.
+    pub path: Option<&'a [u8]>,
+    pub message: &'a str,
+    /// Whether a file lacks the result of a rule. False for what is skipped by design, such as symbolic links.
+    pub is_error: bool,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Log {
+    has_results: bool,
+    rules: Vec<Value>,
+    rule_indexes: HashMap<String, usize>,
+    artifacts: Artifacts,
+    /// The notifications as JSON text, which is much smaller than values.
+    notifications: Vec<String>,
+    notification_kinds: BTreeSet<String>,
+    omitted_notifications: u64,
+}
+
+pub(crate) fn header() -> String {
+    format!(r#"{{"$schema":"{SCHEMA}","version":"2.1.0","runs":[{{"results":["#)
+}
+
+impl Log {
+    /// Returns the text of a result, with the separator before it.
+    pub(crate) fn result(&mut self, event: &Event<'_>, finding: &Finding) -> String {
+        let id = rule_id(finding);
+        let rule_index = *self.rule_indexes.entry(id.clone()).or_insert_with(|| {
+            self.rules.push(rule(event, finding));
+            self.rules.len() - 1
+        });
+        let (location, related) = self.locations(event, finding);
+        let result = object([
+            ("ruleId", id.into()),
+            ("ruleIndex", rule_index.into()),
+            ("level", level(event.severity).into()),
+            ("message", message(&event.title())),
+            ("locations", vec![location].into()),
+            ("relatedLocations", non_empty_array(related)),
+            ("fingerprints", json!({"dragnetFindingId/v1": event.id.to_string()})),
+            ("suppressions", suppressions(event).into()),
+            ("properties", data::except(event, &MAPPED).into()),
+        ]);
+        let separator = if std::mem::replace(&mut self.has_results, true) { "," } else { "" };
+        format!("{separator}\n{result}")
+    }
+
+    /// Returns the location of a result, and the related locations of its matches.
+    ///
+    /// The first is always the stored file, because that is what a viewer can open. Offsets in a member do not apply
+    /// to its archive, so only the related locations have them.
+    fn locations(&mut self, event: &Event<'_>, finding: &Finding) -> (Value, Vec<Value>) {
+        let stored = uri::artifact_location(&finding.path);
+        let (first, matched) = match &finding.member {
+            Some(member) => (None, self.artifacts.member(finding, member)),
+            None => (finding.matches.first(), Some(stored.clone())),
+        };
+        let mut related = Vec::new();
+        if let Some(matched) = matched {
+            let matches = finding.matches.iter().take(MAX_MATCHES);
+            related.extend(matches.map(|found| location(matched.clone(), Some(found), event.include_matches)));
+            if related.is_empty() && finding.member.is_some() {
+                related.push(location(matched, None, false));
+            }
+        }
+        // The schema requires related locations to be unique, but 2 anonymous patterns can have the same match.
+        for (id, location) in related.iter_mut().enumerate() {
+            location["id"] = id.into();
+        }
+        (location(stored, first, event.include_matches), related)
+    }
+
+    pub(crate) fn notify(&mut self, problem: &Problem<'_>) {
+        // Problems of the whole run are few, and are reported last.
+        if self.notifications.len() >= MAX_NOTIFICATIONS && problem.path.is_some() {
+            self.omitted_notifications += 1;
+            return;
+        }
+        let locations = problem.path.map(|path| vec![location(uri::artifact_location(path), None, false)]);
+        let notification = object([
+            ("descriptor", json!({"id": problem.kind})),
+            ("level", if problem.is_error { "error" } else { "warning" }.into()),
+            ("message", message(problem.message)),
+            ("locations", locations.into()),
+        ]);
+        self.notifications.push(notification.to_string());
+        self.notification_kinds.insert(problem.kind.to_owned());
+    }
+
+    /// Returns the text that follows the results.
+    pub(crate) fn finish(mut self, is_successful: bool, receipt: Option<Value>) -> String {
+        if self.omitted_notifications > 0 {
+            let message = format!("{} omitted from this log", plural(self.omitted_notifications, "more problem"));
+            self.notify(&Problem { kind: "omitted", path: None, message: &message, is_error: true });
+        }
+        let driver = object([
+            ("name", "Dragnet".into()),
+            ("version", env!("CARGO_PKG_VERSION").into()),
+            ("rules", self.rules.into()),
+            ("notifications", self.notification_kinds.iter().map(|kind| json!({"id": kind})).collect()),
+        ]);
+        let (artifacts, notifications) = (self.artifacts.into_json(), self.notifications.join(",\n"));
+        let properties = object([("receipt", receipt.into())]);
+        format!(
+            "\n],\n\"tool\":{{\"driver\":{driver}}},\n\"artifacts\":{artifacts},\n\"invocations\":[{{\
+             \"executionSuccessful\":{is_successful},\"toolExecutionNotifications\":[{notifications}]}}],\n\
+             \"properties\":{properties}}}]}}\n"
+        )
+    }
+}
+
+fn rule(event: &Event<'_>, finding: &Finding) -> Value {
+    let description = event.meta("description").unwrap_or_else(|| format!("YARA rule {}", finding.rule));
+    let tags: BTreeSet<_> = finding.tags.iter().collect();
+    object([
+        ("id", rule_id(finding).into()),
+        ("name", finding.rule.as_str().into()),
+        ("shortDescription", message(&description)),
+        ("defaultConfiguration", json!({"level": level(event.severity)})),
+        ("properties", json!({"tags": tags, "meta": event.metadata})),
+    ])
+}
+
+fn location(artifact: Value, found: Option<&Match>, include_bytes: bool) -> Value {
+    let region = found.map(|found| json!({"byteOffset": found.offset, "byteLength": found.length}));
+    let text = found.map(|found| {
+        if include_bytes { format!("{}: {}", found.pattern, data::matched_text(found)) } else { found.pattern.clone() }
+    });
+    object([
+        ("physicalLocation", object([("artifactLocation", artifact), ("region", region.into())])),
+        ("message", text.map(|text| message(&text)).into()),
+    ])
+}
+
+/// Returns the suppressions of a result. SARIF requires the property on all results of a run or on none.
+fn suppressions(event: &Event<'_>) -> Vec<Value> {
+    let decision = event.decision.filter(|decision| decision.state == TriageState::FalsePositive);
+    let suppression = |note: &str| {
+        object([("kind", "external".into()), ("status", "accepted".into()), ("justification", non_empty(note))])
+    };
+    decision.map(|decision| suppression(decision.note)).into_iter().collect()
+}
+
+/// Returns a message with text that cannot be read as a placeholder (section 3.11.5) or a link (section 3.11.6).
+fn message(text: &str) -> Value {
+    let mut escaped = String::with_capacity(text.len());
+    for c in printable(text).chars() {
+        match c {
+            '{' | '}' => escaped.push(c),
+            '[' | ']' | '\\' => escaped.push('\\'),
+            _ => {}
+        }
+        escaped.push(c);
+    }
+    json!({"text": escaped})
+}
+
+const fn level(severity: Option<Severity>) -> &'static str {
+    match severity {
+        Some(Severity::High | Severity::Critical) => "error",
+        Some(Severity::Medium) | None => "warning",
+        Some(Severity::Informational | Severity::Low) => "note",
+    }
+}

@@ -1,0 +1,116 @@
+//! Renders events as a Block Kit message for a Slack incoming webhook.
+//!
+//! Untrusted text appears only in `plain_text` objects, so it cannot format, link or mention.
+
+use findings::Finding;
+use serde_json::{Value, json};
+
+use crate::{
+    RetrohuntSummary, data,
+    event::{Body, Event},
+    text::{plural, printable, rfc3339, shorten},
+};
+
+/// Maximum number of alerts per message. Each takes 2 of the 50 blocks that Slack allows.
+pub(crate) const MAX_ALERTS: usize = 10;
+/// Maximum length of a section after escaping. Slack allows 3,000.
+const MAX_SECTION_BYTES: usize = 2_000;
+const MAX_LINE_CHARS: usize = 200;
+const MAX_MATCHES: usize = 3;
+
+pub(crate) fn message(events: &[Event<'_>]) -> Value {
+    let blocks: Vec<_> = events.iter().flat_map(|event| [section(event), context(event)]).collect();
+    json!({
+        "text": escape(&notification(events), MAX_SECTION_BYTES),
+        "mrkdwn": false,
+        "unfurl_links": false,
+        "unfurl_media": false,
+        "blocks": blocks,
+    })
+}
+
+/// Returns the text of notifications. It has no paths, because Slack turns text that looks like a URL into a link.
+fn notification(events: &[Event<'_>]) -> String {
+    let [event] = events else { return format!("{} from Dragnet", plural(events.len() as u64, "alert")) };
+    match event.body {
+        Body::Finding(finding) => format!("Rule {} matched a file in {}", printable(&finding.rule), finding.corpus),
+        Body::Unscanned(file) => format!("A file in {} was not scanned", file.corpus),
+        Body::CapNotice(_) | Body::RetrohuntSummary(_) | Body::Test { .. } => event.title(),
+    }
+}
+
+fn section(event: &Event<'_>) -> Value {
+    let details = match event.body {
+        Body::Finding(finding) => finding_lines(event, finding),
+        Body::Unscanned(file) => vec![format!("Ruleset {} v{}, corpus {}", file.ruleset, file.version, file.corpus)],
+        Body::CapNotice(notice) => {
+            vec![format!("Ruleset {}, in the hour from {}", notice.ruleset, rfc3339(notice.since))]
+        }
+        Body::RetrohuntSummary(hunt) => summary_lines(hunt),
+        Body::Test { .. } => vec!["Dragnet can reach this channel.".to_owned()],
+    };
+    let details = details.iter().map(|line| shorten(&printable(line), MAX_LINE_CHARS).into_owned());
+    let lines: Vec<_> = [event.title()].into_iter().chain(details).collect();
+    json!({"type": "section", "text": plain_text(&lines.join("\n"))})
+}
+
+fn finding_lines(event: &Event<'_>, finding: &Finding) -> Vec<String> {
+    let sha256 = finding.member.as_ref().map_or(finding.sha256, |member| member.sha256);
+    let mut lines = vec![
+        format!("Ruleset {} v{}, corpus {}", finding.ruleset, finding.version, finding.corpus),
+        format!("SHA-256: {sha256}"),
+    ];
+    lines.extend(event.meta("description").map(|description| format!("Description: {description}")));
+    if event.include_matches {
+        let matches = finding.matches.iter().take(MAX_MATCHES);
+        lines.extend(
+            matches.map(|found| format!("{} at {:#x}: {}", found.pattern, found.offset, data::matched_text(found))),
+        );
+    }
+    lines
+}
+
+fn summary_lines(hunt: &RetrohuntSummary) -> Vec<String> {
+    let rules = data::top_rules(hunt);
+    let others = rules.iter().fold(hunt.findings, |others, (_, findings)| others.saturating_sub(*findings));
+    let mut lines: Vec<_> = rules.iter().map(|(rule, findings)| format!("{rule}: {findings}")).collect();
+    lines.extend((others > 0 && !rules.is_empty()).then(|| format!("Other rules: {others}")));
+    lines.extend((hunt.unscanned > 0).then(|| format!("{} could not be scanned", plural(hunt.unscanned, "file"))));
+    lines
+}
+
+/// Returns the small print under a section: severity, discovery, ID and link.
+fn context(event: &Event<'_>) -> Value {
+    let severity = event.severity.filter(|_| matches!(event.body, Body::Finding(_)));
+    let facts: Vec<_> = (severity.map(|severity| format!("severity {severity}")).into_iter())
+        .chain(event.discovery.map(|discovery| discovery.as_str().to_owned()))
+        .chain([format!("tenant {}", event.tenant), format!("ID {}", event.id)])
+        .collect();
+    let link = event.url.as_ref().map(|url| {
+        json!({"type": "mrkdwn", "verbatim": true, "text": format!("<{}|Open in Dragnet>", escape(url, usize::MAX))})
+    });
+    let elements: Vec<_> = [plain_text(&facts.join(" · "))].into_iter().chain(link).collect();
+    json!({"type": "context", "elements": elements})
+}
+
+fn plain_text(text: &str) -> Value {
+    json!({"type": "plain_text", "emoji": false, "text": escape(text, MAX_SECTION_BYTES)})
+}
+
+/// Escapes Slack's 3 control characters. Text that exceeds `max_bytes` is cut between characters and ends with `…`.
+fn escape(text: &str, max_bytes: usize) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for c in text.chars() {
+        if escaped.len() >= max_bytes {
+            escaped.push('…');
+            break;
+        }
+        match c {
+            '&' => escaped.push_str("&amp;"),
+            '<' => escaped.push_str("&lt;"),
+            '>' => escaped.push_str("&gt;"),
+            c => escaped.push(c),
+        }
+    }
+    escaped
+}

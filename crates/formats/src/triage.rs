@@ -1,0 +1,31 @@
+//! The triage of a finding, as reports show it.
+
+use types::Timestamp;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TriageState {
+    New,
+    InProgress,
+    Resolved,
+    FalsePositive,
+}
+
+/// The latest state and note that a user gave to a finding.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Decision<'a> {
+    pub state: TriageState,
+    pub note: &'a str,
+    pub user: &'a str,
+    pub at: Timestamp,
+}
+
+impl TriageState {
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::New => "new",
+            Self::InProgress => "in_progress",
+            Self::Resolved => "resolved",
+            Self::FalsePositive => "false_positive",
+        }
+    }
+}

@@ -1,0 +1,10 @@
+//! Tests the formats of alerts and reports.
+
+#![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
+
+mod alerts;
+mod reports;
+mod sample;
+mod sarif;
+mod untrusted;
+mod validators;

@@ -1,0 +1,101 @@
+//! Tests SARIF logs.
+
+use findings::Finding;
+use formats::{Problem, ReportFormat, TriageState};
+use serde_json::{Value, json};
+
+use crate::sample::{decision, finding, in_member, new_report, parse, report};
+
+pub(crate) const TIMED_OUT: Problem<'static> =
+    Problem { kind: "timed_out", path: Some(b"in/slow"), message: "failed to scan in/slow", is_error: true };
+
+fn run(findings: &[Finding]) -> Value {
+    parse(&report(ReportFormat::Sarif, findings, None))["runs"][0].take()
+}
+
+#[test]
+fn results_refer_to_rules_and_byte_ranges() {
+    let run = run(&[finding(), Finding { namespace: "other".to_owned(), ..finding() }, finding()]);
+    let (results, rules) = (&run["results"], run["tool"]["driver"]["rules"].as_array().unwrap());
+    assert_eq!([0, 1, 2].map(|index| &results[index]["ruleIndex"]), [0, 1, 0]);
+    assert_eq!(
+        rules.iter().map(|rule| &rule["id"]).collect::<Vec<_>>(),
+        ["webshells/php/eval_post", "webshells/other/eval_post"]
+    );
+    assert_eq!([&results[0]["ruleId"], &results[0]["level"]], ["webshells/php/eval_post", "error"]);
+    assert_eq!(results[0]["fingerprints"]["dragnetFindingId/v1"], finding().id().to_string());
+    assert_eq!(
+        results[0]["locations"][0]["physicalLocation"],
+        json!({"artifactLocation": {"uri": "file:///srv/up/x.php"}, "region": {"byteOffset": 16, "byteLength": 9}})
+    );
+}
+
+#[test]
+fn paths_become_uris() {
+    for (path, expected) in [
+        (&b"/a b/%41#\xff"[..], json!({"uri": "file:///a%20b/%2541%23%FF"})),
+        (b"s3://bucket/a?b", json!({"uri": "s3://bucket/a%3Fb"})),
+        (b"./src//a.c", json!({"uri": "src/a.c", "uriBaseId": "%SRCROOT%"})),
+        (b"javascript:alert(1)", json!({"uri": "javascript%3Aalert%281%29", "uriBaseId": "%SRCROOT%"})),
+    ] {
+        let run = run(&[Finding { path: path.into(), ..finding() }]);
+        assert_eq!(run["results"][0]["locations"][0]["physicalLocation"]["artifactLocation"], expected);
+    }
+}
+
+#[test]
+fn members_are_nested_artifacts() {
+    let run = run(&[in_member(&["lib/b.tar", "../c"]), in_member(&["lib/b.tar", "d"])]);
+    let artifacts = run["artifacts"].as_array().unwrap().iter();
+    let tree: Vec<_> =
+        artifacts.map(|artifact| json!([artifact["location"]["uri"], artifact["parentIndex"]])).collect();
+    assert_eq!(json!(tree), json!([["file:///srv/a.zip", null], ["/lib/b.tar", 0], ["/..%2Fc", 1], ["/d", 1]]));
+    let result = &run["results"][1];
+    assert_eq!(result["locations"][0]["physicalLocation"], json!({"artifactLocation": {"uri": "file:///srv/a.zip"}}));
+    assert_eq!(
+        result["relatedLocations"][0]["physicalLocation"],
+        json!({"artifactLocation": {"uri": "/d", "index": 3}, "region": {"byteOffset": 16, "byteLength": 9}})
+    );
+}
+
+#[test]
+fn messages_have_no_links_or_placeholders() {
+    let run = run(&[Finding { path: b"[x](https:evil){0}".into(), ..finding() }]);
+    assert_eq!(run["results"][0]["message"]["text"], r"Rule eval_post matched \[x\](https:evil){{0}}");
+}
+
+#[test]
+fn only_false_positives_are_suppressed() {
+    let suppressions = |state| {
+        let log = parse(&report(ReportFormat::Sarif, &[finding()], Some(decision(state))));
+        log["runs"][0]["results"][0]["suppressions"].clone()
+    };
+    let expected = json!([{"kind": "external", "status": "accepted", "justification": "vendor file"}]);
+    assert_eq!([TriageState::FalsePositive, TriageState::Resolved].map(suppressions), [expected, json!([])]);
+}
+
+#[test]
+fn unscanned_files_are_error_notifications() {
+    let mut report = new_report(ReportFormat::Sarif);
+    report.problem(&TIMED_OUT);
+    let run = &parse(&report.finish(false, Some(json!({"timed_out": 1}))))["runs"][0];
+    let location = json!({"physicalLocation": {"artifactLocation": {"uri": "in/slow", "uriBaseId": "%SRCROOT%"}}});
+    let notification = json!({
+        "descriptor": {"id": "timed_out"}, "level": "error",
+        "message": {"text": "failed to scan in/slow"}, "locations": [location],
+    });
+    assert_eq!(
+        run["invocations"],
+        json!([{"executionSuccessful": false, "toolExecutionNotifications": [notification]}])
+    );
+    assert_eq!(run["properties"]["receipt"]["timed_out"], 1);
+}
+
+#[test]
+fn notifications_beyond_the_limit_are_counted() {
+    let mut report = new_report(ReportFormat::Sarif);
+    (0..100_000).for_each(|_| report.problem(&Problem { path: None, ..TIMED_OUT }));
+    (0..2).for_each(|_| report.problem(&TIMED_OUT));
+    let text = report.finish(true, None);
+    assert!(text.contains("2 more problems omitted from this log") && !text.contains("%SRCROOT%"));
+}

@@ -50,7 +50,9 @@ fn check_count(key: String, found: usize, expected: u32) -> Result<()> {
     if found == expected as usize { Ok(()) } else { Err(Error::CountMismatch { key, found, expected }) }
 }
 
-fn object_key(object: &v1::FindingsObject) -> Result<(String, RulesetVersion, SegmentOrdinal), ConvertError> {
+pub(super) fn object_key(
+    object: &v1::FindingsObject,
+) -> Result<(String, RulesetVersion, SegmentOrdinal), ConvertError> {
     let missing = ConvertError::missing;
     let ruleset: RulesetKey = object.ruleset.clone().ok_or_else(missing("ruleset"))?.try_into()?;
     let corpus: CorpusKey = object.corpus.clone().ok_or_else(missing("corpus"))?.try_into()?;

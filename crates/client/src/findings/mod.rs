@@ -1,14 +1,18 @@
 //! Reads findings from the objects that the leader lists.
 
+mod cursor;
 mod download;
 mod glob;
 pub mod incomplete;
 mod objects;
 mod read;
 mod skipped;
+mod unseen;
 
+pub use cursor::{Cursor, CursorError, ObjectId};
 pub use download::Download;
 pub use glob::Glob;
 pub use objects::ObjectReader;
 pub use read::{Filter, ReadSummary, RuleNames, read, read_indexed};
 pub use skipped::{SkippedObjects, is_lost_object, report_lost_object};
+pub use unseen::{Unseen, UnseenBatch};

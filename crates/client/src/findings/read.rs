@@ -4,10 +4,11 @@ use std::{collections::BTreeSet, ops::ControlFlow};
 
 use findings::Finding;
 use protocol::v1;
+use tonic::Streaming;
 use types::{Name, Timestamp};
 
 use super::{Download, Glob, ObjectReader, SkippedObjects};
-use crate::{Error, Result};
+use crate::{Cluster, Error, Result};
 
 /// A filter for findings. A field that is `None` matches everything.
 #[derive(Debug, Default)]
@@ -63,8 +64,7 @@ pub async fn read_indexed<E: From<Error>>(
     mut index: Option<&mut dyn RuleNames>,
     mut on_segment: impl FnMut(&[Finding]) -> Result<ControlFlow<()>, E>,
 ) -> Result<ReadSummary, E> {
-    let name = |name: &Option<Name>| name.as_ref().map(ToString::to_string).unwrap_or_default();
-    let mut stream = reader.cluster().findings(name(&filter.ruleset), name(&filter.corpus)).await?;
+    let mut stream = list(reader.cluster(), filter).await?;
     let mut segment: Option<(u32, u32)> = None;
     let mut rows: Vec<Finding> = Vec::new();
     let mut summary = ReadSummary::default();
@@ -73,21 +73,37 @@ pub async fn read_indexed<E: From<Error>>(
         if segment.replace(position) != Some(position) && flush_segment(&mut rows, &mut on_segment)?.is_break() {
             return Ok(ReadSummary { stopped_early: true, ..summary });
         }
-        let fetched = match &filter.rule {
-            Some(rule) => fetch_rules(&object, &mut reader, rule, &mut index).await,
-            None => Download::fetch(&object, &mut reader).await.and_then(Download::decode),
-        };
-        let found = summary.skipped.skip_if_lost(&object, reader.cluster(), fetched).await?;
-        let is_new = |row: &Finding| {
-            summary.undated += u64::from(filter.since.is_some() && row.first_found.is_none());
-            filter.since.is_none_or(|since| row.first_found.is_some_and(|time| time >= since))
-        };
-        let is_gone = |row: &Finding| !filter.gone && object.gone.binary_search(&row.file).is_ok();
-        let (gone, present): (Vec<_>, Vec<_>) = found.into_iter().filter(is_new).partition(is_gone);
-        summary.gone += gone.len() as u64;
-        rows.extend(present);
+        rows.extend(read_object(&object, &mut reader, filter, &mut index, &mut summary).await?);
     }
     Ok(ReadSummary { stopped_early: flush_segment(&mut rows, &mut on_segment)?.is_break(), ..summary })
+}
+
+pub(super) async fn list(cluster: &Cluster, filter: &Filter) -> Result<Streaming<v1::FindingsObject>> {
+    let name = |name: &Option<Name>| name.as_ref().map(ToString::to_string).unwrap_or_default();
+    cluster.findings(name(&filter.ruleset), name(&filter.corpus)).await
+}
+
+/// Returns the findings of one object that pass the filter, and counts the omitted ones in `summary`.
+pub(super) async fn read_object(
+    object: &v1::FindingsObject,
+    reader: &mut ObjectReader<'_>,
+    filter: &Filter,
+    index: &mut Option<&mut dyn RuleNames>,
+    summary: &mut ReadSummary,
+) -> Result<Vec<Finding>> {
+    let fetched = match &filter.rule {
+        Some(rule) => fetch_rules(object, reader, rule, index).await,
+        None => Download::fetch(object, reader).await.and_then(Download::decode),
+    };
+    let found = summary.skipped.skip_if_lost(object, reader.cluster(), fetched).await?;
+    let is_new = |row: &Finding| {
+        summary.undated += u64::from(filter.since.is_some() && row.first_found.is_none());
+        filter.since.is_none_or(|since| row.first_found.is_some_and(|time| time >= since))
+    };
+    let is_gone = |row: &Finding| !filter.gone && object.gone.binary_search(&row.file).is_ok();
+    let (gone, present): (Vec<_>, Vec<_>) = found.into_iter().filter(is_new).partition(is_gone);
+    summary.gone += gone.len() as u64;
+    Ok(present)
 }
 
 async fn fetch_rules(
@@ -113,6 +129,14 @@ fn flush_segment<E>(
     if rows.is_empty() {
         return Ok(ControlFlow::Continue(()));
     }
+    sort(rows);
+    let flow = on_segment(rows)?;
+    rows.clear();
+    Ok(flow)
+}
+
+/// Sorts the findings of one segment by file and member.
+pub(super) fn sort(rows: &mut [Finding]) {
     rows.sort_by(|a, b| {
         (a.file, &a.member, &a.ruleset, &a.namespace, &a.rule).cmp(&(
             b.file,
@@ -122,7 +146,4 @@ fn flush_segment<E>(
             &b.rule,
         ))
     });
-    let flow = on_segment(rows)?;
-    rows.clear();
-    Ok(flow)
 }

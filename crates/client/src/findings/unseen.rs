@@ -1,0 +1,78 @@
+//! Reads the findings that a cursor has not recorded.
+
+use std::collections::HashSet;
+
+use findings::Finding;
+use protocol::v1;
+use tonic::Streaming;
+use types::Digest;
+
+use super::{
+    Cursor, Filter, ObjectId, ObjectReader, ReadSummary,
+    download::object_key,
+    read::{list, read_object, sort},
+};
+use crate::{Error, Result};
+
+/// One pass over the objects that the leader lists. Objects that the cursor has recorded are not fetched.
+pub struct Unseen<'a> {
+    filter: &'a Filter,
+    /// A description of everything that decides which of an object's findings are printed.
+    selection: String,
+    objects: Streaming<v1::FindingsObject>,
+    listed: HashSet<ObjectId>,
+    summary: ReadSummary,
+}
+
+/// The findings of one object that the cursor has not recorded.
+pub struct UnseenBatch {
+    pub object: ObjectId,
+    /// Sorted by file and member. Each ID appears once.
+    pub findings: Vec<Finding>,
+}
+
+impl<'a> Unseen<'a> {
+    /// Starts a pass. `extra_filter` describes any further filter of the caller, so that objects are read again when it
+    /// changes.
+    pub async fn start(reader: &ObjectReader<'_>, filter: &'a Filter, extra_filter: &str) -> Result<Self> {
+        let selection = format!("{:?} {} {extra_filter}", filter.rule, filter.gone);
+        let objects = list(reader.cluster(), filter).await?;
+        Ok(Self { filter, selection, objects, listed: HashSet::new(), summary: ReadSummary::default() })
+    }
+
+    /// Returns the next object that is new. A lost object is counted in the summary, and tried again by the next pass.
+    pub async fn next(&mut self, reader: &mut ObjectReader<'_>, cursor: &Cursor) -> Result<Option<UnseenBatch>> {
+        while let Some(listed) = self.objects.message().await.map_err(Error::interrupted)? {
+            let (key, ..) = object_key(&listed)?;
+            let object = ObjectId::new(Digest::of_parts([key.as_bytes(), self.selection.as_bytes()]));
+            self.listed.insert(object);
+            if cursor.has_object(&object) {
+                continue;
+            }
+            let skipped = self.summary.skipped;
+            let mut findings = read_object(&listed, reader, self.filter, &mut None, &mut self.summary).await?;
+            if self.summary.skipped != skipped {
+                continue;
+            }
+            sort(&mut findings);
+            let mut ids = HashSet::new();
+            findings.retain(|finding| {
+                let id = finding.id();
+                !cursor.has_finding(&id) && ids.insert(id)
+            });
+            return Ok(Some(UnseenBatch { object, findings }));
+        }
+        Ok(None)
+    }
+
+    /// Ends a pass after [`Self::next`] has returned `None`.
+    pub fn finish(self, cursor: &mut Cursor) -> ReadSummary {
+        cursor.retain_objects(&self.listed);
+        self.summary
+    }
+
+    /// Ends a pass before its last object.
+    pub fn stop(self) -> ReadSummary {
+        ReadSummary { stopped_early: true, ..self.summary }
+    }
+}

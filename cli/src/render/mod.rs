@@ -4,6 +4,7 @@ pub mod archives;
 mod bar;
 mod bytes;
 mod escape;
+pub mod export;
 pub mod findings;
 mod number;
 mod out;

@@ -1,30 +1,34 @@
 //! `dragnet findings`: prints findings with their files and matched bytes.
 
+mod follow;
+mod print;
 mod since;
+mod summary;
 mod triage;
+mod unscanned;
 
-use std::{borrow::Cow, num::NonZeroU64, ops::ControlFlow};
+use std::{num::NonZeroU64, ops::ControlFlow, path::PathBuf};
 
 use anyhow::Result;
 use client::{
+    Cluster,
     findings::{Filter, Glob, ObjectReader, ReadSummary, RuleNames, incomplete, read_indexed},
     names,
     triage::TriageState,
 };
-use findings::Finding;
-use findings_index::{RuleIndex, Triage};
+use findings_index::RuleIndex;
 use types::Name;
 
-use self::since::Since;
+use self::{follow::Follower, print::Printer, since::Since};
 use super::Context;
 use crate::{
     dirs, parse,
     render::{
-        count,
-        findings::{RuleSummary, format_finding, print_ndjson_with},
-        plural, utc,
+        Out,
+        export::{Export, Format},
+        plural,
     },
-    report::notify,
+    report::{UsageError, notify},
 };
 
 #[derive(Debug, clap::Args)]
@@ -34,6 +38,9 @@ after the scan. The leader reads them from object storage for you, unless that i
 pass --read-bucket. With --json, each line is a file or archive member with its rules, in the format of `yr scan \
 --output-format ndjson`.
 
+--follow prints each finding once, and waits for more. With --cursor, the next run continues where this one stopped, \
+and keeps the --since of the first run.
+
 Examples:
   dragnet findings
   dragnet findings --ruleset webshells --corpus incoming
@@ -41,6 +48,8 @@ Examples:
   dragnet findings --json | jq -r 'select(.rules[].identifier == \"eicar\") | .path'
   dragnet findings --since 24h                         findings of the last 24 hours
   dragnet findings --state new                         findings that have not been triaged
+  dragnet findings --format csv > findings.csv
+  dragnet findings --follow --cursor siem.cursor --format ocsf >> findings.ndjson
   dragnet findings | head")]
 pub struct Args {
     /// Show only findings of this ruleset
@@ -62,7 +71,16 @@ pub struct Args {
     /// Stop after this many findings
     #[arg(long, value_name = "N", value_parser = parse::at_least_one)]
     limit: Option<NonZeroU64>,
-    /// Show every match of a finding
+    /// Output format [default: text]
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<Format>,
+    /// Keep running, and print new findings as they are committed
+    #[arg(long, short)]
+    follow: bool,
+    /// Skip the findings that this file lists, and add the printed ones to it. It is created if necessary
+    #[arg(long, value_name = "FILE")]
+    cursor: Option<PathBuf>,
+    /// Show every match of a finding. In CSV, OCSF, ECS and SARIF, include the matched bytes
     #[arg(long)]
     matches: bool,
     /// Include findings in files that have since been deleted or changed
@@ -76,110 +94,106 @@ pub struct Args {
     no_cache: bool,
 }
 
-pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { ruleset, rule, corpus, since, state: states, limit, matches, gone, through_leader, no_cache } = args;
-    names::ensure_exists(&ctx.cluster, ruleset.as_ref(), corpus.as_ref()).await?;
-    // Fetch hunts before findings. A job that finishes in between is then shown and still counted as pending.
-    let hunts = incomplete::relevant_hunts(ctx.cluster.hunts(false).await?, ruleset.as_ref(), corpus.as_ref());
-    let unfinished = incomplete::reasons(&hunts).join("; ");
-    let filter = Filter { ruleset, corpus, rule, since: since.map(|since| since.0), gone };
-    let mut decisions = Triage::default();
-    decisions.apply(ctx.cluster.triage_changes("").await?);
-    let cache_dir = dirs::cache_dir().ok().filter(|_| filter.rule.is_some() && !no_cache);
-    let mut index =
-        cache_dir.map(|dir| RuleIndex::open(&dir.join("findings"), ctx.cluster.addresses(), ctx.cluster.tenant()));
-    let reader =
-        if through_leader { ObjectReader::through_leader(&ctx.cluster) } else { ObjectReader::new(&ctx.cluster) };
-    let mut remaining = limit.map_or(u64::MAX, NonZeroU64::get);
-    let mut summary = RuleSummary::default();
-    let json = ctx.out.is_json();
-    let out = &mut ctx.out;
-    let rule_names = index.as_mut().map(|index| index as &mut dyn RuleNames);
-    let result = read_indexed(reader, &filter, rule_names, |rows| {
-        let rows = in_states(rows, &states, &decisions);
-        let shown = usize::try_from(remaining).unwrap_or(usize::MAX).min(rows.len());
-        let rows = &rows[..shown];
-        remaining -= shown as u64;
-        if json {
-            print_ndjson_with(rows, out, |row| triage::json_fields(row, &decisions))?;
-        } else {
-            rows.iter().for_each(|row| summary.add(row));
-            for row in rows {
-                out.line(format_finding(row, &summary.name(row), matches))?;
-                out.line(triage::text_line(row, &decisions))?;
-            }
+impl Args {
+    fn filter(&self) -> Filter {
+        let (ruleset, corpus, rule) = (self.ruleset.clone(), self.corpus.clone(), self.rule.clone());
+        Filter { ruleset, corpus, rule, since: self.since.map(|since| since.0), gone: self.gone }
+    }
+
+    fn reader<'a>(&self, cluster: &'a Cluster) -> ObjectReader<'a> {
+        if self.through_leader { ObjectReader::through_leader(cluster) } else { ObjectReader::new(cluster) }
+    }
+
+    /// Describes the findings that were omitted because their files are gone, if there are any.
+    fn gone_note(&self, read: &ReadSummary) -> Option<String> {
+        let (findings, any_state) =
+            (plural(read.gone, "finding"), if self.state.is_empty() { "" } else { " of any state" });
+        (read.gone > 0).then(|| format!("{findings}{any_state} in deleted or changed files; --gone shows them"))
+    }
+
+    /// Reports omitted findings on standard error.
+    fn notify_omitted(&self, read: &ReadSummary) {
+        notify_undated(read);
+        if let Some(note) = self.gone_note(read) {
+            notify(format!("note: omitted {note}"));
         }
-        anyhow::Ok(if remaining == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
+    }
+}
+
+pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
+    let Context { cluster, out } = ctx;
+    let format = Format::resolve(args.format, out)?;
+    let is_incremental = args.follow || args.cursor.is_some();
+    if is_incremental && format == Format::Sarif {
+        let text = "a SARIF log is one complete document; with --follow or --cursor, use json, csv, ocsf or ecs";
+        return Err(UsageError(text.to_owned()).into());
+    }
+    let (ruleset, corpus) = (args.ruleset.as_ref(), args.corpus.as_ref());
+    names::ensure_exists(cluster, ruleset, corpus).await?;
+    // Fetch hunts before findings. A job that finishes in between is then shown and still counted as pending.
+    let hunts = incomplete::relevant_hunts(cluster.hunts(false).await?, ruleset, corpus);
+    let unfinished = incomplete::reasons(&hunts).join("; ");
+    let mut printer = Printer::new(&args, format);
+    let read = if is_incremental {
+        Box::pin(Follower::new(&args, cluster, &mut printer, out)?.run()).await?
+    } else {
+        Box::pin(print_all(&args, cluster, &mut printer, out)).await?
+    };
+    if format == Format::Text && !is_incremental {
+        notify_undated(&read);
+        return summary::print(&args, &printer.summary, &read, (!hunts.is_empty()).then_some(&*unfinished), out);
+    }
+    args.notify_omitted(&read);
+    if !unfinished.is_empty() && !args.follow {
+        notify(format!("note: the findings may be incomplete: {unfinished}"));
+    }
+    if let Some(mut export) = printer.export {
+        if export.shows_problems() {
+            Box::pin(unscanned::add(&mut export, &args, cluster)).await?;
+            add_omissions(&mut export, &read, &unfinished);
+        }
+        export.finish(read.skipped.is_empty(), None, out)?;
+    }
+    Ok(read.skipped.check()?)
+}
+
+async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer<'_>, out: &mut Out) -> Result<ReadSummary> {
+    let filter = args.filter();
+    printer.update_triage(cluster).await?;
+    let cache_dir = dirs::cache_dir().ok().filter(|_| filter.rule.is_some() && !args.no_cache);
+    let mut index = cache_dir.map(|dir| RuleIndex::open(&dir.join("findings"), cluster.addresses(), cluster.tenant()));
+    let rule_names = index.as_mut().map(|index| index as &mut dyn RuleNames);
+    let result = read_indexed(args.reader(cluster), &filter, rule_names, |rows| {
+        let rows = printer.select(rows);
+        printer.print(&rows, out)?;
+        anyhow::Ok(if printer.has_reached_limit() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })
     .await;
     if let Some(index) = index {
         let has_listed_all = filter.ruleset.is_none() && filter.corpus.is_none();
         save(index, has_listed_all && result.as_ref().is_ok_and(|summary| !summary.stopped_early));
     }
-    let ReadSummary { stopped_early, gone, skipped, undated } = result?;
-    if undated > 0 {
-        notify(format!(
-            "note: --since omits {} that an earlier release stored without a time",
-            plural(undated, "finding")
-        ));
-    }
-    let gone_note = match gone {
-        0 => String::new(),
-        gone => {
-            let any_state = if states.is_empty() { "" } else { " of any state" };
-            format!("{}{any_state} in deleted or changed files; --gone shows them", plural(gone, "finding"))
-        }
-    };
-    if json {
-        if !gone_note.is_empty() {
-            notify(format!("note: omitted {gone_note}"));
-        }
-        if !unfinished.is_empty() {
-            notify(format!("note: the findings may be incomplete: {unfinished}"));
-        }
-        return Ok(skipped.check()?);
-    }
-    if summary.is_empty() && !stopped_early {
-        skipped.check()?;
-        if !gone_note.is_empty() {
-            out.line(format!("omitted: {gone_note}"))?;
-        }
-        let pending = if unfinished.is_empty() { String::new() } else { format!(" so far; {unfinished}") };
-        if !states.is_empty() && !hunts.is_empty() {
-            let states: Vec<_> = states.iter().map(|state| state.as_str()).collect();
-            return out.line(format!("no matching findings in state {}{pending}", states.join(" or ")));
-        }
-        if let Some(Since(since)) = since.filter(|_| !hunts.is_empty()) {
-            return out.line(format!("no new findings since {}{pending}", utc(since.0)));
-        }
-        return match (hunts.is_empty(), unfinished.is_empty()) {
-            (true, _) => out.line("no findings, because no hunt matches; `dragnet hunt list` shows all hunts"),
-            (false, true) => out.line("no findings; `dragnet receipt` shows what was scanned"),
-            (false, false) => out.line(format!("no findings so far; {unfinished}")),
-        };
-    }
-    let note = match limit.filter(|_| stopped_early) {
-        Some(limit) => format!(", stopped at --limit {}", count(limit.get())),
-        None => String::new(),
-    };
-    out.line(summary.table_with_times())?;
-    out.line(format!("\n{} by {}{note}", plural(summary.findings(), "finding"), plural(summary.rules(), "rule")))?;
-    if !gone_note.is_empty() {
-        out.line(format!("omitted: {gone_note}"))?;
-    }
-    summary.dataset_notes().try_for_each(|note| out.line(note))?;
-    if !unfinished.is_empty() {
-        out.line(format!("results so far; {unfinished}"))?;
-    }
-    Ok(skipped.check()?)
+    result
 }
 
-/// Returns the findings that have one of `states`, or all if it is empty.
-fn in_states<'a>(rows: &'a [Finding], states: &[TriageState], decisions: &Triage) -> Cow<'a, [Finding]> {
-    if states.is_empty() {
-        return rows.into();
+/// Adds the reasons why a report may lack findings, other than files that could not be scanned.
+fn add_omissions(export: &mut Export, read: &ReadSummary, unfinished: &str) {
+    if !unfinished.is_empty() {
+        export.error("pending", None, &format!("the findings may be incomplete: {unfinished}"));
     }
-    rows.iter().filter(|row| states.contains(&decisions.state(&row.id()))).cloned().collect()
+    if let Err(error) = read.skipped.check() {
+        export.error("incomplete", None, &error.to_string());
+    }
+    if read.stopped_early {
+        export.warning("limit", "the output stopped at --limit");
+    }
+}
+
+fn notify_undated(read: &ReadSummary) {
+    if read.undated > 0 {
+        let findings = plural(read.undated, "finding");
+        notify(format!("note: --since omits {findings} that an earlier release stored without a time"));
+    }
 }
 
 fn save(mut index: RuleIndex, has_listed_all: bool) {

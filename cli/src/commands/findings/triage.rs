@@ -34,6 +34,18 @@ pub(super) fn json_fields<'a>(finding: &Finding, triage: &'a Triage) -> JsonFiel
     JsonFields { id, triage }
 }
 
+/// Returns the latest decision about a finding, for a report.
+pub(super) fn decision<'a>(finding: &Finding, triage: &'a Triage) -> Option<formats::Decision<'a>> {
+    let decision = triage.decision(&finding.id())?;
+    let state = match decision.state {
+        TriageState::New => formats::TriageState::New,
+        TriageState::InProgress => formats::TriageState::InProgress,
+        TriageState::Resolved => formats::TriageState::Resolved,
+        TriageState::FalsePositive => formats::TriageState::FalsePositive,
+    };
+    Some(formats::Decision { state, note: &decision.note, user: &decision.user, at: decision.at })
+}
+
 /// Formats a finding's ID, followed by the latest decision about it if there is one.
 pub(super) fn text_line(finding: &Finding, triage: &Triage) -> String {
     let id = finding.id();

@@ -4,6 +4,7 @@ mod archives;
 mod fail_on;
 mod on_cluster;
 mod receipt;
+mod reporter;
 mod selection;
 
 use std::{
@@ -11,21 +12,21 @@ use std::{
     num::NonZeroUsize,
     os::unix::ffi::OsStrExt as _,
     path::{Path, PathBuf},
-    sync::mpsc::{Receiver, channel},
+    sync::mpsc::channel,
     time::Duration,
 };
 
 use anyhow::{Context as _, Result};
 use findings::{Finding, Match};
-use local_scan::{FileReport, ListedFile, ListingTotals, Outcome, ScanFailure, ScanPlan};
+use local_scan::{FileReport, ListedFile, Outcome, ScanFailure, ScanPlan};
 use scanner::wire::{HashPolicy, Hit, PatternMatch, RuleFailure, Settings, metadata_as_json};
-use tokio::time::Instant;
-use types::{ArchiveReport, ArchiveTotals, Digest, Name, Skipped};
+use types::{ArchiveReport, Digest, Name, Skipped};
 
 use self::{
     archives::ArchiveArgs,
     fail_on::FailOn,
     receipt::{Receipt, Unscanned},
+    reporter::Reporter,
     selection::Selection,
 };
 use super::{
@@ -34,13 +35,11 @@ use super::{
 };
 use crate::{
     examples,
-    render::{Out, Progress, ScanBar, StdoutClosed, bytes, elapsed, findings as shown, plural, rate, shell_quote},
+    render::{Out, export::Format, shell_quote},
     report::notify,
-    signals::{Interrupt, Interrupted},
+    signals::Interrupt,
 };
 
-/// Maximum delay before buffered findings are printed.
-const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 const UNREADABLE: &str = "the file could not be read to its end, or was truncated";
 
 #[derive(Debug, clap::Args)]
@@ -48,7 +47,8 @@ const UNREADABLE: &str = "the file could not be read to its end, or was truncate
 Directories are scanned recursively, and archives are unpacked in memory. Symbolic links, special files and pseudo file systems such as /proc in directories are \
 skipped and counted in the receipt. Files are scanned in sandboxed processes on all cores, so a file that crashes or \
 hangs a scanner does not affect the others. No dataset is queried. With --json, each line is a file with its rules, \
-as `dragnet findings --json` prints it, and the last line is the receipt.
+as `dragnet findings --json` prints it, and the last line is the receipt. With --format csv, ocsf, ecs or sarif, the \
+receipt goes to standard error.
 
 A scan that finishes exits with 0, whatever it found. For scripts and CI, --fail-on changes that.
 
@@ -63,6 +63,7 @@ Examples:
   dragnet scan --rules my-rules/ /usr/bin --json | jq -r '.path // empty'
   dragnet scan --rules my-rules/ --include '**/*.php' --exclude 'cache/**' /var/www
   dragnet scan --rules my-rules/ --fail-on findings,unscanned upload/
+  dragnet scan --rules my-rules/ --format sarif . > dragnet.sarif
   dragnet scan --on-cluster upload.zip
   dragnet scan --on-cluster --ruleset webshells --stored /var/www/index.php")]
 pub struct Args {
@@ -89,7 +90,10 @@ pub struct Args {
     /// Scan files that are already in a corpus, given by path or SHA-256
     #[arg(long, requires = "on_cluster")]
     stored: bool,
-    /// Show every match of a finding
+    /// Output format [default: text]
+    #[arg(long, value_name = "FORMAT")]
+    format: Option<Format>,
+    /// Show every match of a finding. In CSV, OCSF, ECS and SARIF, include the matched bytes
     #[arg(long)]
     matches: bool,
     /// Number of files to scan in parallel [default: one per core]
@@ -104,7 +108,8 @@ pub struct Args {
     no_prefilter: bool,
 }
 
-pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
+pub async fn run(mut args: Args, ctx: &mut Context) -> Result<()> {
+    args.format = Some(Format::resolve(args.format, &mut ctx.out)?);
     let result = if args.on_cluster { on_cluster::run(&args, ctx).await } else { run_locally(&args, &mut ctx.out) };
     result.map_err(|error| args.fail_on.check_aborted(error))
 }
@@ -151,7 +156,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
     let mut skipped = Skipped::default();
     let list = |put: &mut dyn FnMut(ListedFile) -> bool| {
         skipped = selection.list(&listed, put, &|dir, error| {
-            let _ = error_sender.send(format!("failed to list all of directory {}: {error}", escaped(dir)));
+            let _ = error_sender.send((dir.to_owned(), error.to_string()));
         });
     };
     local_scan::scan(&plan, list, is_cancelled, |report, listed| {
@@ -159,7 +164,7 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
         let Some(report) = report else { return reporter.tick(listed) };
         for warning in report.prefilter_warnings() {
             reporter.receipt.prefilter_false_negatives += 1;
-            reporter.warn(&warning);
+            reporter.warn("prefilter_false_negative", Some(&report.path), &warning);
         }
         let FileReport { index, path, outcome, false_negatives: _ } = report;
         if let Outcome::Scanned { archive: Some(report), hits, .. } = &outcome {
@@ -173,7 +178,11 @@ fn run_locally(args: &Args, out: &mut Out) -> Result<()> {
             }
             Outcome::Scanned { size, sha256, hits, rule_failures, archive, output: _ } => {
                 for RuleFailure { rule, reason, .. } in &rule_failures {
-                    reporter.warn(&format!("rule {rule} failed on {}: {reason}", escaped(&path)));
+                    reporter.warn(
+                        "rule_failed",
+                        Some(&path),
+                        &format!("rule {rule} failed on {}: {reason}", escaped(&path)),
+                    );
                 }
                 let file = ScannedFile {
                     index,
@@ -244,181 +253,6 @@ fn finding(ruleset: &str, file: &ScannedFile<'_>, unit: Digest, hit: Hit) -> Fin
         found_in: 0,
         first_found: Some(findings::now()),
         enrichment: Vec::new(),
-    }
-}
-
-/// Prints scan results and accumulates the receipt.
-struct Reporter<'a> {
-    out: &'a mut Out,
-    all_matches: bool,
-    fail_on: &'a FailOn,
-    bar: Option<ScanBar>,
-    by_rule: shown::RuleSummary,
-    receipt: Receipt,
-    listed: ListingTotals,
-    started: Instant,
-    flushed: Instant,
-}
-
-impl<'a> Reporter<'a> {
-    fn new(out: &'a mut Out, args: &'a Args) -> Self {
-        let (all_matches, fail_on) = (args.matches, &args.fail_on);
-        let bar = out.has_bars().then(ScanBar::new);
-        let receipt = Receipt { archives: ArchiveTotals::new(args.archives.limits().is_some()), ..Receipt::default() };
-        let (by_rule, started) = (shown::RuleSummary::default(), Instant::now());
-        Self {
-            out,
-            all_matches,
-            fail_on,
-            bar,
-            by_rule,
-            receipt,
-            listed: ListingTotals::default(),
-            started,
-            flushed: started,
-        }
-    }
-
-    fn scanned(&mut self, size: u64, rows: &[Finding]) -> Result<()> {
-        self.receipt.bytes += size;
-        *(if rows.is_empty() { &mut self.receipt.clean } else { &mut self.receipt.matched }) += 1;
-        self.receipt.findings += rows.len() as u64;
-        if self.out.is_json() {
-            return shown::print_ndjson(rows, self.out);
-        }
-        for row in rows {
-            self.by_rule.add(row);
-            let block = shown::format_finding(row, &self.by_rule.name(row), self.all_matches);
-            self.clear_bar();
-            self.out.line(block)?;
-        }
-        if self.bar.is_some() { self.out.flush() } else { Ok(()) }
-    }
-
-    /// Adds an archive to the totals, and warns about the parts that were not scanned. Does not count its outcome.
-    fn archive(&mut self, path: &Path, report: &ArchiveReport, has_findings: bool) {
-        self.receipt.archives.add(report);
-        if !report.problems.is_empty() {
-            let problems: Vec<_> = report.problems.iter().map(ToString::to_string).collect();
-            let (path, problems) = (escaped(path), corpus::display_key(problems.join("; ").as_bytes()));
-            let effect = if has_findings { ", so it may have more findings" } else { "" };
-            self.warn(&format!("the archive {path} was not fully scanned{effect}: {problems}"));
-        }
-    }
-
-    fn clear_bar(&self) {
-        if let Some(bar) = &self.bar {
-            bar.hide();
-        }
-    }
-
-    fn scan_failed(&mut self, path: &Path, failure: &ScanFailure) {
-        let (outcome, reason) = match failure {
-            ScanFailure::TimedOut => (Unscanned::TimedOut, "timed out".to_owned()),
-            ScanFailure::Crashed(status) => (Unscanned::Crashed, format!("the scanner crashed ({status})")),
-            ScanFailure::Engine(reason) => (Unscanned::Crashed, reason.clone()),
-            ScanFailure::Unreadable => (Unscanned::Unreadable, UNREADABLE.to_owned()),
-            ScanFailure::NotOpened(error) => (Unscanned::Unreadable, error.to_string()),
-        };
-        self.unscanned(path, outcome, &reason);
-    }
-
-    fn unscanned(&mut self, path: &Path, outcome: Unscanned, reason: &str) {
-        self.receipt.count(outcome);
-        self.warn(&format!("failed to scan {}: {reason}", escaped(path)));
-    }
-
-    /// Counts and reports the directories that could not be listed completely.
-    fn unreadable_dirs(&mut self, dir_errors: &Receiver<String>) {
-        for reason in dir_errors.try_iter() {
-            self.receipt.folders_unreadable += 1;
-            self.warn(&reason);
-        }
-    }
-
-    fn warn(&self, message: &str) {
-        self.clear_bar();
-        notify(format!("warning: {message}"));
-    }
-
-    fn tick(&mut self, listed: ListingTotals) -> Result<()> {
-        self.listed = listed;
-        let now = Instant::now();
-        // Flush periodically, so that a pipe's reader does not wait for the buffer to fill.
-        if now.duration_since(self.flushed) >= FLUSH_INTERVAL {
-            self.flushed = now;
-            self.out.flush()?;
-        }
-        let Receipt { matched, bytes, .. } = self.receipt;
-        if let Some(bar) = &mut self.bar {
-            let files_done = self.receipt.done();
-            let progress = Progress { files_done, files: listed.files, bytes_done: bytes, bytes: listed.bytes };
-            bar.update(&progress, matched, now);
-        }
-        Ok(())
-    }
-
-    /// Prints the receipt. An interruption or a `--fail-on` condition is an error, even if the output was closed.
-    fn finish(mut self, hint: &str, interrupted: Option<Interrupted>) -> Result<()> {
-        drop(self.bar.take());
-        self.receipt.interrupted = interrupted.is_some();
-        if self.listed.files == 0 && self.receipt.not_listed.filtered > 0 {
-            self.warn("the patterns exclude every file; they are case-sensitive, and only '**' matches '/'");
-        }
-        match (interrupted, self.print_receipt(hint).and_then(|()| self.out.flush())) {
-            (Some(interrupted), _) => Err(interrupted.into()),
-            (None, Err(error)) if !error.is::<StdoutClosed>() => Err(error),
-            (None, _) => self.fail_on.check(&self.receipt),
-        }
-    }
-
-    fn print_receipt(&mut self, hint: &str) -> Result<()> {
-        let time = self.started.elapsed();
-        self.receipt.files = self.listed.files;
-        self.receipt.elapsed_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        let Receipt { files, bytes: scanned, findings, .. } = self.receipt;
-        let interrupted = self.receipt.interrupted;
-        if interrupted {
-            self.receipt.not_scanned = files.saturating_sub(self.receipt.done());
-        }
-        if self.out.is_json() {
-            return self.out.object(&serde_json::json!({ "receipt": self.receipt }));
-        }
-        let so_far = if interrupted { ", before it was interrupted" } else { "" };
-        if findings > 0 {
-            self.out.line(self.by_rule.table())?;
-            let rules = plural(self.by_rule.rules(), "rule");
-            self.out.line(format!("\n{} by {rules}{so_far}", plural(findings, "finding")))?;
-        } else {
-            self.out.line(format!("nothing was found{so_far}"))?;
-        }
-        self.out.line(format!("\n  bytes    {} in {}, {}", bytes(scanned), elapsed(time), rate(scanned, time)))?;
-        let mut terms: Vec<_> = self.receipt.terms().collect();
-        if interrupted {
-            terms.push((self.receipt.not_scanned, "not scanned"));
-        }
-        for line in crate::render::receipt::sum(&terms, files, "listed") {
-            self.out.line(line)?;
-        }
-        if let Some(line) = crate::render::archives::line(&self.receipt.archives, "omit --no-archives") {
-            self.out.line(line)?;
-        }
-        let not_listed = crate::render::skipped::text(self.receipt.not_listed);
-        if !not_listed.is_empty() {
-            self.out.line(format!("  not listed: {not_listed}"))?;
-        }
-        if self.receipt.prefilter_false_negatives > 0 {
-            let missed = plural(self.receipt.prefilter_false_negatives, "false negative");
-            self.out
-                .line(format!("  prefilter: {missed}; clean files may match too, so scan again with --no-prefilter"))?;
-        }
-        match (interrupted, self.listed.is_complete) {
-            (false, _) => self.out.line(format!("\n{hint}")),
-            (true, false) => {
-                self.out.line("  not listed: the remaining files, because the directory walk was interrupted")
-            }
-            (true, true) => Ok(()),
-        }
     }
 }
 

@@ -98,7 +98,8 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     reporter.receipt.archives.enabled = archives_on > 0 || (archives_off == 0 && limits.is_some());
     if archives_off > 0 && limits.is_some() {
         let reason = if stored { "their corpus has archives off" } else { "the cluster runs an older release" };
-        reporter.warn(&format!("archives were not opened in {}: {reason}", plural(archives_off, "file")));
+        let message = format!("archives were not opened in {}: {reason}", plural(archives_off, "file"));
+        reporter.warn("archives_off", None, &message);
     }
     reporter.finish("to scan new files as they arrive: dragnet corpus add", interrupted)?;
     if rejected > 0 {
@@ -193,7 +194,7 @@ fn report_response(
     let incomplete = incomplete_outcome(&response.answers);
     if let Some(exception) = archive.and_then(|report| report.exception()).filter(|_| findings.is_empty()) {
         if let Some((_, reason)) = incomplete {
-            reporter.warn(&format!("some rules failed on {}: {reason}", escaped(path)));
+            reporter.warn("rule_failed", Some(path), &format!("some rules failed on {}: {reason}", escaped(path)));
         }
         reporter.receipt.count(exception.into());
         return Ok(());
@@ -205,7 +206,7 @@ fn report_response(
             return Ok(());
         }
         reporter.receipt.partly_scanned += 1;
-        reporter.warn(&format!("some rules failed on {}: {reason}", escaped(path)));
+        reporter.warn("rule_failed", Some(path), &format!("some rules failed on {}: {reason}", escaped(path)));
     }
     reporter.scanned(response.bytes, &findings)
 }

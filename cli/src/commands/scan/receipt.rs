@@ -47,6 +47,21 @@ pub(super) enum Unscanned {
     RulesetFailed,
 }
 
+impl Unscanned {
+    /// Returns the name of the outcome's field in the receipt.
+    pub(super) const fn as_str(self) -> &'static str {
+        match self {
+            Self::NotFound => "not_found",
+            Self::TooLarge => "too_large",
+            Self::Gone => "gone",
+            Self::Unreadable => "unreadable",
+            Self::TimedOut => "timed_out",
+            Self::Crashed => "crashed",
+            Self::RulesetFailed => "ruleset_failed",
+        }
+    }
+}
+
 impl From<Exception> for Unscanned {
     fn from(exception: Exception) -> Self {
         match exception {

@@ -1,0 +1,135 @@
+//! `--follow` and `--cursor`: prints each finding once, as it is committed and across runs.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use client::{
+    Cluster, ErrorKind,
+    findings::{Cursor, Filter, ObjectReader, ReadSummary, Unseen, UnseenBatch, incomplete},
+    text::error_chain,
+};
+use findings::Finding;
+use protocol::v1;
+use tokio::time::{Instant, sleep};
+
+use super::{Args, Printer};
+use crate::{
+    render::{Out, one_line},
+    report::notify,
+    signals::Interrupt,
+};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Interval between passes while no hunt changes. It lets a repaired object be read.
+const IDLE_PASS_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(super) struct Follower<'a, 'p> {
+    args: &'a Args,
+    cluster: &'a Cluster,
+    reader: ObjectReader<'a>,
+    cursor: Cursor,
+    printer: &'a mut Printer<'p>,
+    out: &'a mut Out,
+}
+
+impl<'a, 'p> Follower<'a, 'p> {
+    pub(super) fn new(
+        args: &'a Args,
+        cluster: &'a Cluster,
+        printer: &'a mut Printer<'p>,
+        out: &'a mut Out,
+    ) -> Result<Self> {
+        let since = args.since.map(|since| since.0);
+        let cursor = match &args.cursor {
+            Some(path) => Cursor::open(path, since)?,
+            None => Cursor::in_memory(since),
+        };
+        Ok(Self { args, cluster, reader: args.reader(cluster), cursor, printer, out })
+    }
+
+    /// Prints the findings that the cursor lacks. With `--follow`, continues until `--limit` or a signal.
+    ///
+    /// Signals are handled only between batches, so an interrupted run repeats nothing when it resumes.
+    pub(super) async fn run(mut self) -> Result<ReadSummary> {
+        let filter = Filter { since: self.cursor.since(), ..self.args.filter() };
+        let interrupt = Interrupt::listen()?;
+        let result = tokio::select! {
+            result = Box::pin(self.passes(&filter)) => result,
+            interrupted = interrupt.recv() => Err(interrupted.into()),
+        };
+        self.cursor.sync()?;
+        result
+    }
+
+    async fn passes(&mut self, filter: &Filter) -> Result<ReadSummary> {
+        if !self.args.follow {
+            return self.pass(filter).await;
+        }
+        let (mut last_pass, mut is_failing) = (None, false);
+        loop {
+            match self.pass_if_changed(filter, &mut last_pass).await {
+                Ok(Some(summary)) if summary.stopped_early => return Ok(summary),
+                Ok(summary) => {
+                    if let Some(summary) = &summary {
+                        self.args.notify_omitted(summary);
+                    }
+                    if std::mem::take(&mut is_failing) {
+                        notify("note: the cluster is reachable again");
+                    }
+                }
+                Err(error) => {
+                    let cause = error.downcast_ref::<client::Error>();
+                    let Some(cause) = cause.filter(|cause| cause.kind() == ErrorKind::Unavailable) else {
+                        return Err(error);
+                    };
+                    if !std::mem::replace(&mut is_failing, true) {
+                        notify(format!("warning: {}; retrying until interrupted", one_line(&error_chain(cause))));
+                    }
+                }
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Makes a pass if the hunts differ from those before the last one. Listing hunts costs the leader much less than
+    /// listing objects.
+    async fn pass_if_changed(
+        &mut self,
+        filter: &Filter,
+        last_pass: &mut Option<(Vec<v1::Hunt>, Instant)>,
+    ) -> Result<Option<ReadSummary>> {
+        let hunts = self.cluster.hunts(false).await?;
+        let hunts = incomplete::relevant_hunts(hunts, filter.ruleset.as_ref(), filter.corpus.as_ref());
+        if last_pass.as_ref().is_some_and(|(before, at)| *before == hunts && at.elapsed() < IDLE_PASS_INTERVAL) {
+            return Ok(None);
+        }
+        let summary = self.pass(filter).await?;
+        *last_pass = Some((hunts, Instant::now()));
+        Ok(Some(summary))
+    }
+
+    async fn pass(&mut self, filter: &Filter) -> Result<ReadSummary> {
+        self.printer.update_triage(self.cluster).await?;
+        let states: Vec<_> = self.args.state.iter().map(|state| state.as_str()).collect();
+        let mut unseen = Unseen::start(&self.reader, filter, &states.join(",")).await?;
+        while let Some(batch) = unseen.next(&mut self.reader, &self.cursor).await? {
+            self.print(&batch)?;
+            if self.printer.has_reached_limit() {
+                return Ok(unseen.stop());
+            }
+        }
+        let summary = unseen.finish(&mut self.cursor);
+        self.cursor.sync()?;
+        Ok(summary)
+    }
+
+    /// Prints a batch and then records it, so that a crash can repeat findings but cannot lose any.
+    fn print(&mut self, batch: &UnseenBatch) -> Result<()> {
+        let rows = self.printer.select(&batch.findings);
+        self.printer.print(&rows, self.out)?;
+        self.out.flush()?;
+        let ids: Vec<_> = rows.iter().map(Finding::id).collect();
+        let object = (!self.printer.has_reached_limit()).then_some(batch.object);
+        Ok(self.cursor.record(&ids, object)?)
+    }
+}

@@ -1,0 +1,83 @@
+//! Prints findings in the chosen format, with their triage, up to `--limit`.
+
+use std::{borrow::Cow, num::NonZeroU64};
+
+use anyhow::Result;
+use client::{Cluster, triage::TriageState};
+use findings::Finding;
+use findings_index::Triage;
+
+use super::{Args, triage};
+use crate::render::{
+    Out,
+    export::{Export, Format},
+    findings::{RuleSummary, format_finding, print_ndjson_with},
+};
+
+pub(super) struct Printer<'a> {
+    /// The report, unless the format is text or JSON.
+    pub(super) export: Option<Export>,
+    /// The findings that were printed as text.
+    pub(super) summary: RuleSummary,
+    states: &'a [TriageState],
+    all_matches: bool,
+    remaining: u64,
+    decisions: Triage,
+    triage_cursor: String,
+}
+
+impl<'a> Printer<'a> {
+    pub(super) fn new(args: &'a Args, format: Format) -> Self {
+        Self {
+            export: Export::new(format, args.matches),
+            summary: RuleSummary::default(),
+            states: &args.state,
+            all_matches: args.matches,
+            remaining: args.limit.map_or(u64::MAX, NonZeroU64::get),
+            decisions: Triage::default(),
+            triage_cursor: String::new(),
+        }
+    }
+
+    /// Reads the triage decisions that were made since the last call.
+    pub(super) async fn update_triage(&mut self, cluster: &Cluster) -> client::Result<()> {
+        let changes = cluster.triage_changes(&self.triage_cursor).await?;
+        self.triage_cursor.clone_from(&changes.cursor);
+        self.decisions.apply(changes);
+        Ok(())
+    }
+
+    pub(super) fn has_reached_limit(&self) -> bool {
+        self.remaining == 0
+    }
+
+    /// Returns the findings that pass `--state` and `--limit`, and counts them towards the limit.
+    pub(super) fn select<'r>(&mut self, rows: &'r [Finding]) -> Cow<'r, [Finding]> {
+        let limit = usize::try_from(self.remaining).unwrap_or(usize::MAX);
+        let selected: Cow<'r, [Finding]> = if self.states.is_empty() {
+            rows[..limit.min(rows.len())].into()
+        } else {
+            let in_states = rows.iter().filter(|row| self.states.contains(&self.decisions.state(&row.id())));
+            in_states.take(limit).cloned().collect()
+        };
+        self.remaining -= selected.len() as u64;
+        selected
+    }
+
+    /// Prints findings, which must be sorted by file and member.
+    pub(super) fn print(&mut self, rows: &[Finding], out: &mut Out) -> Result<()> {
+        let decisions = &self.decisions;
+        if let Some(export) = &mut self.export {
+            return rows.iter().try_for_each(|row| export.finding(row, triage::decision(row, decisions), out));
+        }
+        if out.is_json() {
+            return print_ndjson_with(rows, out, |row| triage::json_fields(row, decisions));
+        }
+        rows.iter().for_each(|row| self.summary.add(row));
+        for row in rows {
+            out.line(format_finding(row, &self.summary.name(row), self.all_matches))?;
+            out.line(triage::text_line(row, decisions))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,53 @@
+//! Prints the summary that follows findings in text.
+
+use anyhow::Result;
+use client::findings::ReadSummary;
+
+use super::{Args, Since};
+use crate::render::{Out, count, findings::RuleSummary, plural, utc};
+
+/// Prints the table of rules, or the reason why there are no findings. Fails if some findings could not be read.
+///
+/// `unfinished` is `None` if no hunt matches the filters, and otherwise lists what the hunts have not finished.
+pub(super) fn print(
+    args: &Args,
+    summary: &RuleSummary,
+    read: &ReadSummary,
+    unfinished: Option<&str>,
+    out: &mut Out,
+) -> Result<()> {
+    let gone_line = args.gone_note(read).map(|note| format!("omitted: {note}"));
+    if summary.is_empty() && !read.stopped_early {
+        read.skipped.check()?;
+        return gone_line.into_iter().chain([no_findings(args, unfinished)]).try_for_each(|line| out.line(line));
+    }
+    let note = match args.limit.filter(|_| read.stopped_early) {
+        Some(limit) => format!(", stopped at --limit {}", count(limit.get())),
+        None => String::new(),
+    };
+    out.line(summary.table_with_times())?;
+    out.line(format!("\n{} by {}{note}", plural(summary.findings(), "finding"), plural(summary.rules(), "rule")))?;
+    gone_line.into_iter().chain(summary.dataset_notes()).try_for_each(|line| out.line(line))?;
+    if let Some(unfinished) = unfinished.filter(|unfinished| !unfinished.is_empty()) {
+        out.line(format!("results so far; {unfinished}"))?;
+    }
+    Ok(read.skipped.check()?)
+}
+
+fn no_findings(args: &Args, unfinished: Option<&str>) -> String {
+    let pending = match unfinished {
+        None => return "no findings, because no hunt matches; `dragnet hunt list` shows all hunts".to_owned(),
+        Some("") => String::new(),
+        Some(unfinished) => format!(" so far; {unfinished}"),
+    };
+    if !args.state.is_empty() {
+        let states: Vec<_> = args.state.iter().map(|state| state.as_str()).collect();
+        format!("no matching findings in state {}{pending}", states.join(" or "))
+    } else if let Some(Since(since)) = args.since {
+        format!("no new findings since {}{pending}", utc(since.0))
+    } else if pending.is_empty() {
+        "no findings; `dragnet receipt` shows what was scanned".to_owned()
+    } else {
+        format!("no findings{pending}")
+    }
+}

@@ -1,0 +1,183 @@
+//! Severities, and the filter that selects a destination's alerts.
+
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::Name;
+
+/// The severity of a finding, from its rule's metadata.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Severity {
+    Informational,
+    Low,
+    Medium,
+    High,
+    Critical,
+}
+
+impl Severity {
+    pub const ALL: [Self; 5] = [Self::Informational, Self::Low, Self::Medium, Self::High, Self::Critical];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Informational => "informational",
+            Self::Low => "low",
+            Self::Medium => "medium",
+            Self::High => "high",
+            Self::Critical => "critical",
+        }
+    }
+}
+
+impl fmt::Display for Severity {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl FromStr for Severity {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|severity| severity.as_str().eq_ignore_ascii_case(text));
+        found.ok_or_else(|| "unknown severity; use informational, low, medium, high or critical".to_owned())
+    }
+}
+
+/// Selects alerts. An alert must satisfy every field. A list is satisfied by any of its items, or by being empty.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
+pub struct AlertFilter {
+    pub rulesets: Vec<Name>,
+    pub corpora: Vec<Name>,
+    /// Patterns for rule names, in which `*` matches any characters and `?` matches one.
+    pub rules: Vec<String>,
+    pub tags: Vec<String>,
+    /// Excludes findings with a lower severity or with none.
+    pub min_severity: Option<Severity>,
+}
+
+impl AlertFilter {
+    /// Maximum number of items in each list.
+    pub const MAX_ITEMS: usize = 100;
+    /// Maximum length of a rule pattern or tag.
+    pub const MAX_ITEM_BYTES: usize = 256;
+
+    /// Returns whether the filter selects this ruleset and corpus. Unscanned files are filtered by these alone.
+    pub fn selects_hunt(&self, ruleset: &Name, corpus: &Name) -> bool {
+        any_or_empty(&self.rulesets, |name| name == ruleset) && any_or_empty(&self.corpora, |name| name == corpus)
+    }
+
+    /// Returns whether the filter selects a finding of a [selected hunt](Self::selects_hunt).
+    pub fn selects_finding(&self, rule: &str, tags: &[String], severity: Option<Severity>) -> bool {
+        severity >= self.min_severity
+            && any_or_empty(&self.tags, |tag| tags.contains(tag))
+            && any_or_empty(&self.rules, |pattern| matches_pattern(pattern.as_bytes(), rule.as_bytes()))
+    }
+
+    pub fn validate(&self) -> Result<(), String> {
+        let Self { rulesets, corpora, rules, tags, min_severity: _ } = self;
+        if [rulesets.len(), corpora.len(), rules.len(), tags.len()].iter().any(|items| *items > Self::MAX_ITEMS) {
+            return Err(format!(
+                "a filter can have at most {} rulesets, corpora, rules and tags each",
+                Self::MAX_ITEMS
+            ));
+        }
+        let is_valid =
+            |item: &String| (1..=Self::MAX_ITEM_BYTES).contains(&item.len()) && !item.contains(char::is_control);
+        match rules.iter().chain(tags).all(is_valid) {
+            true => Ok(()),
+            false => Err(format!(
+                "a rule pattern or tag must have 1 to {} bytes and no control characters",
+                Self::MAX_ITEM_BYTES
+            )),
+        }
+    }
+}
+
+fn any_or_empty<T>(items: &[T], matches: impl Fn(&T) -> bool) -> bool {
+    items.is_empty() || items.iter().any(matches)
+}
+
+/// Matches a rule name, which is ASCII, against a pattern. Backtracks only to the last `*`, so it runs in
+/// O(pattern × name).
+fn matches_pattern(pattern: &[u8], name: &[u8]) -> bool {
+    let (mut in_pattern, mut in_name, mut last_star) = (0, 0, None);
+    while in_name < name.len() {
+        (in_pattern, in_name) = match (pattern.get(in_pattern), last_star) {
+            (Some(b'*'), _) => *last_star.insert((in_pattern + 1, in_name)),
+            (Some(&byte), _) if byte == b'?' || byte == name[in_name] => (in_pattern + 1, in_name + 1),
+            (_, Some((after_star, from))) => *last_star.insert((after_star, from + 1)),
+            (_, None) => return false,
+        };
+    }
+    pattern[in_pattern..].iter().all(|byte| *byte == b'*')
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns every string of up to 4 bytes from `alphabet`.
+    fn strings(alphabet: &[u8]) -> Vec<Vec<u8>> {
+        let mut all = vec![Vec::new()];
+        let mut next = 0;
+        while all[next].len() < 4 {
+            let prefix = all[next].clone();
+            all.extend(alphabet.iter().map(|byte| [&prefix[..], &[*byte]].concat()));
+            next += 1;
+        }
+        all
+    }
+
+    fn matches_recursively(pattern: &[u8], name: &[u8]) -> bool {
+        match (pattern, name) {
+            ([], _) => name.is_empty(),
+            ([b'*', rest @ ..], _) => (0..=name.len()).any(|skipped| matches_recursively(rest, &name[skipped..])),
+            ([wanted, rest @ ..], [byte, tail @ ..]) => {
+                [b'?', *byte].contains(wanted) && matches_recursively(rest, tail)
+            }
+            (_, []) => false,
+        }
+    }
+
+    #[test]
+    fn patterns_match_like_the_recursive_definition() {
+        let names = strings(b"ab");
+        for pattern in strings(b"ab*?") {
+            for name in &names {
+                assert_eq!(
+                    matches_pattern(&pattern, name),
+                    matches_recursively(&pattern, name),
+                    "{pattern:?} {name:?}"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn finding_must_satisfy_every_field() {
+        assert!(AlertFilter::default().selects_finding("any", &[], None));
+        let tags = ["apt".to_owned()];
+        let filter = AlertFilter {
+            rules: vec!["other".to_owned(), "web*".to_owned()],
+            tags: tags.to_vec(),
+            min_severity: Some(Severity::High),
+            ..AlertFilter::default()
+        };
+        assert!(filter.selects_finding("webshell", &tags, Some(Severity::High)));
+        assert!(!filter.selects_finding("shell", &tags, Some(Severity::High)));
+        assert!(!filter.selects_finding("webshell", &[], Some(Severity::High)));
+        assert!(!filter.selects_finding("webshell", &tags, Some(Severity::Medium)));
+        assert!(!filter.selects_finding("webshell", &tags, None));
+    }
+
+    #[test]
+    fn lists_and_their_items_are_bounded() {
+        for tags in [vec![String::new()], vec!["a\n".to_owned()], vec!["a".repeat(257)], vec!["a".to_owned(); 101]] {
+            assert!(AlertFilter { tags, ..AlertFilter::default() }.validate().is_err());
+        }
+        assert_eq!(AlertFilter { tags: vec!["a".repeat(256); 100], ..AlertFilter::default() }.validate(), Ok(()));
+    }
+}

@@ -1,0 +1,168 @@
+//! The configuration of an alert destination.
+
+use std::{fmt, str::FromStr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    AlertFilter, Sealed,
+    endpoint::{check_ca_pem, check_url},
+};
+
+/// The protocol and payload with which alerts are sent.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AlertFormat {
+    /// A signed webhook with Dragnet's JSON.
+    #[default]
+    Json,
+    /// A signed webhook with OCSF Detection Findings.
+    Ocsf,
+    /// A signed webhook with Elastic Common Schema documents.
+    Ecs,
+    /// Events for Splunk's HTTP Event Collector.
+    SplunkHec,
+    /// Messages for a Slack incoming webhook.
+    Slack,
+}
+
+impl AlertFormat {
+    pub const ALL: [Self; 5] = [Self::Json, Self::Ocsf, Self::Ecs, Self::SplunkHec, Self::Slack];
+
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Json => "json",
+            Self::Ocsf => "ocsf",
+            Self::Ecs => "ecs",
+            Self::SplunkHec => "splunk-hec",
+            Self::Slack => "slack",
+        }
+    }
+
+    /// Returns whether requests are signed as Standard Webhooks specifies.
+    pub const fn is_webhook(self) -> bool {
+        matches!(self, Self::Json | Self::Ocsf | Self::Ecs)
+    }
+
+    /// Returns the default of [`DestinationSpec::max_per_rule_per_hour`].
+    pub const fn default_max_per_rule_per_hour(self) -> u32 {
+        if matches!(self, Self::Slack) { 10 } else { 0 }
+    }
+
+    /// Returns the default of [`DestinationSpec::batch_size`].
+    pub const fn default_batch_size(self) -> u32 {
+        if matches!(self, Self::Slack) { 1 } else { 100 }
+    }
+}
+
+impl fmt::Display for AlertFormat {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl FromStr for AlertFormat {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|format| format.as_str() == text);
+        found.ok_or_else(|| "unknown alert format; use json, ocsf, ecs, splunk-hec or slack".to_owned())
+    }
+}
+
+/// The configuration of a destination: where alerts go, which ones, and in what form.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct DestinationSpec {
+    pub format: AlertFormat,
+    /// The scheme, host and port of the URL. The rest of a URL can be a secret, so only this part is shown.
+    pub origin: String,
+    /// The whole URL, and the signing secrets or the token.
+    pub sealed: Sealed,
+    pub filter: AlertFilter,
+    /// Whether files that could not be scanned cause alerts.
+    pub unscanned: bool,
+    /// Whether alerts include the matched bytes.
+    pub include_matches: bool,
+    /// The number of a rule's findings to send per hour, after which they are held back. 0 means no limit.
+    pub max_per_rule_per_hour: u32,
+    /// Maximum number of alerts in one request, 1 to [`Self::MAX_BATCH_SIZE`].
+    pub batch_size: u32,
+    /// The CA certificates to trust instead of the system's, in PEM format.
+    pub ca_pem: Option<String>,
+    /// The address of the web UI for links. Default: the orchestrator's.
+    pub web_url: Option<String>,
+    /// Whether sending is paused. Alerts stay pending in the meantime.
+    pub paused: bool,
+}
+
+impl DestinationSpec {
+    pub const MAX_BATCH_SIZE: u32 = 1_000;
+
+    /// Returns a destination for all findings, with the format's defaults.
+    pub fn new(format: AlertFormat, origin: String, sealed: Sealed) -> Self {
+        Self {
+            format,
+            origin,
+            sealed,
+            filter: AlertFilter::default(),
+            unscanned: false,
+            include_matches: false,
+            max_per_rule_per_hour: format.default_max_per_rule_per_hour(),
+            batch_size: format.default_batch_size(),
+            ca_pem: None,
+            web_url: None,
+            paused: false,
+        }
+    }
+
+    /// Checks the form and size of every field. The message never quotes a URL.
+    pub fn validate(&self) -> Result<(), String> {
+        if !check_url("the destination's origin", &self.origin)?.is_empty() {
+            return Err("the destination's origin must not have a path".to_owned());
+        }
+        if !(1..=Self::MAX_BATCH_SIZE).contains(&self.batch_size) {
+            return Err(format!("the batch size must be 1 to {}", Self::MAX_BATCH_SIZE));
+        }
+        if let Some(url) = &self.web_url {
+            check_url("the web URL", url)?;
+        }
+        self.sealed.validate()?;
+        self.filter.validate()?;
+        check_ca_pem(self.ca_pem.as_deref())
+    }
+
+    /// Returns whether an approval of `approved` also covers this configuration.
+    pub fn keeps_approval_of(&self, approved: &Self) -> bool {
+        (&self.origin, &self.ca_pem, self.include_matches)
+            == (&approved.origin, &approved.ca_pem, approved.include_matches)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn formats_have_one_name_in_text_and_json() {
+        for format in AlertFormat::ALL {
+            assert_eq!(format.as_str().parse(), Ok(format));
+            assert_eq!(serde_json::to_value(format).unwrap(), format.as_str());
+        }
+    }
+
+    #[test]
+    fn each_field_is_validated() {
+        let valid = DestinationSpec::new(AlertFormat::Slack, "https://example.org:443".to_owned(), Sealed::new([1]));
+        assert_eq!((valid.validate(), valid.max_per_rule_per_hour), (Ok(()), 10));
+        for (spec, expected) in [
+            (DestinationSpec { origin: "https://example.org/secret".to_owned(), ..valid.clone() }, "path"),
+            (DestinationSpec { batch_size: 0, ..valid.clone() }, "batch size"),
+            (DestinationSpec { batch_size: 1_001, ..valid.clone() }, "batch size"),
+            (DestinationSpec { web_url: Some("javascript:alert(1)".to_owned()), ..valid.clone() }, "web URL"),
+            (DestinationSpec { sealed: Sealed::new([]), ..valid.clone() }, "encrypted"),
+            (DestinationSpec { ca_pem: Some("text".to_owned()), ..valid.clone() }, "PEM"),
+        ] {
+            assert!(spec.validate().unwrap_err().contains(expected), "{spec:?}");
+        }
+    }
+}

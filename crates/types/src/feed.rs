@@ -1,0 +1,218 @@
+//! The configuration of a rule feed: a git repository or URL that a ruleset follows.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    CorpusSelection, Name, Sealed,
+    endpoint::{check_ca_pem, check_url},
+};
+
+const MAX_REFERENCE_BYTES: usize = 255;
+const MAX_PATH_BYTES: usize = 1024;
+const MAX_CORPORA: usize = 1_000;
+const MAX_DEFINITIONS: usize = 64;
+const MAX_DEFINITION_BYTES: usize = 4 << 10;
+const MAX_REVISION_BYTES: usize = 128;
+
+/// The location of a feed's rules.
+///
+/// It is displayed as `URL`, or as `URL#REFERENCE` or `URL#REFERENCE:PATH` for git.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum FeedSource {
+    Git {
+        url: String,
+        /// A branch or tag. Empty means the repository's default branch.
+        reference: String,
+        /// A directory or file in the repository. Empty means all of it.
+        path: String,
+    },
+    /// A rule file or a ZIP archive of rule files.
+    Url { url: String },
+}
+
+/// The configuration of a feed.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct FeedSpec {
+    pub source: FeedSource,
+    /// The credentials, if the source needs any.
+    pub sealed: Option<Sealed>,
+    /// The CA certificates to trust instead of the system's, in PEM format.
+    pub ca_pem: Option<String>,
+    /// Time between polls, in milliseconds.
+    pub interval_ms: u64,
+    /// The corpora that the ruleset runs on.
+    pub corpora: CorpusSelection,
+    /// A corpus of benign files. An update whose rules match it is held.
+    pub known_good: Option<Name>,
+    /// An update that loses more than this percentage of the rules is held. 100 allows any loss.
+    pub max_loss_percent: u32,
+    /// Whether rule files that do not compile are left out. Otherwise they cause the update to be rejected.
+    pub skip_invalid: bool,
+    /// The external variables that the rules use, each as `NAME=VALUE`.
+    pub definitions: Vec<String>,
+}
+
+/// The origin of a ruleset version that came from a feed.
+#[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
+pub struct FeedRevision {
+    /// The displayed [`FeedSource`].
+    pub source: String,
+    /// The commit ID, or the SHA-256 of the download.
+    pub revision: String,
+}
+
+impl FeedSource {
+    pub fn url(&self) -> &str {
+        let (Self::Git { url, .. } | Self::Url { url }) = self;
+        url
+    }
+
+    /// Checks that the source is safe to display and to pass to git. The message never quotes the URL.
+    pub fn validate(&self) -> Result<(), String> {
+        check_url("the feed's URL", self.url())?;
+        match self {
+            Self::Git { reference, .. } if !reference.is_empty() && !is_reference(reference) => Err(format!(
+                "the branch or tag must be a valid git reference name of at most {MAX_REFERENCE_BYTES} bytes"
+            )),
+            Self::Git { path, .. } if !path.is_empty() && !is_relative_path(path) => Err(format!(
+                "the path must be relative to the repository's root, without . or .., and have at most \
+                 {MAX_PATH_BYTES} bytes"
+            )),
+            Self::Git { .. } | Self::Url { .. } => Ok(()),
+        }
+    }
+}
+
+/// Applies the rules of `git check-ref-format`, and rejects names that would be read as an option or a refspec.
+fn is_reference(name: &str) -> bool {
+    let is_component = |part: &str| !part.is_empty() && !part.starts_with('.') && !part.ends_with(".lock");
+    name.len() <= MAX_REFERENCE_BYTES
+        && name.split('/').all(is_component)
+        && !name.contains(|c: char| c.is_control() || " ~^:?*[\\".contains(c))
+        && !(name.contains("..") || name.contains("@{") || name == "@")
+        && !(name.starts_with(['-', '+']) || name.ends_with('.'))
+}
+
+fn is_relative_path(path: &str) -> bool {
+    path.len() <= MAX_PATH_BYTES
+        && !path.contains(char::is_control)
+        && path.strip_suffix('/').unwrap_or(path).split('/').all(|part| !matches!(part, "" | "." | ".."))
+}
+
+impl fmt::Display for FeedSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Git { url, reference, path } => {
+                let reference = if reference.is_empty() { "HEAD" } else { reference };
+                let separator = if path.is_empty() { "" } else { ":" };
+                write!(f, "{url}#{reference}{separator}{path}")
+            }
+            Self::Url { url } => f.write_str(url),
+        }
+    }
+}
+
+impl FeedSpec {
+    pub const DEFAULT_INTERVAL_MS: u64 = 15 * 60_000;
+    pub const MIN_INTERVAL_MS: u64 = 1_000;
+    pub const MAX_INTERVAL_MS: u64 = 30 * 24 * 3_600_000;
+    pub const DEFAULT_MAX_LOSS_PERCENT: u32 = 50;
+
+    /// Returns a feed without credentials for all corpora, with the default interval and limits.
+    pub fn new(source: FeedSource) -> Self {
+        Self {
+            source,
+            sealed: None,
+            ca_pem: None,
+            interval_ms: Self::DEFAULT_INTERVAL_MS,
+            corpora: CorpusSelection::All,
+            known_good: None,
+            max_loss_percent: Self::DEFAULT_MAX_LOSS_PERCENT,
+            skip_invalid: false,
+            definitions: Vec::new(),
+        }
+    }
+
+    /// Checks the form and size of every field. The message never quotes the URL.
+    pub fn validate(&self) -> Result<(), String> {
+        self.source.validate()?;
+        if !(Self::MIN_INTERVAL_MS..=Self::MAX_INTERVAL_MS).contains(&self.interval_ms) {
+            return Err("the poll interval must be between 1 second and 30 days".to_owned());
+        }
+        if self.max_loss_percent > 100 {
+            return Err("the maximum loss of rules must be 0 to 100 percent".to_owned());
+        }
+        if matches!(&self.corpora, CorpusSelection::Named(names) if names.len() > MAX_CORPORA) {
+            return Err(format!("a feed can name at most {MAX_CORPORA} corpora"));
+        }
+        if self.definitions.len() > MAX_DEFINITIONS
+            || self.definitions.iter().any(|text| text.len() > MAX_DEFINITION_BYTES || !text.contains('='))
+        {
+            return Err(format!(
+                "a feed can have at most {MAX_DEFINITIONS} definitions, each NAME=VALUE in at most \
+                 {MAX_DEFINITION_BYTES} bytes"
+            ));
+        }
+        self.sealed.iter().try_for_each(Sealed::validate)?;
+        check_ca_pem(self.ca_pem.as_deref())
+    }
+
+    /// Returns whether an approval of `approved` also covers this configuration.
+    pub fn keeps_approval_of(&self, approved: &Self) -> bool {
+        (&self.source, &self.ca_pem) == (&approved.source, &approved.ca_pem)
+    }
+}
+
+impl FeedRevision {
+    /// Checks the form of a [`revision`](Self::revision).
+    pub fn validate_revision(revision: &str) -> Result<(), String> {
+        match (1..=MAX_REVISION_BYTES).contains(&revision.len()) && revision.bytes().all(|it| it.is_ascii_graphic()) {
+            true => Ok(()),
+            false => Err(format!("a revision must have 1 to {MAX_REVISION_BYTES} printable ASCII characters")),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn git(reference: &str, path: &str) -> FeedSource {
+        let url = "https://example.org/r.git".to_owned();
+        FeedSource::Git { url, reference: reference.to_owned(), path: path.to_owned() }
+    }
+
+    #[test]
+    fn git_source_is_displayed_with_its_reference_and_path() {
+        assert_eq!(git("", "").to_string(), "https://example.org/r.git#HEAD");
+        assert_eq!(git("release/1.0", "yara").to_string(), "https://example.org/r.git#release/1.0:yara");
+    }
+
+    #[test]
+    fn references_and_paths_cannot_be_options_or_leave_the_repository() {
+        for (reference, path) in [("", ""), ("main", "yara/"), ("refs/tags/v1.0+x", "a b/c.yar")] {
+            assert_eq!(git(reference, path).validate(), Ok(()));
+        }
+        for reference in ["--upload-pack=x", "+main", "a:b", "a..b", "a b", "*", "a/", "a.lock", "a@{1}", ".a", "a\n"] {
+            assert!(git(reference, "").validate().unwrap_err().contains("branch or tag"), "{reference}");
+        }
+        for path in ["/", "/etc", "..", "a/../b", "a//b", "./a", "a\0"] {
+            assert!(git("", path).validate().unwrap_err().contains("the path"), "{path}");
+        }
+    }
+
+    #[test]
+    fn settings_are_bounded() {
+        let valid = FeedSpec::new(git("", ""));
+        assert_eq!(valid.validate(), Ok(()));
+        assert!(FeedSpec { interval_ms: 999, ..valid.clone() }.validate().unwrap_err().contains("interval"));
+        assert!(FeedSpec { interval_ms: u64::MAX, ..valid.clone() }.validate().unwrap_err().contains("interval"));
+        for definitions in [vec!["name".to_owned()], vec!["a=1".to_owned(); 65], vec!["a=".repeat(2_049)]] {
+            assert!(FeedSpec { definitions, ..valid.clone() }.validate().unwrap_err().contains("definitions"));
+        }
+        assert!(FeedSpec { max_loss_percent: 101, ..valid }.validate().unwrap_err().contains("percent"));
+    }
+}

@@ -8,8 +8,8 @@ use types::{
 };
 
 use crate::{
-    APPROVALS_FORMAT, ApprovalCommand, CELLS_FORMAT, CellCommand, Priority, Reasons, RulesetState, SetTriage, Share,
-    TRIAGE_FORMAT, TokenCommand,
+    ALERTS_FORMAT, APPROVALS_FORMAT, AlertCommand, ApprovalCommand, CELLS_FORMAT, CellCommand, FeedCommand, Priority,
+    Reasons, RulesetState, SetTriage, Share, TRIAGE_FORMAT, TokenCommand,
 };
 
 /// Maximum number of grants per command. The limit keeps the ID slots that are used within one log entry from
@@ -17,7 +17,7 @@ use crate::{
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 9;
+pub const NEWEST_FORMAT: u32 = 10;
 
 /// The log format that introduced corpora with archives on, their results and their rescans.
 pub const ARCHIVES_FORMAT: u32 = 7;
@@ -151,6 +151,12 @@ pub enum Command {
     Tokens(TokenCommand),
     /// Only records that every member reads format 9, so that a tenant with triage or tokens can be imported.
     EnableTriage,
+    /// Changes an alert destination or records deliveries. Format 10.
+    Alerts(AlertCommand),
+    /// Changes a feed or records the result of a poll. Format 10.
+    Feeds(FeedCommand),
+    /// Only records that every member reads format 10, so that a tenant with destinations or feeds can be imported.
+    EnableAlerts,
 }
 
 /// The scope of a rescan.
@@ -186,6 +192,7 @@ impl Command {
     /// support its format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::Alerts(_) | Self::Feeds(_) | Self::EnableAlerts => ALERTS_FORMAT,
             Self::SetTriage(_) | Self::Tokens(_) | Self::EnableTriage => TRIAGE_FORMAT,
             Self::Cell(_) => CELLS_FORMAT,
             Self::RescanArchives { .. } => ARCHIVES_FORMAT,
@@ -251,6 +258,9 @@ impl Command {
             | Self::SetTriage(_)
             | Self::Tokens(_)
             | Self::EnableTriage
+            | Self::Alerts(_)
+            | Self::Feeds(_)
+            | Self::EnableAlerts
             | Self::Rescan { .. }
             | Self::Repair { .. }
             | Self::RescanArchives { .. }
@@ -282,6 +292,8 @@ impl Command {
             Self::Cell(command) => BASE_BYTES + command.estimated_size(),
             Self::SetTriage(command) => BASE_BYTES + command.estimated_size(),
             Self::Tokens(command) => BASE_BYTES + command.estimated_size(),
+            Self::Alerts(command) => BASE_BYTES + command.estimated_size(),
+            Self::Feeds(command) => BASE_BYTES + command.estimated_size(),
             Self::OpenSession { worker } => BASE_BYTES + worker.len(),
             Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,
             Self::GrantLeases { grants } => {
@@ -317,6 +329,7 @@ impl Command {
             | Self::DeleteCorpus { .. }
             | Self::SetShare { .. }
             | Self::EnableTriage
+            | Self::EnableAlerts
             | Self::AllocateNode => BASE_BYTES,
         }
     }

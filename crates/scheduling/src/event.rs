@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use types::{CorpusId, LeaseId, Name, NodeId, RulesetId, RulesetVersion, SegmentOrdinal, SessionId, Tenant};
 
 use crate::{
+    MAX_DESTINATIONS, MAX_FEEDS,
     token::{MAX_TOKENS, MAX_TOKENS_PER_OWNER},
     triage::{MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS},
 };
@@ -104,6 +105,10 @@ pub enum Event {
     TenancyChanged {
         tenant: Tenant,
     },
+    /// A replay is queued. `findings` counts them before the filters by rule, tag and severity.
+    ReplayQueued {
+        findings: u64,
+    },
     #[serde(rename = "Refused")]
     Rejected {
         #[serde(rename = "refusal")]
@@ -169,6 +174,26 @@ pub enum Rejection {
     TooManyTokens,
     #[error("there is no such token")]
     UnknownToken,
+    #[error("there is no such destination; `dragnet alerts list` shows them")]
+    UnknownDestination,
+    #[error("a tenant can have {MAX_DESTINATIONS} destinations; remove one first")]
+    TooManyDestinations,
+    #[error("the destination was replaced, or its position has changed")]
+    StaleProgress,
+    #[error(
+        "the replay does not fit into the tenant's outbox; narrow the destination's filter, or wait until pending \
+         alerts are delivered"
+    )]
+    OutboxFull,
+    #[error("there is no such feed; `dragnet feeds list` shows them")]
+    UnknownFeed,
+    #[error("a tenant can have {MAX_FEEDS} feeds; remove one first")]
+    TooManyFeeds,
+    #[error("the feed changed during the poll or is not approved; poll it again")]
+    StalePoll,
+    /// An approval names another origin or source than the destination or feed has.
+    #[error("the address to approve is now {current}; review it and approve again")]
+    ApprovalMismatch { current: String },
 }
 
 fn whereabouts(moved_to: Option<&Name>) -> String {

@@ -17,6 +17,7 @@
 //! Storing findings, compiling rules, leader election and session timeouts are handled elsewhere. The leader proposes
 //! the end of an expired session.
 
+mod alerts;
 mod approval;
 mod archive_rescans;
 mod attempts;
@@ -27,10 +28,12 @@ mod compact;
 mod corpus;
 mod coverage;
 mod event;
+mod feed;
 pub mod invariants;
 mod lease;
 pub mod location;
 pub mod model;
+mod paged;
 mod planner;
 mod reasons;
 mod recheck;
@@ -45,6 +48,10 @@ mod view;
 #[cfg(test)]
 mod tests;
 
+pub use alerts::{
+    ALERTS_FORMAT, AlertCommand, Alerts, CapWindow, Cursor, Destination, HuntKey, HuntTally, MAX_DESTINATIONS, Outbox,
+    OutboxEntry, Progress, RuleKey, Tallies,
+};
 pub use approval::{APPROVALS_FORMAT, Approval, ApprovalCommand, ApprovalKey, Author, Clearance};
 pub use archive_rescans::ArchiveRescans;
 pub use attempts::Attempts;
@@ -61,6 +68,9 @@ pub use command::{
 pub use corpus::Corpus;
 pub use coverage::{Coverage, FindingsObject, Hunt};
 pub use event::{Event, Rejection};
+pub use feed::{
+    AppliedRevision, BlockKind, BlockedRevision, Feed, FeedCommand, FeedUpdate, MAX_FEED_REASON_CHARS, MAX_FEEDS,
+};
 pub use lease::{Lease, Session};
 pub use planner::{FreeSlots, Planner, Reservations};
 pub use reasons::Reasons;

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use types::{CorpusSelection, Digest, RulesetKey, RulesetVersion, Timestamp};
+use types::{CorpusSelection, Digest, FeedRevision, RulesetKey, RulesetVersion, Timestamp};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RulesetState {
@@ -68,6 +68,19 @@ pub struct Version {
     pub units_new: u32,
     /// Number of units shared with the previous version. Their findings are reused without a rescan.
     pub units_carried: u32,
+    /// The feed's revision, if the version came from a feed. Format 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub feed: Option<FeedRevision>,
+}
+
+/// The sources and settings that a user or a feed pushes to a ruleset.
+pub(crate) struct Push {
+    pub(crate) digest: Digest,
+    pub(crate) units: Vec<Digest>,
+    pub(crate) corpora: CorpusSelection,
+    pub(crate) source_bytes: u64,
+    pub(crate) state: RulesetState,
+    pub(crate) feed: Option<FeedRevision>,
 }
 
 impl Ruleset {
@@ -97,7 +110,13 @@ impl Ruleset {
         self.versions.get(index)
     }
 
-    pub(crate) fn push(&mut self, digest: Digest, units: Vec<Digest>, source_bytes: u64, now: Timestamp) {
+    /// Applies a push, and returns whether it added a version.
+    pub(crate) fn push(&mut self, push: Push, now: Timestamp) -> bool {
+        let Push { digest, units, corpora, source_bytes, state, feed } = push;
+        (self.state, self.corpora) = (state, corpora);
+        if self.versions.last().is_some_and(|current| current.digest == digest) {
+            return false;
+        }
         let count = |carried: bool| {
             let units = units.iter().filter(|unit| self.units.binary_search(unit).is_ok() == carried);
             u32::try_from(units.count()).unwrap_or(u32::MAX)
@@ -109,8 +128,10 @@ impl Ruleset {
             source_bytes,
             units_new: count(false),
             units_carried: count(true),
+            feed,
         };
         self.versions.push(version);
         self.units = units;
+        true
     }
 }

@@ -73,6 +73,8 @@ impl Model {
             | Command::Cell(CellCommand::SetAllowedPrefixes { tenant, .. }) => fence(tenant),
             Command::SetTriage(command) => fence(&command.tenant),
             Command::Tokens(command) => fence(command.tenant()),
+            Command::Alerts(command) => fence(&command.key().tenant),
+            Command::Feeds(command) => fence(&command.key().tenant),
             Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } => of_corpus(corpus),
             _ => None,
         };
@@ -158,6 +160,8 @@ impl Model {
             .chain(self.prefixes.keys())
             .chain(self.triage.tenants.keys())
             .chain(self.triage.tokens.keys().map(|(tenant, _)| tenant))
+            .chain(self.alerts.tenants.keys())
+            .chain(self.alerts.feeds.keys().map(|key| &key.tenant))
             .cloned()
             .collect();
         let serving = Tenancy { phase: Phase::Serving, epoch: 1, ..Tenancy::default() };

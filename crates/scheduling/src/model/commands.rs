@@ -1,8 +1,8 @@
 //! Applies commands to the reference model.
 
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, MAX_DATASETS, NodeId,
-    RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    CorpusId, CorpusKey, CorpusSpec, Exception, FileOrdinal, LeaseId, MAX_DATASETS, NodeId, RulesetId, RulesetKey,
+    RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
 };
 
 use super::{
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{
     AttemptResult, Command, Event, Grant, ListingResult, Rejection, RescanScope, RulesetResult, RulesetState, ScanDone,
-    SegmentGrant, Share, Stamp, Target, Version, Work, coverage::ArchiveRescan,
+    SegmentGrant, Share, Stamp, Target, Version, Work, coverage::ArchiveRescan, ruleset::Push,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -31,10 +31,14 @@ impl Model {
             Command::SetTriage(command) => self.set_triage(command),
             Command::Tokens(command) => self.apply_token(command),
             Command::EnableTriage => self.enable_triage(),
+            Command::Alerts(command) => self.apply_alert(stamp, command),
+            Command::Feeds(command) => self.apply_feed(stamp, command),
+            Command::EnableAlerts => self.enable_alerts(),
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec),
             Command::DeleteCorpus { key } => Ok(self.delete_corpus(&key)),
             Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _ } => {
-                self.put_ruleset(key, digest, units, corpora, source_bytes)
+                let push = Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None };
+                self.put_ruleset(key, push)
             }
             Command::Approvals(command) => self.apply_approval(command),
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state),
@@ -144,6 +148,8 @@ impl Model {
         self.results.retain(|(corpus, ..), _| *corpus != id);
         self.attempts.retain(|(corpus, ..), _| *corpus != id);
         self.opens_archives.retain(|(corpus, _), _| *corpus != id);
+        self.first_fresh.retain(|(corpus, _), _| *corpus != id);
+        self.alerts.history.retain(|(corpus, ..), _| *corpus != id);
         events.push(Event::CorpusDeleted { corpus: id });
         events
     }
@@ -153,14 +159,8 @@ impl Model {
         ended.into_iter().map(|(lease, row)| Event::LeaseEnded { lease, session: row.session }).collect()
     }
 
-    fn put_ruleset(
-        &mut self,
-        key: RulesetKey,
-        digest: Digest,
-        units: Vec<Digest>,
-        corpora: CorpusSelection,
-        source_bytes: u64,
-    ) -> Result<Vec<Event>> {
+    pub(super) fn put_ruleset(&mut self, key: RulesetKey, push: Push) -> Result<Vec<Event>> {
+        let Push { digest, units, corpora, source_bytes, state, feed } = push;
         let mut sorted = units.clone();
         sorted.sort();
         sorted.dedup();
@@ -170,14 +170,15 @@ impl Model {
         let existing = self.rulesets.iter().find(|(_, row)| row.key == key).map(|(id, _)| *id);
         let id = existing.unwrap_or(RulesetId(self.rulesets_created + 1));
         self.rulesets_created = self.rulesets_created.max(id.0);
-        self.rulesets.insert(id, RulesetRow { key, state: RulesetState::Active, corpora });
+        self.rulesets.insert(id, RulesetRow { key, state, corpora });
         let last = self.versions.range(all_versions(id)).next_back().map(|(_, row)| row);
         let created = last.is_none_or(|row| row.version.digest != digest);
         if created {
             let carried = count(units.iter().filter(|unit| last.is_some_and(|row| row.units.contains(unit))));
             let number = RulesetVersion(last.map_or(0, |row| row.version.number.0) + 1);
             let units_new = count(units.iter()) - carried;
-            let version = Version { number, digest, put_at: self.now, source_bytes, units_new, units_carried: carried };
+            let version =
+                Version { number, digest, put_at: self.now, source_bytes, units_new, units_carried: carried, feed };
             self.versions.insert((id, number), VersionRow { version, units });
             self.attempts.retain(|(_, ruleset, _), _| *ruleset != id);
         }
@@ -235,6 +236,8 @@ impl Model {
     pub(super) fn discard_results(&mut self, corpus: CorpusId, ruleset: RulesetId, until: Timestamp) -> Vec<Event> {
         self.changed.insert((corpus, ruleset));
         self.reset_at.insert((corpus, ruleset), until);
+        self.first_fresh.insert((corpus, ruleset), self.next_ordinal(corpus));
+        self.remember_exceptions(corpus, ruleset);
         let mut events = self.end_leases(|work| is_scan_for(work, corpus, ruleset));
         self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         let (current, mut segments) = (self.current(ruleset), 0);
@@ -295,6 +298,8 @@ impl Model {
         self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         self.reset_at.remove(&(corpus, ruleset));
         self.opens_archives.remove(&(corpus, ruleset));
+        self.first_fresh.remove(&(corpus, ruleset));
+        self.alerts.history.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         Some(Event::HuntDeleted { corpus, ruleset })
     }
 
@@ -477,7 +482,10 @@ impl Model {
                         let reason = "the worker did not follow the corpus's archive setting; upgrade the worker";
                         self.fail(id, corpus, segment, target, reason, 0)
                     }
-                    None => self.commit_result(id, corpus, segment, target, done.clone()),
+                    None => {
+                        self.queue_alerts((corpus, target.ruleset, segment), target.to, id, done);
+                        self.commit_result(id, corpus, segment, target, done.clone())
+                    }
                     Some(what) => {
                         let reason = format!("the worker's settlement does not add up: {what}");
                         self.fail(id, corpus, segment, target, &reason, 1)
@@ -558,6 +566,7 @@ impl Model {
         let files = self.segments[&(corpus, segment)].files;
         let excepted = (0..files).map(|file| (FileOrdinal(file), Exception::Abandoned)).collect();
         let done = ScanDone { excepted, ..ScanDone::default() };
+        self.queue_alerts((corpus, target.ruleset, segment), target.to, lease, &done);
         let mut events = self.commit_result(lease, corpus, segment, target, done);
         events.push(Event::SegmentAbandoned { corpus, segment, ruleset: target.ruleset, version: target.to });
         events
@@ -581,7 +590,7 @@ impl Model {
         if !segments.iter().all(|segment| (1..=4096).contains(&segment.files)) {
             return Err(malformed("a segment has 1 to 4096 files"));
         }
-        let first = self.segments_of(corpus).next_back().map_or(0, |(last, _)| last.0 + 1);
+        let first = self.next_ordinal(corpus).0;
         let mut next = first;
         for descriptor in segments {
             if self.manifests.insert((corpus, descriptor.manifest)) {

@@ -7,8 +7,8 @@ use std::{
 
 use types::RuleFailures;
 
-use super::{Model, cells::CellRows};
-use crate::{FindingsObject, HuntView, State};
+use super::{Model, alerts::history_rows, cells::CellRows};
+use crate::{HuntView, State};
 
 /// Maximum length of each side of a reported difference, so that several fit in one message.
 const MAX_VALUE_CHARS: usize = 300;
@@ -60,6 +60,7 @@ impl Model {
         self.compare_leases(state, &mut differences);
         self.compare_tenancies(state, &mut differences);
         self.compare_triage(state, &mut differences);
+        self.compare_alerts(state, &mut differences);
         differences.compare_all("end of hunt", state.ended(), self.ended.iter().map(|(hunt, at)| (*hunt, *at)));
         let key = |hunt: &HuntView| (hunt.corpus_id, hunt.ruleset_id, hunt.version.number);
         let without_names = |hunt: HuntView| HuntView {
@@ -104,6 +105,21 @@ impl Model {
         let of_tenant = |tenant| state.tokens(tenant).map(move |(digest, token)| ((tenant, digest), token));
         let rows = self.triage.tokens.iter().map(|((tenant, digest), token)| ((tenant, digest), token));
         differences.compare_all("token", state.tenants().into_iter().flat_map(of_tenant), rows);
+    }
+
+    fn compare_alerts(&self, state: &State, differences: &mut Differences) {
+        let ends = state.all_alerts().map(|(tenant, it)| (tenant, (it.outbox().end().sequence, it.outbox().weight())));
+        let rows = self.alerts.tenants.iter().map(|(tenant, rows)| (tenant, (rows.next, rows.weight)));
+        differences.compare_all("end and weight of the outbox of", ends, rows);
+        for (tenant, alerts) in state.all_alerts() {
+            let Some(rows) = self.alerts.tenants.get(tenant) else { continue };
+            differences.compare_all("destination", alerts.destinations(), rows.destinations.iter());
+            let entries = alerts.outbox().entries().map(|entry| (entry.sequence, entry));
+            differences.compare_all("outbox entry", entries, rows.entries.iter().map(|entry| (entry.sequence, entry)));
+        }
+        let history: BTreeMap<_, _> = history_rows(state).collect();
+        differences.compare_all("alert history", history.iter(), self.alerts.history.iter());
+        differences.compare_all("feed", state.feeds(), self.alerts.feeds.iter().map(|(key, it)| (key.clone(), it)));
     }
 
     fn compare_corpora(&self, state: &State, differences: &mut Differences) {
@@ -172,13 +188,7 @@ impl Model {
                 );
                 for (segment, _) in self.segments_of(corpus) {
                     let key = (corpus, ruleset, segment);
-                    let last = self.last_result(key).filter(|row| row.done.findings > 0);
-                    let found = last.map(|row| FindingsObject {
-                        version: row.version,
-                        lease: row.lease,
-                        files: row.done.matched,
-                        findings: row.done.findings,
-                    });
+                    let found = self.findings_object(key);
                     let result = self.result_row(key);
                     let reasons = result.map(|row| &row.done.reasons).filter(|reasons| !reasons.is_empty());
                     differences.compare(format_args!("reasons {key:?}"), &coverage.reasons_of(segment), &reasons);

@@ -118,6 +118,8 @@ impl Model {
         for key in missing {
             let setting = self.corpora[&key.0].spec.archives.is_some();
             let opens_archives = *self.opens_archives.entry((key.0, key.1)).or_insert(setting);
+            let next = self.next_ordinal(key.0);
+            self.first_fresh.entry((key.0, key.1)).or_insert(next);
             self.hunts.insert(key, HuntRow::new(self.now, opens_archives));
             self.changed.insert((key.0, key.1));
         }

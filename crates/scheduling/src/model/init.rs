@@ -4,7 +4,7 @@ use types::{ArchiveTotals, FileOrdinal, LeaseId, RuleFailures, RulesetVersion, S
 
 use super::{
     CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SessionRow, Totals, Validity, VersionRow,
-    cells::CellRows, hunts::outcomes_of, triage::TriageTables,
+    alerts::AlertTables, cells::CellRows, hunts::outcomes_of, triage::TriageTables,
 };
 use crate::{Clearance, Corpus, Coverage, Hunt, ScanDone, State};
 
@@ -44,6 +44,7 @@ impl Model {
                     model.hunts.insert((id, ruleset, RulesetVersion(0)), row);
                 }
                 model.opens_archives.insert((id, ruleset), coverage.opens_archives());
+                model.first_fresh.insert((id, ruleset), coverage.first_fresh);
                 model.reset_at.insert((id, ruleset), coverage.reset_at());
                 for segment in (0..corpus.next_ordinal().0).map(SegmentOrdinal) {
                     let segment_key = (id, ruleset, segment);
@@ -71,6 +72,7 @@ impl Model {
         model.prefixes = restricted.collect();
         model.cell = CellRows::from_state(state);
         model.triage = TriageTables::from_state(state);
+        model.alerts = AlertTables::from_state(state);
         model
     }
 }

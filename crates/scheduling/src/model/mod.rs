@@ -7,14 +7,17 @@
 //! Each row of `results` is the result of one ruleset version for one segment. Everything that the core keeps as
 //! bitmaps and running totals is recomputed from these rows on each query. Impossible states panic.
 
+mod alerts;
 mod approvals;
 mod archives;
 mod cells;
 mod commands;
 mod compare;
+mod feeds;
 mod hunts;
 mod init;
 mod moves;
+mod outbox;
 mod slice;
 mod triage;
 
@@ -137,6 +140,8 @@ pub struct Model {
     reset_at: BTreeMap<(CorpusId, RulesetId), Timestamp>,
     /// For each ruleset that has hunted in a corpus, whether its results were produced with archives on.
     opens_archives: BTreeMap<(CorpusId, RulesetId), bool>,
+    /// For each such ruleset, the first segment that arrived after the hunt or its last full rescan began.
+    first_fresh: BTreeMap<(CorpusId, RulesetId), SegmentOrdinal>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
     pub(crate) shares: BTreeMap<Tenant, Share>,
@@ -150,6 +155,7 @@ pub struct Model {
     prefixes: BTreeMap<Tenant, Vec<String>>,
     cell: cells::CellRows,
     triage: triage::TriageTables,
+    alerts: alerts::AlertTables,
     /// Hunts whose caught-up status the current command may have changed.
     changed: BTreeSet<(CorpusId, RulesetId)>,
 }
@@ -168,6 +174,10 @@ impl Model {
     fn segments_of(&self, corpus: CorpusId) -> impl DoubleEndedIterator<Item = (SegmentOrdinal, &SegmentDescriptor)> {
         let all = (corpus, SegmentOrdinal(0))..=(corpus, SegmentOrdinal(u32::MAX));
         self.segments.range(all).map(|((_, ordinal), descriptor)| (*ordinal, descriptor))
+    }
+
+    fn next_ordinal(&self, corpus: CorpusId) -> SegmentOrdinal {
+        SegmentOrdinal(self.segments_of(corpus).next_back().map_or(0, |(last, _)| last.0 + 1))
     }
 
     fn files(&self, corpus: CorpusId) -> u64 {

@@ -7,8 +7,8 @@ use types::{Digest, Tenant};
 
 use super::{Model, commands::malformed};
 use crate::{
-    Chunk, Event, ImportError, MoveStep, Phase, Redirect, Rejection, Staging, Stamp, State, StateManifest,
-    TRIAGE_FORMAT, Tenancy, TenantState, Work, state::conflict,
+    ALERTS_FORMAT, Chunk, Event, ImportError, MoveStep, Phase, Redirect, Rejection, Staging, Stamp, State,
+    StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Work, state::conflict,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -87,7 +87,10 @@ impl Model {
             return Err(Rejection::TenancyConflict { what });
         };
         match TenantState::assemble(manifest, chunk) {
-            Ok(copy) if copy.0.format == TRIAGE_FORMAT && !self.triage.is_enabled => {
+            Ok(copy)
+                if copy.0.format == TRIAGE_FORMAT && !self.triage.is_enabled
+                    || copy.0.format == ALERTS_FORMAT && !self.alerts.is_enabled =>
+            {
                 Err(malformed(&ImportError::Undecodable.to_string()))
             }
             Ok(copy) if copy.tenant() == tenant => Ok(copy),
@@ -103,7 +106,10 @@ impl Model {
         let copy = self.staged(tenant, digest)?;
         let new = Self::from_state(&State::with_tenant(&copy, self.corpora_created, self.rulesets_created));
         let with_findings = new.results.values().flatten().filter(|row| row.done.findings > 0);
-        let above_findings = with_findings.map(|row| row.lease.index + 1).max().unwrap_or(0);
+        let queued = new.alerts.tenants.values().flat_map(|rows| &rows.entries).flat_map(|entry| entry.objects());
+        let replaced = new.alerts.history.values().flat_map(|row| &row.replaced).map(|(object, _)| object);
+        let leases = with_findings.map(|row| row.lease).chain(queued.chain(replaced).map(|object| object.lease));
+        let above_findings = leases.map(|lease| lease.index + 1).max().unwrap_or(0);
         self.cell.lease_offset = self.cell.lease_offset.max(lease_floor).max(above_findings);
         let events = new.corpora.keys().map(|corpus| Event::CorpusPut { corpus: *corpus, created: true }).collect();
         (self.corpora_created, self.rulesets_created) = (new.corpora_created, new.rulesets_created);
@@ -118,6 +124,7 @@ impl Model {
         self.attempts.extend(new.attempts);
         self.reset_at.extend(new.reset_at);
         self.opens_archives.extend(new.opens_archives);
+        self.first_fresh.extend(new.first_fresh);
         self.shares.extend(new.shares);
         self.approvals.extend(new.approvals);
         self.is_curated.extend(new.is_curated);
@@ -126,6 +133,9 @@ impl Model {
         self.prefixes.extend(new.prefixes);
         self.triage.tenants.extend(new.triage.tenants);
         self.triage.tokens.extend(new.triage.tokens);
+        self.alerts.tenants.extend(new.alerts.tenants);
+        self.alerts.history.extend(new.alerts.history);
+        self.alerts.feeds.extend(new.alerts.feeds);
         Ok(events)
     }
 
@@ -138,6 +148,8 @@ impl Model {
         self.shares.remove(tenant);
         self.prefixes.remove(tenant);
         self.triage.remove_tenant(tenant);
+        self.alerts.tenants.remove(tenant);
+        self.alerts.feeds.retain(|key, _| key.tenant != *tenant);
         events
     }
 }

@@ -275,6 +275,7 @@ impl Planner {
             | Event::NodeAllocated { .. }
             | Event::ShareSet { .. }
             | Event::VersionDeleted { .. }
+            | Event::ReplayQueued { .. }
             | Event::Rejected { .. } => {}
         }
     }

@@ -41,7 +41,7 @@ impl State {
         self.cell.iter().flat_map(|cell| &cell.tenancies)
     }
 
-    /// Returns the tenants that have a corpus, a ruleset, a setting, triage or a token here.
+    /// Returns the tenants that have a corpus, a ruleset, a setting, triage, a token, a destination or a feed here.
     pub fn tenants(&self) -> BTreeSet<&Tenant> {
         (self.corpus_ids.keys().map(|key| &key.tenant))
             .chain(self.ruleset_ids.keys().map(|key| &key.tenant))
@@ -50,6 +50,8 @@ impl State {
             .chain(self.prefixes.allowed.keys())
             .chain(self.triage.keys())
             .chain(self.tokens.keys())
+            .chain(self.alerts.keys())
+            .chain(self.feeds.keys())
             .collect()
     }
 

@@ -72,6 +72,8 @@ impl State {
                 | ApprovalCommand::Revoke { tenant, .. },
             ) => Some(&*tenant),
             Command::Tokens(command) => Some(command.tenant()),
+            Command::Alerts(command) => Some(&command.key().tenant),
+            Command::Feeds(command) => Some(&command.key().tenant),
             Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } => self.owner_of(*corpus),
             Command::Rescan { hunts, .. } | Command::RecordEnded { hunts } => {
                 self.remove_fenced(hunts, |(corpus, _)| self.owner_of(*corpus), events);
@@ -98,6 +100,7 @@ impl State {
             Command::OpenSession { .. }
             | Command::AllocateNode
             | Command::EnableTriage
+            | Command::EnableAlerts
             | Command::Cell(
                 CellCommand::JoinSite { .. }
                 | CellCommand::ClaimTenant { .. }

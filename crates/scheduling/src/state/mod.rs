@@ -1,14 +1,17 @@
 //! The replicated state, and the dispatch of commands to their handlers.
 
+mod alerts;
 mod approvals;
 mod archives;
 mod audit;
 mod cell;
+mod feeds;
 mod gate;
 mod grant;
 mod listing;
 mod missing;
 mod moves;
+mod outbox;
 mod prefixes;
 mod repair;
 mod rescan;
@@ -26,13 +29,12 @@ use std::{
 
 use serde::{Deserialize, Serialize};
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, LeaseId, MAX_DATASETS, NodeId, RulesetId, RulesetKey,
-    SessionId, Tenant, Timestamp,
+    CorpusId, CorpusKey, CorpusSpec, LeaseId, MAX_DATASETS, NodeId, RulesetId, RulesetKey, SessionId, Tenant, Timestamp,
 };
 
 use crate::{
-    AuditArchive, Command, Corpus, Coverage, Event, Lease, Priority, Rejection, Ruleset, RulesetState, Session, Share,
-    Stamp, Triage, Work, audit::AuditLog, location::MAX_URL_BYTES, token::Tokens,
+    Alerts, AuditArchive, Command, Corpus, Coverage, Event, Lease, Priority, Rejection, Ruleset, RulesetState, Session,
+    Share, Stamp, Triage, Work, audit::AuditLog, feed::Feeds, location::MAX_URL_BYTES, ruleset::Push, token::Tokens,
 };
 pub(crate) use cell::conflict;
 
@@ -92,6 +94,12 @@ pub struct State {
     /// The API tokens of each tenant that has any.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     tokens: BTreeMap<Tenant, Arc<Tokens>>,
+    /// The destinations and the outbox of each tenant that has a destination.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    alerts: BTreeMap<Tenant, Arc<Alerts>>,
+    /// The feeds of each tenant that has any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    feeds: BTreeMap<Tenant, Arc<Feeds>>,
 }
 
 impl State {
@@ -110,6 +118,7 @@ impl State {
                 | Command::Approvals(_)
                 | Command::PutRuleset { .. }
                 | Command::SetRulesetState { .. }
+                | Command::Feeds(_)
         );
         let result = match command {
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec, &mut events),
@@ -118,14 +127,16 @@ impl State {
                 Ok(())
             }
             Command::PutRuleset { key, digest, units, corpora, source_bytes, priority } => {
-                let put = self.put_ruleset(&key, digest, units, corpora, source_bytes, &mut events);
-                put.map(|id| self.set_priority(id, priority))
+                let push = Push { digest, units, corpora, source_bytes, state: RulesetState::Active, feed: None };
+                self.put_ruleset(&key, push, &mut events).map(|id| self.set_priority(id, priority))
             }
             Command::Approvals(command) => self.apply_approval(command, &mut events),
             Command::Cell(command) => self.apply_cell(stamp, command, &mut events),
             Command::SetTriage(command) => self.set_triage(&command),
             Command::Tokens(command) => self.apply_token(command),
-            Command::EnableTriage => Ok(()),
+            Command::Alerts(command) => self.apply_alert(stamp, command, &mut events),
+            Command::Feeds(command) => self.apply_feed(stamp, command, &mut events),
+            Command::EnableTriage | Command::EnableAlerts => Ok(()),
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state, &mut events),
             Command::OpenSession { worker } => self.open_session(stamp, worker, &mut events),
             Command::EndSessions { sessions } => self.end_sessions(&sessions, &mut events),
@@ -297,6 +308,7 @@ impl State {
         for lease in leases {
             self.take_lease(lease, events); // late results will be rejected
         }
+        self.forget_alert_history(id, None);
         self.corpora.remove(&id);
         self.prefixes.outside.remove(&id);
         self.coverage.retain(|(corpus, _), _| *corpus != id);
@@ -306,31 +318,17 @@ impl State {
         self.remove_approval_of(id, events);
     }
 
-    fn put_ruleset(
-        &mut self,
-        key: &RulesetKey,
-        digest: Digest,
-        units: Vec<Digest>,
-        corpora: CorpusSelection,
-        source_bytes: u64,
-        events: &mut Vec<Event>,
-    ) -> Result<RulesetId, Rejection> {
-        if units.is_empty() || !units.is_sorted_by(|a, b| a < b) {
+    fn put_ruleset(&mut self, key: &RulesetKey, push: Push, events: &mut Vec<Event>) -> Result<RulesetId, Rejection> {
+        if push.units.is_empty() || !push.units.is_sorted_by(|a, b| a < b) {
             return Err(malformed("units are sorted, unique and at least one".to_owned()));
         }
-        let (id, exists) = match self.ruleset_id(key) {
-            Some(id) => (id, true),
-            None => (RulesetId(next_id(self.last_ruleset())?), false),
+        let id = match self.ruleset_id(key) {
+            Some(id) => id,
+            None => RulesetId(next_id(self.last_ruleset())?),
         };
-        let now = self.now;
-        let shared = self.rulesets.entry(id).or_insert_with(|| Arc::new(Ruleset::new(key.clone(), corpora.clone())));
-        let ruleset = Arc::make_mut(shared);
-        ruleset.state = RulesetState::Active;
-        ruleset.corpora = corpora;
-        let created = !exists || ruleset.current().digest != digest;
-        if created {
-            ruleset.push(digest, units, source_bytes, now);
-        }
+        let new = || Arc::new(Ruleset::new(key.clone(), push.corpora.clone()));
+        let ruleset = Arc::make_mut(self.rulesets.entry(id).or_insert_with(new));
+        let created = ruleset.push(push, self.now);
         let version = ruleset.current().number;
         self.ruleset_ids.insert(key.clone(), id);
         if created {

@@ -6,9 +6,9 @@ use types::{Digest, Tenant, Timestamp};
 
 use super::{State, cell::conflict, malformed};
 use crate::{
-    CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError, MAX_STAGED_BYTES, MoveStep,
-    Phase, Rejection, Staging, Stamp, StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Triage, Work,
-    cell::MAX_LEASE_FLOOR,
+    ALERTS_FORMAT, CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError,
+    MAX_STAGED_BYTES, MoveStep, Outbox, Phase, Rejection, Staging, Stamp, StateManifest, TRIAGE_FORMAT, Tenancy,
+    TenantState, Triage, Work, cell::MAX_LEASE_FLOOR,
 };
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
@@ -18,6 +18,8 @@ const MAX_IMPORTS: usize = 16;
 const ROWS_PER_FROZEN_MS: u64 = 50;
 /// The same for the size of its triage.
 const TRIAGE_BYTES_PER_FROZEN_MS: u64 = 4 << 10;
+/// The same for the entries in its outbox.
+const ENTRIES_PER_FROZEN_MS: u64 = 10;
 
 impl State {
     /// Returns the copy of a tenant that is importing or prepared.
@@ -25,9 +27,13 @@ impl State {
         self.cell.as_ref()?.staged.get(tenant).map(AsRef::as_ref)
     }
 
-    /// Returns whether a tenant's staged copy can be prepared only after [`Command::EnableTriage`].
-    pub fn must_enable_triage(&self, tenant: &Tenant) -> bool {
-        self.format < TRIAGE_FORMAT && self.staging(tenant).and_then(Staging::format) == Some(TRIAGE_FORMAT)
+    /// Returns the command that must enable the format of a tenant's staged copy before it can be prepared, if any.
+    pub fn format_to_enable(&self, tenant: &Tenant) -> Option<Command> {
+        match self.staging(tenant)?.format().filter(|format| *format > self.format)? {
+            TRIAGE_FORMAT => Some(Command::EnableTriage),
+            ALERTS_FORMAT => Some(Command::EnableAlerts),
+            _ => None,
+        }
     }
 
     /// Returns whether a tenant is importing or prepared. Storage then holds objects that the state does not refer to
@@ -64,9 +70,11 @@ impl State {
                 let corpora = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
                 let rows = corpora.map(|(id, corpus)| corpus.segments().len() * (1 + self.coverage_of(id).count()));
                 let triage_bytes = self.triage(tenant).map_or(0, Triage::estimated_size) as u64;
+                let queued = self.outbox(tenant).map_or(0, Outbox::weight);
                 FREEZE_TIMEOUT_MS
                     + rows.sum::<usize>() as u64 / ROWS_PER_FROZEN_MS
                     + triage_bytes / TRIAGE_BYTES_PER_FROZEN_MS
+                    + queued / ENTRIES_PER_FROZEN_MS
             }
             _ => return None,
         };
@@ -187,7 +195,7 @@ impl State {
         })?;
         let copy = staging.assemble().map_err(|error| malformed(error.to_string()))?;
         // A member of an older release rejects such a copy in this way, so all others must as well.
-        if copy.0.format == TRIAGE_FORMAT && self.format < TRIAGE_FORMAT {
+        if copy.0.format >= TRIAGE_FORMAT && self.format < copy.0.format {
             return Err(malformed(ImportError::Undecodable.to_string()));
         }
         if copy.tenant() != tenant {
@@ -210,7 +218,9 @@ impl State {
         let copy = self.staged_copy(tenant, digest)?;
         // The findings protect themselves from a floor that is too low.
         let findings = copy.0.corpora.iter().flat_map(|it| it.hunts.values()).flat_map(|it| it.coverage.findings());
-        let floor = findings.map(|(_, found)| found.lease.index + 1).fold(lease_floor, u64::max);
+        let queued = copy.0.alerts.iter().flat_map(|alerts| alerts.objects()).map(|(.., object)| object.lease);
+        let leases = findings.map(|(_, found)| found.lease).chain(queued);
+        let floor = leases.map(|lease| lease.index + 1).fold(lease_floor, u64::max);
         // The offset does not depend on the log index, so a cell that is restored and activates the tenant again
         // still avoids the leases of the lost cell.
         let cell = self.cell_mut().ok_or(Rejection::NotACell)?;

@@ -48,6 +48,7 @@ impl State {
                     continue;
                 }
                 self.end_scans(corpus, ruleset, events);
+                self.remember_exceptions(corpus, ruleset);
             }
             let (now, running) = (self.now, self.running_scans((corpus, ruleset)));
             let (Some(stored), Some(version)) =

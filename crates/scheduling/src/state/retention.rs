@@ -66,6 +66,7 @@ impl State {
         for (corpus, ruleset) in hunts.iter().copied() {
             if !running.contains(&(corpus, ruleset)) && self.ended.remove(&(corpus, ruleset)).is_some() {
                 self.coverage.remove(&(corpus, ruleset));
+                self.forget_alert_history(corpus, Some(ruleset));
                 events.push(Event::HuntDeleted { corpus, ruleset });
             }
         }

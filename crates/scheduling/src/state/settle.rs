@@ -88,6 +88,7 @@ impl State {
         done: &ScanDone,
         events: &mut Vec<Event>,
     ) {
+        self.queue_alerts(lease, corpus_id, segment, target, done);
         let now = self.now;
         let Some(corpus) = self.corpora.get(&corpus_id) else {
             return;

@@ -28,6 +28,9 @@ impl State {
         for session in sliced.sessions.values_mut() {
             session.leases.retain(|lease| sliced.leases.contains_key(lease) || !self.leases.contains_key(lease));
         }
+        for alerts in sliced.alerts.values_mut() {
+            *alerts = Arc::new(alerts.without_deliveries()); // an outbox orders the results of all slices
+        }
         sliced
     }
 }

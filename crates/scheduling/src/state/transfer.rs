@@ -8,7 +8,7 @@ use types::{CorpusId, RulesetId, Tenant};
 
 use super::{State, approvals::Approvals, malformed, prefixes::Prefixes};
 use crate::{
-    ApprovalKey, CELLS_FORMAT, Corpus, Event, Rejection, Share, TRIAGE_FORMAT, TenantState,
+    ApprovalKey, CELLS_FORMAT, Corpus, Event, Rejection, Share, TenantState,
     transfer::{Contents, TenantCorpus, TenantHunt},
 };
 
@@ -27,6 +27,8 @@ impl State {
             prefixes: Prefixes { allowed, outside: _ },
             triage,
             tokens,
+            alerts,
+            feeds,
             // Derived from the fields above.
             corpus_ids: _,
             ruleset_ids: _,
@@ -53,18 +55,20 @@ impl State {
             let corpus = key.corpus.and_then(|id| corpora.get(&id)).map(|corpus| corpus.key.name.clone());
             ((key.url.clone(), corpus), approval.clone())
         });
-        let (triage, tokens) = (triage.get(tenant).cloned(), tokens.get(tenant).cloned());
-        TenantState(Contents {
-            format: if triage.is_some() || tokens.is_some() { TRIAGE_FORMAT } else { CELLS_FORMAT },
+        let contents = Contents {
+            format: CELLS_FORMAT,
             tenant: tenant.clone(),
             share: shares.get(tenant).copied().unwrap_or_default(),
             allowed_prefixes: allowed.get(tenant).cloned(),
             approvals: approvals.collect(),
             rulesets: rulesets.values().filter(|ruleset| ruleset.key.tenant == *tenant).cloned().collect(),
             corpora: corpora.iter().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(export_corpus).collect(),
-            triage,
-            tokens,
-        })
+            triage: triage.get(tenant).cloned(),
+            tokens: tokens.get(tenant).cloned(),
+            alerts: alerts.get(tenant).cloned(),
+            feeds: feeds.get(tenant).cloned(),
+        };
+        TenantState(Contents { format: contents.required_format(), ..contents })
     }
 
     /// Returns a standalone state with only this tenant, whose IDs follow the given ones.
@@ -86,10 +90,23 @@ impl State {
 
     /// Adds a tenant that has no state here, under new IDs. Requires [`Self::check_free_ids`].
     pub(super) fn insert_tenant(&mut self, TenantState(copy): &TenantState, events: &mut Vec<Event>) {
-        let Contents { format: _, tenant, share, allowed_prefixes, approvals, rulesets, corpora, triage, tokens } =
-            copy;
+        let Contents {
+            format: _,
+            tenant,
+            share,
+            allowed_prefixes,
+            approvals,
+            rulesets,
+            corpora,
+            triage,
+            tokens,
+            alerts,
+            feeds,
+        } = copy;
         self.triage.extend(triage.clone().map(|triage| (tenant.clone(), triage)));
         self.tokens.extend(tokens.clone().map(|tokens| (tenant.clone(), tokens)));
+        self.alerts.extend(alerts.clone().map(|alerts| (tenant.clone(), alerts)));
+        self.feeds.extend(feeds.clone().map(|feeds| (tenant.clone(), feeds)));
         let mut ruleset_ids = BTreeMap::new();
         for ruleset in rulesets {
             let id = RulesetId(self.last_ruleset() + 1);
@@ -141,6 +158,8 @@ impl State {
             prefixes: Prefixes { allowed, outside },
             triage,
             tokens,
+            alerts,
+            feeds,
             // Owned by the cluster.
             now: _,
             last_node: _,
@@ -169,5 +188,7 @@ impl State {
         allowed.remove(tenant);
         triage.remove(tenant);
         tokens.remove(tenant);
+        alerts.remove(tenant);
+        feeds.remove(tenant);
     }
 }

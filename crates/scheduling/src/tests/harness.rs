@@ -4,14 +4,16 @@
 use std::collections::BTreeMap;
 
 use types::{
-    ArchiveLimits, ArchiveProblem, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal,
-    LeaseId, ListedArchive, Name, OutcomeCounts, RulesetId, RulesetKey, RulesetVersion, SegmentDescriptor,
-    SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp, UnpackSettings, Unpacker,
+    AlertFormat, ArchiveLimits, ArchiveProblem, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey,
+    DestinationSpec, Digest, Exception, FileOrdinal, LeaseId, ListedArchive, Name, OutcomeCounts, RulesetId,
+    RulesetKey, RulesetVersion, Sealed, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    UnpackSettings, Unpacker,
 };
 
 use crate::{
-    AttemptResult, Command, Coverage, Event, FreeSlots, Grant, HuntView, ListingResult, Planner, Priority, Rejection,
-    Reservations, RulesetResult, RulesetState, ScanDone, Stamp, State, Target, Work,
+    AlertCommand, AttemptResult, Command, Coverage, Destination, Event, FreeSlots, Grant, HuntView, ListingResult,
+    OutboxEntry, Planner, Priority, Rejection, Reservations, RulesetResult, RulesetState, ScanDone, Stamp, State,
+    Target, Work,
 };
 
 /// Listing interval of test corpora. It is long, so that listings do not interfere.
@@ -249,6 +251,21 @@ impl Scenario {
         assert_eq!((done, events.len()), (job.targets().len(), job.targets().len() + 1), "{events:?}");
     }
 
+    /// Grants the next job and commits the same outcome for every target.
+    pub(super) fn scan_next(&mut self, outcome: &AttemptResult) {
+        let job = self.grant_to("scanner").expect("a segment is pending");
+        self.commit(Command::SettleAttempt { lease: job.lease, results: job.results(outcome) });
+    }
+
+    pub(super) fn destination(&self, key: &str) -> &Destination {
+        self.state.destination(&destination_key(key)).expect("the destination exists")
+    }
+
+    /// Returns the entries in the default tenant's outbox.
+    pub(super) fn entries(&self) -> Vec<OutboxEntry> {
+        self.state.outbox(&Tenant::default()).expect("the tenant has a destination").entries().cloned().collect()
+    }
+
     /// Reports the job's cost, as its worker would.
     pub(super) fn cost(&mut self, job: &Job, cost_ms: u64) {
         self.planner.record_cost(job.lease, cost_ms);
@@ -324,6 +341,20 @@ pub(super) fn corpus_key(key: &str) -> CorpusKey {
 pub(super) fn ruleset_key(key: &str) -> RulesetKey {
     let (tenant, name) = split(key);
     RulesetKey { tenant, name }
+}
+
+pub(super) fn destination_key(key: &str) -> DestinationKey {
+    let (tenant, name) = split(key);
+    DestinationKey { tenant, name }
+}
+
+pub(super) fn destination_spec() -> DestinationSpec {
+    DestinationSpec::new(AlertFormat::Json, "https://a.test".to_owned(), Sealed::new([1]))
+}
+
+pub(super) fn put_destination(key: &str, spec: DestinationSpec, approve: bool) -> Command {
+    let (key, spec) = (destination_key(key), Box::new(spec));
+    Command::Alerts(AlertCommand::Put { key, spec, by: "ada".to_owned(), approve })
 }
 
 /// Parses `tenant/name`, or `name` in the default tenant.

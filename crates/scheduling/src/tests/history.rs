@@ -12,7 +12,10 @@ use types::{
     SegmentOrdinal, SessionId, Skipped, Timestamp, Unpacker,
 };
 
-use super::harness::{corpus_key, listed_archive, ruleset_key};
+use super::{
+    alert_history::{alert_command, feed_command},
+    harness::{corpus_key, listed_archive, ruleset_key},
+};
 use crate::{
     ApprovalCommand, AttemptResult, Author, Command, Event, FreeSlots, Grant, ListingResult, Planner, Priority,
     RescanScope, Reservations, RulesetResult, RulesetState, ScanDone, SetTriage, Share, Stamp, State, Target,
@@ -40,6 +43,8 @@ pub(super) enum Kind {
     Retention,
     Triage,
     Tokens,
+    Alerts,
+    Feeds,
 }
 
 /// The simulated leader's state between steps: its planner, grants in flight and clock.
@@ -108,6 +113,8 @@ impl Leader {
             Kind::SetShare => set_share(rng),
             Kind::Triage => set_triage(rng),
             Kind::Tokens => token_command(rng),
+            Kind::Alerts => Command::Alerts(alert_command(state, rng)),
+            Kind::Feeds => Command::Feeds(feed_command(state, rng)),
             Kind::Retention => retention_command(state, self.at, rng),
         }
     }
@@ -243,7 +250,7 @@ fn approvals(state: &State, rng: &mut Rng) -> ApprovalCommand {
     }
 }
 
-fn push(rng: &mut Rng) -> Command {
+pub(super) fn push(rng: &mut Rng) -> Command {
     let key = rng.pick(&["a/r", "a/s", "a/t", "b/r"]);
     let mask = rng.below_u32(32);
     let mut units: Vec<_> = (0..5_u8).filter(|bit| mask & (1 << bit) != 0).map(|bit| Digest::of(&[bit])).collect();

@@ -48,6 +48,8 @@ fn kind() -> impl Strategy<Value = Kind> {
         5 => Just(Kind::Retention),
         5 => Just(Kind::Triage),
         3 => Just(Kind::Tokens),
+        8 => Just(Kind::Alerts),
+        4 => Just(Kind::Feeds),
     ]
 }
 
@@ -152,6 +154,7 @@ fn generator_covers_every_event_with_mostly_valid_commands() {
         "CorpusSuspended",
         "CorpusResumed",
         "ShareSet",
+        "ReplayQueued",
         "Rejected UnknownCorpus",
         "Rejected UnknownRuleset",
         "Rejected SessionNotLive",
@@ -160,6 +163,9 @@ fn generator_covers_every_event_with_mostly_valid_commands() {
         "Rejected WrongWork",
         "Rejected UrlImmutable",
         "Rejected Malformed",
+        "Rejected StaleProgress",
+        "Rejected StalePoll",
+        "Rejected ApprovalMismatch",
     ] {
         assert!(counts.get(name).is_some_and(|count| *count >= 5), "{name} in {counts:#?}");
     }

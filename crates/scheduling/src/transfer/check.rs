@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use types::Name;
 
 use super::{Contents, TenantCorpus};
-use crate::{Ruleset, location, token::MAX_TOKENS};
+use crate::{HuntKey, MAX_FEEDS, Ruleset, location, token::MAX_TOKENS};
 
 impl Contents {
     /// Returns a description of the first inconsistency. Takes one pass over the results.
@@ -15,6 +15,11 @@ impl Contents {
         if self.tokens.as_ref().is_some_and(|tokens| !(1..=MAX_TOKENS).contains(&tokens.len())) {
             return Err("the number of tokens is out of range".to_owned());
         }
+        self.alerts.iter().try_for_each(|alerts| alerts.check())?;
+        if self.feeds.as_ref().is_some_and(|feeds| !(1..=MAX_FEEDS).contains(&feeds.len())) {
+            return Err("the number of feeds is out of range".to_owned());
+        }
+        self.feeds.iter().flat_map(|feeds| feeds.values()).try_for_each(|feed| feed.spec.validate())?;
         if let Some(prefixes) = &self.allowed_prefixes
             && location::normalize_prefixes(prefixes)? != *prefixes
         {
@@ -36,6 +41,12 @@ impl Contents {
                 return Err(format!("corpus {key} is repeated or belongs to another tenant"));
             }
             entry.check(&rulesets).map_err(|what| format!("corpus {key}: {what}"))?;
+        }
+        let is_hunted = |hunt: &HuntKey| {
+            self.corpora.iter().any(|it| it.corpus.key.name == hunt.corpus && it.hunts.contains_key(&hunt.ruleset))
+        };
+        if !self.alerts.iter().flat_map(|alerts| alerts.hunts_with_history()).all(is_hunted) {
+            return Err("the history of alerts refers to an unknown hunt".to_owned());
         }
         match self.approvals.keys().filter_map(|(_, corpus)| corpus.as_ref()).find(|name| !corpora.contains(name)) {
             Some(name) => Err(format!("an approval refers to the unknown corpus {name}")),

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use types::{Digest, Name, Tenant, Timestamp};
 
 use crate::{
-    Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, Share, State, TRIAGE_FORMAT, Triage,
-    token::Tokens,
+    ALERTS_FORMAT, Alerts, Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, Share, State,
+    TRIAGE_FORMAT, Triage, feed::Feeds, token::Tokens,
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
@@ -51,6 +51,12 @@ pub(crate) struct Contents {
     /// Format 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tokens: Option<Arc<Tokens>>,
+    /// Format 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) alerts: Option<Arc<Alerts>>,
+    /// Format 10.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) feeds: Option<Arc<Feeds>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -129,6 +135,18 @@ impl TenantState {
 }
 
 impl Contents {
+    /// Returns the oldest log format that can represent the state.
+    pub(crate) fn required_format(&self) -> u32 {
+        let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
+        if self.alerts.is_some() || self.feeds.is_some() || versions.any(|version| version.feed.is_some()) {
+            ALERTS_FORMAT
+        } else if self.triage.is_some() || self.tokens.is_some() {
+            TRIAGE_FORMAT
+        } else {
+            CELLS_FORMAT
+        }
+    }
+
     fn encode(&self) -> Vec<u8> {
         rmp_serde::to_vec_named(self).expect("a state can be encoded in memory")
     }
@@ -138,8 +156,7 @@ impl Contents {
         let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
         decoder.set_max_depth(MAX_DEPTH);
         let contents = Self::deserialize(&mut decoder).ok()?;
-        let format = if contents.triage.is_some() || contents.tokens.is_some() { TRIAGE_FORMAT } else { CELLS_FORMAT };
-        (contents.format == format && contents.encode() == bytes).then_some(contents)
+        (contents.format == contents.required_format() && contents.encode() == bytes).then_some(contents)
     }
 
     /// Reads the format from the first bytes of an encoded state: a map whose first field is a small number.

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringBitmap;
-use types::{CorpusKey, Digest, LeaseId, RulesetKey, RulesetVersion, SegmentOrdinal};
+use types::{CorpusKey, Digest, LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal};
 
 use super::{Contents, TenantCorpus, TenantState};
-use crate::Coverage;
+use crate::{Alerts, Coverage, FindingsObject};
 
 /// An object that moves with its tenant. It need not exist: a segment that was never scanned has no hashes, for example.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,9 +64,31 @@ impl Contents {
         for entry in &self.corpora {
             entry.add_objects(corpora.get(&entry.corpus.key).copied(), &mut objects);
         }
+        self.add_alert_objects(earlier.and_then(|it| it.alerts.as_deref()), &mut objects);
         objects.sort_unstable();
         objects.dedup();
         objects
+    }
+
+    /// Adds the objects that alerts need. They may have been replaced, or belong to a deleted corpus.
+    fn add_alert_objects(&self, earlier: Option<&Alerts>, objects: &mut Vec<TenantObject>) {
+        let Some(alerts) = &self.alerts else { return };
+        let findings = |ruleset: &Name, corpus: &Name, segment, FindingsObject { version, lease, .. }| {
+            let ruleset = RulesetKey { tenant: self.tenant.clone(), name: ruleset.clone() };
+            let corpus = CorpusKey { tenant: self.tenant.clone(), name: corpus.clone() };
+            TenantObject::Findings(ScanAttempt { ruleset, version, corpus, segment, lease })
+        };
+        for entry in alerts.outbox().entries() {
+            if earlier.and_then(|it| it.outbox().get(entry.sequence)) != Some(entry) {
+                objects.extend(entry.objects().map(|it| findings(&entry.ruleset, &entry.corpus, entry.segment, *it)));
+                objects.extend(entry.needed_manifest().map(TenantObject::Manifest));
+            }
+        }
+        for (hunt, segment, history) in alerts.histories() {
+            if earlier.and_then(|it| it.history(hunt, segment)) != Some(history) {
+                objects.extend(history.objects().map(|it| findings(&hunt.ruleset, &hunt.corpus, segment, it)));
+            }
+        }
     }
 
     fn sources(&self) -> BTreeSet<Digest> {

@@ -3,7 +3,6 @@
 //! A finding is known only by its ID, which is a hash, read as a big-endian number. Triage is therefore independent of
 //! corpora and ruleset versions, and outlives them.
 
-mod paged;
 mod table;
 
 use std::fmt;

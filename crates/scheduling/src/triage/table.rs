@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use types::Timestamp;
 
-use super::{Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, SetTriage, paged::PagedMap};
-use crate::Rejection;
+use super::{Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, SetTriage};
+use crate::{Rejection, paged::PagedMap};
 
 /// An upper bound for the revision of an imported table, which leaves room to count on.
 const MAX_IMPORTED_REVISION: u64 = 1 << 62;
@@ -60,6 +60,11 @@ impl Triage {
         self.purged_at
     }
 
+    /// Returns the current decision about a finding, or `None` if it has not been triaged.
+    pub fn get(&self, finding: u128) -> Option<&Decision> {
+        Some(&self.decisions.get(*self.findings.get(finding)?)?.decision)
+    }
+
     /// Returns the decisions after `revision`, oldest first, each with the sorted findings to which it still applies.
     ///
     /// Takes at most one pass over the findings, and none if nothing has changed.
@@ -108,7 +113,7 @@ impl Triage {
     fn plan(&self, command: &SetTriage, at: Timestamp) -> Changes {
         let mut by_note: BTreeMap<&str, BTreeSet<u128>> = BTreeMap::new();
         for &finding in &command.findings {
-            let kept = || Some(self.decisions.get(*self.findings.get(finding)?)?.decision.note.as_str());
+            let kept = || Some(self.get(finding)?.note.as_str());
             by_note.entry(command.note.as_deref().or_else(kept).unwrap_or_default()).or_default().insert(finding);
         }
         let changes = by_note.into_iter().map(|(note, mut findings)| {

@@ -3,7 +3,7 @@
 use types::{CorpusId, SegmentOrdinal, SessionId};
 
 use super::Slice;
-use crate::{Command, Event, Grant, SegmentGrant, State, Work};
+use crate::{AlertCommand, Command, Event, Grant, SegmentGrant, State, Work};
 
 /// A session that never exists. Grants of other slices go to it, so that they are rejected but keep their ID slots.
 const NO_SESSION: SessionId = SessionId { index: u64::MAX, slot: u32::MAX };
@@ -51,6 +51,8 @@ impl Slice {
             Command::DeleteExpired { .. } => Some(deletions(effect.events)),
             // A job in another slice may be the reason for the rejection.
             Command::Cell(_) if matches!(effect.events, [Event::Rejected { .. }]) => None,
+            // A slice has an outbox of its own, in which these positions do not exist.
+            Command::Alerts(AlertCommand::Progress(_) | AlertCommand::Replay { .. }) => None,
             Command::Cell(_)
             | Command::PutCorpus { .. }
             | Command::DeleteCorpus { .. }
@@ -66,6 +68,9 @@ impl Slice {
             | Command::SetTriage(_)
             | Command::Tokens(_)
             | Command::EnableTriage
+            | Command::Alerts(_)
+            | Command::Feeds(_)
+            | Command::EnableAlerts
             | Command::RecordEnded { .. } => Some(command.clone()),
         }
     }

@@ -6,6 +6,9 @@
 //! 1. The slice and its model apply the commands that concern the slice, and must agree.
 //! 2. The result must equal the same slice of the whole state, which applied every command.
 //! 3. The receipts of all slices must add up to those of the whole state.
+//!
+//! An outbox cannot be divided. Each slice starts with an empty one and checks the entries of its own results, so
+//! deliveries and replays are checked only if the state fits into one slice.
 
 mod check;
 mod commands;
@@ -41,7 +44,7 @@ impl Slice {
 
     /// Estimates the number of rows in a model of the whole `state`. A row takes about 300 bytes.
     pub fn rows_in(state: &State) -> u64 {
-        let mut rows = 0;
+        let mut rows: u64 = state.all_alerts().map(|(_, alerts)| alerts.outbox().weight()).sum();
         for (id, corpus) in state.corpora() {
             let segments = u64::from(corpus.next_ordinal().0);
             rows += segments + corpus.gone_files / FILES_PER_ROW;

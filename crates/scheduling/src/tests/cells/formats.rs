@@ -1,9 +1,12 @@
-//! Moves to a cell in which some members may not read triage and tokens.
+//! Moves to a cell in which some members may not read the newer formats.
 
 use types::Tenant;
 
 use super::harness::{advance, join, stage};
-use crate::{Command, ImportError, MoveStep, Rejection, SetTriage, TriageState, tests::harness::Scenario};
+use crate::{
+    Command, ImportError, MoveStep, Rejection, SetTriage, TriageState,
+    tests::harness::{Scenario, destination_spec, found, put_destination},
+};
 
 fn source() -> Scenario {
     let (mut source, ..) = Scenario::with_segments(1);
@@ -32,11 +35,33 @@ fn copy_with_triage_is_prepared_only_once_every_member_reads_it() {
     let (manifest, chunks) = source.state.export_move(&tenant, 2, 1).unwrap();
     let prepare = advance(&tenant, 2, MoveStep::Prepare { digest: manifest.digest() });
     target.accept(stage(&tenant, 2, manifest, chunks));
-    assert!(target.state.must_enable_triage(&tenant));
+    assert_eq!(target.state.format_to_enable(&tenant), Some(Command::EnableTriage));
     let what = ImportError::Undecodable.to_string();
     assert_eq!(target.rejection(prepare.clone()), Rejection::Malformed { what }, "as in a member of format 8");
 
     target.accept(Command::EnableTriage);
-    assert!(!target.state.must_enable_triage(&tenant));
+    assert_eq!(target.state.format_to_enable(&tenant), None);
     target.accept(prepare);
+}
+
+#[test]
+fn pending_alerts_move_once_every_member_reads_them() {
+    let (mut source, mut target, tenant) = (source(), Scenario::cell("west"), Tenant::default());
+    let put = put_destination("hook", destination_spec(), true);
+    source.accept(put.clone());
+    source.scan_next(&found(1, 2, &[]));
+    let entries = source.entries();
+    source.freeze_for(&mut target, &tenant, 2);
+    assert!(matches!(source.rejection(put), Rejection::NotHere { .. }));
+
+    let (manifest, chunks) = source.state.export_move(&tenant, 2, 1).unwrap();
+    let prepare = advance(&tenant, 2, MoveStep::Prepare { digest: manifest.digest() });
+    target.accept(stage(&tenant, 2, manifest, chunks));
+    target.accept(Command::EnableTriage);
+    assert_eq!(target.state.format_to_enable(&tenant), Some(Command::EnableAlerts));
+    let what = ImportError::Undecodable.to_string();
+    assert_eq!(target.rejection(prepare), Rejection::Malformed { what }, "as in a member of format 9");
+
+    source.hand_over(&mut target, &tenant, 2);
+    assert_eq!((entries.len(), target.entries(), source.state.alerts(&tenant)), (1, entries, None));
 }

@@ -42,7 +42,7 @@ pub(super) fn random_restriction(rng: &mut Rng) -> Command {
 
 /// Returns the kind of the next command of a random history.
 pub(super) fn random_kind(rng: &mut Rng) -> Kind {
-    match rng.below_u32(108) {
+    match rng.below_u32(120) {
         0..5 => Kind::PutCorpus,
         5..9 => Kind::Push,
         9..11 => Kind::SetState,
@@ -56,7 +56,9 @@ pub(super) fn random_kind(rng: &mut Rng) -> Kind {
         34..52 => Kind::Plan,
         52..68 => Kind::SettleListing,
         100..105 => Kind::Triage,
-        105.. => Kind::Tokens,
+        105..108 => Kind::Tokens,
+        108..116 => Kind::Alerts,
+        116.. => Kind::Feeds,
         _ => Kind::SettleScan,
     }
 }
@@ -71,7 +73,7 @@ impl Scenario {
 
     /// Commits a command and asserts that no part of it is rejected.
     #[track_caller]
-    pub(super) fn accept(&mut self, command: Command) -> Vec<Event> {
+    pub(in crate::tests) fn accept(&mut self, command: Command) -> Vec<Event> {
         let events = self.commit(command);
         assert!(!events.iter().any(|event| matches!(event, Event::Rejected { .. })), "{events:?}");
         events
@@ -97,8 +99,8 @@ impl Scenario {
         for chunk in chunks {
             target.accept(stage(tenant, epoch, manifest.clone(), vec![chunk]));
         }
-        if target.state.must_enable_triage(tenant) {
-            target.accept(Command::EnableTriage);
+        if let Some(enable) = target.state.format_to_enable(tenant) {
+            target.accept(enable);
         }
         target.accept(advance(tenant, epoch, MoveStep::Prepare { digest: manifest.digest() }));
         manifest.digest()

@@ -8,10 +8,11 @@ use crate::{
     Chunk, Command, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MoveStep, Rejection, RescanScope, SetTriage,
     StateManifest, TenantState, TriageState,
     model::Model,
-    tests::harness::{Scenario, failed, found},
+    tests::harness::{Scenario, destination_spec, failed, found, put_destination},
 };
 
-/// Returns the encoding of a tenant with findings, exceptions, a failed attempt, a superseded version and triage.
+/// Returns the encoding of a tenant with findings, exceptions, a failed attempt, a superseded version, triage and
+/// pending alerts.
 fn valid_bytes() -> Vec<u8> {
     let (mut scenario, ..) = Scenario::with_segments(3);
     for units in ["b", "c"] {
@@ -20,6 +21,7 @@ fn valid_bytes() -> Vec<u8> {
         scenario.settle(&jobs[1], &found(1, 1, &[]));
         scenario.push("rules", &[units]);
     }
+    scenario.accept(put_destination("hook", destination_spec(), true));
     let jobs = scenario.grant_many("a", 2);
     scenario.settle(&jobs[0], &found(1, 1, &[(9, Exception::Crashed)]));
     scenario.settle(&jobs[1], &failed());
@@ -41,7 +43,7 @@ fn assemble(bytes: &[u8]) -> Result<TenantState, ImportError> {
 fn importing(tenant: &Tenant) -> Scenario {
     let mut cell = Scenario::cell("west");
     cell.accept(advance(tenant, 2, MoveStep::BeginImport { peer: name("east") }));
-    cell.accept(Command::EnableTriage);
+    cell.accept(Command::EnableAlerts);
     cell
 }
 

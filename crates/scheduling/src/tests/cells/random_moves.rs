@@ -156,8 +156,8 @@ impl TwoCells {
         progress.last_round = Some(copy);
         let target = 1 - progress.source;
         self.send(target, stage(tenant, epoch, manifest, chunks));
-        if self.cells[target].state.must_enable_triage(tenant) && !self.rng.one_in(4) {
-            self.send(target, Command::EnableTriage);
+        if let Some(enable) = self.cells[target].state.format_to_enable(tenant).filter(|_| !self.rng.one_in(4)) {
+            self.send(target, enable);
         }
     }
 

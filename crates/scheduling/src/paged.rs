@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeMap as _};
 
 /// A key of a [`PagedMap`].
-pub(super) trait Key: Copy + Ord {
+pub(crate) trait Key: Copy + Ord {
     /// Returns the smallest key that shares a page with this one.
     fn page(self) -> Self;
 }
@@ -17,7 +17,7 @@ impl Key for u128 {
     }
 }
 
-/// Revisions are consecutive.
+/// Revisions and sequence numbers are consecutive.
 impl Key for u64 {
     fn page(self) -> Self {
         self >> 10 << 10
@@ -26,30 +26,30 @@ impl Key for u64 {
 
 /// A map of copy-on-write pages, none of which is empty. It is serialized as a plain map.
 #[derive(Clone, PartialEq)]
-pub(super) struct PagedMap<K, V>(BTreeMap<K, Arc<BTreeMap<K, V>>>);
+pub(crate) struct PagedMap<K, V>(BTreeMap<K, Arc<BTreeMap<K, V>>>);
 
 impl<K: Key, V: Clone> PagedMap<K, V> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(BTreeMap::new())
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.0.values().map(|page| page.len()).sum()
     }
 
-    pub(super) fn get(&self, key: K) -> Option<&V> {
+    pub(crate) fn get(&self, key: K) -> Option<&V> {
         self.0.get(&key.page())?.get(&key)
     }
 
-    pub(super) fn get_mut(&mut self, key: K) -> Option<&mut V> {
+    pub(crate) fn get_mut(&mut self, key: K) -> Option<&mut V> {
         Arc::make_mut(self.0.get_mut(&key.page())?).get_mut(&key)
     }
 
-    pub(super) fn insert(&mut self, key: K, value: V) -> Option<V> {
+    pub(crate) fn insert(&mut self, key: K, value: V) -> Option<V> {
         Arc::make_mut(self.0.entry(key.page()).or_default()).insert(key, value)
     }
 
-    pub(super) fn remove(&mut self, key: K) -> Option<V> {
+    pub(crate) fn remove(&mut self, key: K) -> Option<V> {
         let page = Arc::make_mut(self.0.get_mut(&key.page())?);
         let value = page.remove(&key);
         if page.is_empty() {
@@ -58,12 +58,12 @@ impl<K: Key, V: Clone> PagedMap<K, V> {
         value
     }
 
-    pub(super) fn iter(&self) -> impl Iterator<Item = (K, &V)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (K, &V)> {
         self.0.values().flat_map(|page| page.iter()).map(|(key, value)| (*key, value))
     }
 
     /// Returns the entries whose keys are at least `first`.
-    pub(super) fn iter_from(&self, first: K) -> impl Iterator<Item = (K, &V)> {
+    pub(crate) fn iter_from(&self, first: K) -> impl Iterator<Item = (K, &V)> {
         self.0.range(first.page()..).flat_map(move |(_, page)| page.range(first..)).map(|(key, value)| (*key, value))
     }
 }

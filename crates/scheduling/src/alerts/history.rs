@@ -1,0 +1,60 @@
+//! Remembers what was already reported about a segment when its coverage no longer shows it.
+//!
+//! A file that times out loses its findings, and a full rescan discards all exceptions. Without this history, both would
+//! cause the same alerts again.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::{Exception, FileOrdinal};
+
+use crate::FindingsObject;
+
+/// Maximum number of replaced findings objects that are kept for a segment. The oldest is dropped first.
+pub(crate) const MAX_REPLACED: usize = 3;
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct SegmentHistory {
+    /// The exceptions that a full rescan discarded. Cleared by the segment's next result.
+    pub(crate) discarded: BTreeMap<FileOrdinal, Exception>,
+    /// Oldest first.
+    pub(crate) replaced: Vec<ReplacedFindings>,
+}
+
+/// The last findings of files that have had no result since.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ReplacedFindings {
+    pub(crate) object: FindingsObject,
+    /// Never empty.
+    pub(crate) files: RoaringBitmap,
+}
+
+impl SegmentHistory {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.discarded.is_empty() && self.replaced.is_empty()
+    }
+
+    pub(crate) fn objects(&self) -> impl Iterator<Item = FindingsObject> {
+        self.replaced.iter().map(|replaced| replaced.object)
+    }
+
+    /// Returns the history after a new result, which replaces the findings in `object`.
+    ///
+    /// `excepted` holds the existing files that now have no result, and `lost` those of them that had one before.
+    pub(crate) fn after(
+        mut self,
+        object: Option<FindingsObject>,
+        excepted: &RoaringBitmap,
+        lost: RoaringBitmap,
+    ) -> Self {
+        self.replaced.extend(object.map(|object| ReplacedFindings { object, files: lost }));
+        self.replaced.retain_mut(|replaced| {
+            // Collected anew, so that the encoding depends only on the contents.
+            replaced.files = replaced.files.iter().filter(|file| excepted.contains(*file)).collect();
+            !replaced.files.is_empty()
+        });
+        self.replaced.drain(..self.replaced.len().saturating_sub(MAX_REPLACED));
+        Self { discarded: BTreeMap::new(), replaced: self.replaced }
+    }
+}

@@ -1,0 +1,104 @@
+//! Alert destinations, and the outbox from which they are served.
+//!
+//! ```text
+//! committed result ─► Outbox ─► the leader reads the findings and sends them ─► Progress ─► the cursor advances
+//! ```
+//!
+//! An entry refers to findings in object storage, so the size of the state does not depend on their number.
+
+mod command;
+mod history;
+mod outbox;
+mod tallies;
+mod tenant;
+
+use serde::{Deserialize, Serialize};
+use types::{DestinationSpec, Timestamp};
+
+use crate::Approval;
+pub use command::{AlertCommand, Progress};
+pub(crate) use history::{MAX_REPLACED, SegmentHistory};
+pub(crate) use outbox::MAX_OUTBOX_WEIGHT;
+pub use outbox::{Outbox, OutboxEntry};
+pub use tallies::{CapWindow, HuntKey, HuntTally, RuleKey, Tallies};
+pub use tenant::Alerts;
+
+/// The first log format with alert destinations and feeds.
+pub const ALERTS_FORMAT: u32 = 10;
+/// Maximum number of destinations per tenant. It is small in this crate's tests, so that random histories reach it.
+pub const MAX_DESTINATIONS: usize = if cfg!(test) { 2 } else { 100 };
+
+/// A position in a tenant's [`Outbox`]: the next alert to handle.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Cursor {
+    pub sequence: u64,
+    /// The position among all of the entry's findings, sorted by ID, and then its unscanned files. Findings that are
+    /// not new or not selected also take a position.
+    pub offset: u32,
+}
+
+impl Cursor {
+    /// Returns the position of an entry's first alert.
+    pub const fn at(sequence: u64) -> Self {
+        Self { sequence, offset: 0 }
+    }
+}
+
+/// A destination with its delivery state.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Destination {
+    pub spec: DestinationSpec,
+    /// An administrator's approval. The destination must not be contacted without one.
+    pub approval: Option<Approval>,
+    /// Distinguishes the destination from deleted ones of the same name. It never changes.
+    pub generation: u64,
+    /// Starts at 1, and increases with each change of `spec` or `approval`.
+    pub revision: u64,
+    pub created_at: Timestamp,
+    /// The caller that last changed `spec`.
+    pub updated_by: String,
+    pub updated_at: Timestamp,
+    pub cursor: Cursor,
+    pub delivered: u64,
+    pub held_back: u64,
+    /// Alerts that will never be delivered. Includes `overflowed`.
+    pub failed: u64,
+    /// Alerts that were dropped from a full outbox. This is an upper bound, because their findings were never read.
+    pub overflowed: u64,
+    /// The time of the last [`Progress`] that delivered an alert.
+    pub last_delivered_at: Option<Timestamp>,
+    pub tallies: Tallies,
+    /// The first sequence number of the last replay, unless `spec` has changed since.
+    pub(crate) replay_from: Option<u64>,
+}
+
+impl Destination {
+    fn new(spec: DestinationSpec, updated_by: String, updated_at: Timestamp, generation: u64) -> Self {
+        Self {
+            spec,
+            approval: None,
+            generation,
+            revision: 1,
+            created_at: updated_at,
+            updated_by,
+            updated_at,
+            cursor: Cursor::default(),
+            delivered: 0,
+            held_back: 0,
+            failed: 0,
+            overflowed: 0,
+            last_delivered_at: None,
+            tallies: Tallies::default(),
+            replay_from: None,
+        }
+    }
+
+    pub fn is_approved(&self) -> bool {
+        self.approval.is_some()
+    }
+
+    /// Returns whether alerts may be sent: the destination is approved and not paused.
+    pub fn is_active(&self) -> bool {
+        self.is_approved() && !self.spec.paused
+    }
+}

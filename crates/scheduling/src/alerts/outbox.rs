@@ -1,0 +1,153 @@
+//! The outbox: a queue of committed results that some destination has not handled yet.
+
+use serde::{Deserialize, Serialize};
+use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersion, SegmentOrdinal, Timestamp};
+
+use super::Cursor;
+use crate::{FindingsObject, paged::PagedMap};
+
+/// Maximum total [weight](OutboxEntry::weight) of a tenant's outbox. A full outbox takes about 700 MB encoded, which
+/// still fits into a move. It is small in this crate's tests, so that random histories reach it.
+pub(crate) const MAX_OUTBOX_WEIGHT: u64 = if cfg!(test) { 6 } else { 2_000_000 };
+/// The approximate size of an entry without unscanned files.
+const BYTES_PER_WEIGHT: usize = 256;
+
+/// A segment's result that may hold new alerts.
+///
+/// Its alerts are the findings in `findings` whose IDs are in no object of `previous`, sorted by ID and deduplicated,
+/// followed by the files in `unscanned`. The objects, and the manifest if there are such files, are kept for as long as
+/// the entry exists, even if the corpus is deleted.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutboxEntry {
+    pub sequence: u64,
+    /// The time at which the result was committed or the replay was requested.
+    pub at: Timestamp,
+    pub corpus: Name,
+    pub ruleset: Name,
+    pub version: RulesetVersion,
+    pub segment: SegmentOrdinal,
+    pub manifest: Digest,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub findings: Option<FindingsObject>,
+    /// The segment's earlier findings, each under its own version. This is the replaced object, and up to 3 older ones
+    /// if files have had no result since then. Empty without `findings`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub previous: Vec<FindingsObject>,
+    /// The files that newly have no result, sorted.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unscanned: Vec<(FileOrdinal, Exception)>,
+    /// The corpus's location, which the paths in the manifest are relative to. Empty without `unscanned`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub corpus_url: String,
+    /// Whether this is the first result of a segment that arrived after the hunt began. Otherwise it is retroactive.
+    pub live: bool,
+    /// The destination that requested the entry by a replay. Other destinations skip it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replay_for: Option<Name>,
+}
+
+impl OutboxEntry {
+    /// Returns whether the entry can hold alerts for a destination. If not, its objects need not be read.
+    pub fn is_for(&self, name: &Name, spec: &DestinationSpec) -> bool {
+        self.replay_for.as_ref().is_none_or(|only| only == name)
+            && spec.filter.selects_hunt(&self.ruleset, &self.corpus)
+            && (self.findings.is_some() || spec.unscanned)
+    }
+
+    /// Returns the findings objects that are needed to compute the entry's alerts.
+    pub fn objects(&self) -> impl Iterator<Item = &FindingsObject> {
+        self.findings.iter().chain(&self.previous)
+    }
+
+    /// Returns the manifest if it is needed to compute the entry's alerts.
+    pub fn needed_manifest(&self) -> Option<Digest> {
+        (!self.unscanned.is_empty()).then_some(self.manifest)
+    }
+
+    /// Returns an upper bound for the number of alerts for a destination.
+    pub fn max_alerts(&self, spec: &DestinationSpec) -> u64 {
+        let unscanned = if spec.unscanned { self.unscanned.len() as u64 } else { 0 };
+        self.findings.map_or(0, |object| u64::from(object.findings)) + unscanned
+    }
+
+    /// Returns the entry's size in memory, in multiples of an entry without unscanned files.
+    pub(crate) fn weight(&self) -> u64 {
+        1 + ((self.unscanned.len() * 8 + self.corpus_url.len()) / BYTES_PER_WEIGHT) as u64
+    }
+}
+
+/// A tenant's entries, with consecutive sequence numbers. The numbers restart when the last destination is deleted.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Outbox {
+    /// The sequence number of the oldest entry, or `next` if there is none.
+    first: u64,
+    next: u64,
+    /// The sum of [`OutboxEntry::weight`].
+    weight: u64,
+    entries: PagedMap<u64, OutboxEntry>,
+}
+
+impl Outbox {
+    pub(crate) fn new() -> Self {
+        Self { first: 0, next: 0, weight: 0, entries: PagedMap::new() }
+    }
+
+    pub fn len(&self) -> u64 {
+        self.next - self.first
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.first == self.next
+    }
+
+    /// Returns the position after the last entry.
+    pub fn end(&self) -> Cursor {
+        Cursor::at(self.next)
+    }
+
+    pub fn get(&self, sequence: u64) -> Option<&OutboxEntry> {
+        self.entries.get(sequence)
+    }
+
+    /// Returns the entries, oldest first.
+    pub fn entries(&self) -> impl Iterator<Item = &OutboxEntry> {
+        self.entries_from(self.first)
+    }
+
+    /// Returns the entries whose sequence number is at least `sequence`, oldest first.
+    pub fn entries_from(&self, sequence: u64) -> impl Iterator<Item = &OutboxEntry> {
+        self.entries.iter_from(sequence).map(|(_, entry)| entry)
+    }
+
+    pub(crate) fn weight(&self) -> u64 {
+        self.weight
+    }
+
+    /// Appends an entry under the next sequence number.
+    pub(crate) fn push(&mut self, entry: OutboxEntry) {
+        self.weight += entry.weight();
+        self.entries.insert(self.next, OutboxEntry { sequence: self.next, ..entry });
+        self.next += 1;
+    }
+
+    /// Removes and returns the oldest entry.
+    pub(crate) fn pop(&mut self) -> Option<OutboxEntry> {
+        let entry = self.entries.remove(self.first)?;
+        self.first += 1;
+        self.weight -= entry.weight();
+        Some(entry)
+    }
+
+    /// Removes the entries before `sequence`.
+    pub(crate) fn drop_before(&mut self, sequence: u64) {
+        while self.first < sequence && self.pop().is_some() {}
+    }
+
+    /// Returns whether an outbox from another cell is consistent.
+    pub(crate) fn is_valid(&self) -> bool {
+        self.first <= self.next
+            && self.entries.iter().map(|(key, it)| (key, it.sequence)).eq((self.first..self.next).map(|at| (at, at)))
+            && self.entries().map(OutboxEntry::weight).sum::<u64>() == self.weight
+            && self.weight <= MAX_OUTBOX_WEIGHT
+    }
+}

@@ -1,0 +1,219 @@
+//! The destinations and the outbox of one tenant.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use types::{DestinationSpec, Digest, Name, SegmentOrdinal, Timestamp};
+
+use super::{
+    Cursor, Destination, HuntKey, MAX_DESTINATIONS, MAX_OUTBOX_WEIGHT, Outbox, OutboxEntry, Progress, SegmentHistory,
+};
+use crate::{Approval, FindingsObject, Rejection, cell::MAX_LEASE_FLOOR};
+
+/// An upper bound for the numbers in an imported outbox, which leaves room to count on.
+const MAX_IMPORTED_NUMBER: u64 = 1 << 62;
+
+/// The segments of one hunt that have a history. Never empty.
+type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
+
+/// A tenant's destinations, of which there is at least one, and its outbox.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Alerts {
+    destinations: BTreeMap<Name, Arc<Destination>>,
+    /// Starts at the earliest cursor.
+    outbox: Outbox,
+    history: BTreeMap<HuntKey, Arc<HuntHistory>>,
+}
+
+impl Alerts {
+    pub(crate) fn new() -> Self {
+        Self { destinations: BTreeMap::new(), outbox: Outbox::new(), history: BTreeMap::new() }
+    }
+
+    /// Returns the destinations, sorted by name.
+    pub fn destinations(&self) -> impl Iterator<Item = (&Name, &Destination)> {
+        self.destinations.iter().map(|(name, destination)| (name, destination.as_ref()))
+    }
+
+    pub fn destination(&self, name: &Name) -> Option<&Destination> {
+        self.destinations.get(name).map(AsRef::as_ref)
+    }
+
+    pub fn outbox(&self) -> &Outbox {
+        &self.outbox
+    }
+
+    /// Returns the findings objects that must be kept for alerts, possibly with duplicates. Each comes with its
+    /// ruleset, corpus and segment.
+    pub fn objects(&self) -> impl Iterator<Item = (&Name, &Name, SegmentOrdinal, FindingsObject)> {
+        let entries = self.outbox.entries();
+        let queued =
+            entries.flat_map(|it| it.objects().map(move |object| (&it.ruleset, &it.corpus, it.segment, *object)));
+        let replaced = self.histories().flat_map(|(hunt, segment, history)| {
+            history.objects().map(move |object| (&hunt.ruleset, &hunt.corpus, segment, object))
+        });
+        queued.chain(replaced)
+    }
+
+    /// Returns the manifests that must be kept for alerts, possibly with duplicates.
+    pub fn manifests(&self) -> impl Iterator<Item = Digest> {
+        self.outbox.entries().filter_map(OutboxEntry::needed_manifest)
+    }
+
+    /// Returns the destinations as if nothing had been queued or delivered.
+    pub(crate) fn without_deliveries(&self) -> Self {
+        let reset = |it: &Destination| {
+            let new = Destination::new(it.spec.clone(), it.updated_by.clone(), it.updated_at, it.generation);
+            Arc::new(Destination { approval: it.approval.clone(), revision: it.revision, ..new })
+        };
+        Self { destinations: self.destinations().map(|(name, it)| (name.clone(), reset(it))).collect(), ..Self::new() }
+    }
+
+    /// Adds or changes a destination. `generation` is used only for a new one.
+    pub(crate) fn put(
+        &mut self,
+        name: &Name,
+        spec: DestinationSpec,
+        updated_by: String,
+        updated_at: Timestamp,
+        generation: u64,
+    ) -> Result<(), Rejection> {
+        if let Some(destination) = self.destinations.get_mut(name) {
+            if destination.spec != spec {
+                let old = Arc::make_mut(destination);
+                old.approval.take_if(|_| !spec.keeps_approval_of(&old.spec));
+                (old.spec, old.updated_by, old.updated_at, old.replay_from) = (spec, updated_by, updated_at, None);
+                old.revision += 1;
+            }
+            return Ok(());
+        }
+        if self.destinations.len() >= MAX_DESTINATIONS {
+            return Err(Rejection::TooManyDestinations);
+        }
+        let destination =
+            Destination { cursor: self.outbox.end(), ..Destination::new(spec, updated_by, updated_at, generation) };
+        self.destinations.insert(name.clone(), Arc::new(destination));
+        Ok(())
+    }
+
+    /// Approves a destination. An existing approval is kept.
+    pub(crate) fn approve(&mut self, name: &Name, approval: Approval) {
+        if let Some(destination) = self.destinations.get_mut(name).filter(|it| !it.is_approved()).map(Arc::make_mut) {
+            destination.approval = Some(approval);
+            destination.revision += 1;
+        }
+    }
+
+    pub(crate) fn delete(&mut self, name: &Name) {
+        self.destinations.remove(name);
+        self.drop_handled();
+    }
+
+    pub(crate) fn advance(&mut self, progress: Progress, now: Timestamp) -> Result<(), Rejection> {
+        let Progress { key, generation, from, to, delivered, held_back, failed, tallies } = progress;
+        let destination = self.destinations.get_mut(&key.name).ok_or(Rejection::UnknownDestination)?;
+        if (generation, from) != (destination.generation, destination.cursor) || to > self.outbox.end() {
+            return Err(Rejection::StaleProgress);
+        }
+        let destination = Arc::make_mut(destination);
+        destination.cursor = to;
+        destination.delivered = destination.delivered.saturating_add(delivered);
+        destination.held_back = destination.held_back.saturating_add(held_back);
+        destination.failed = destination.failed.saturating_add(failed);
+        if delivered > 0 {
+            destination.last_delivered_at = Some(now);
+        }
+        if let Some(tallies) = tallies {
+            destination.tallies = tallies;
+        }
+        self.drop_handled();
+        Ok(())
+    }
+
+    /// Appends an entry. A full outbox drops its oldest entries, so only the destinations that are furthest behind lose
+    /// alerts.
+    pub(crate) fn append(&mut self, entry: OutboxEntry) {
+        self.outbox.push(entry);
+        while self.outbox.weight() > MAX_OUTBOX_WEIGHT
+            && let Some(dropped) = self.outbox.pop()
+        {
+            for (name, behind) in self.destinations.iter_mut().filter(|(_, it)| it.cursor.sequence == dropped.sequence)
+            {
+                let behind = Arc::make_mut(behind);
+                let alerts = if dropped.is_for(name, &behind.spec) { dropped.max_alerts(&behind.spec) } else { 0 };
+                let lost = alerts.saturating_sub(u64::from(behind.cursor.offset));
+                behind.failed = behind.failed.saturating_add(lost);
+                behind.overflowed = behind.overflowed.saturating_add(lost);
+                behind.cursor = Cursor::at(dropped.sequence + 1);
+            }
+        }
+    }
+
+    /// Appends all entries of a replay, or none if they do not fit. Does nothing if the last replay has not started.
+    pub(crate) fn replay(&mut self, name: &Name, entries: Vec<OutboxEntry>) -> Result<(), Rejection> {
+        let destination = self.destinations.get_mut(name).ok_or(Rejection::UnknownDestination)?;
+        if entries.is_empty() || destination.replay_from.is_some_and(|first| destination.cursor <= Cursor::at(first)) {
+            return Ok(());
+        }
+        if self.outbox.weight() + entries.iter().map(OutboxEntry::weight).sum::<u64>() > MAX_OUTBOX_WEIGHT {
+            return Err(Rejection::OutboxFull);
+        }
+        Arc::make_mut(destination).replay_from = Some(self.outbox.end().sequence);
+        entries.into_iter().for_each(|entry| self.outbox.push(entry));
+        Ok(())
+    }
+
+    fn drop_handled(&mut self) {
+        if let Some(earliest) = self.destinations.values().map(|destination| destination.cursor.sequence).min() {
+            self.outbox.drop_before(earliest);
+        }
+    }
+
+    pub(crate) fn history(&self, hunt: &HuntKey, segment: SegmentOrdinal) -> Option<&SegmentHistory> {
+        self.history.get(hunt)?.get(&segment)
+    }
+
+    pub(crate) fn histories(&self) -> impl Iterator<Item = (&HuntKey, SegmentOrdinal, &SegmentHistory)> {
+        self.history.iter().flat_map(|(hunt, segments)| segments.iter().map(move |(segment, it)| (hunt, *segment, it)))
+    }
+
+    pub(crate) fn hunts_with_history(&self) -> impl Iterator<Item = &HuntKey> {
+        self.history.keys()
+    }
+
+    pub(crate) fn set_history(&mut self, hunt: &HuntKey, segment: SegmentOrdinal, history: SegmentHistory) {
+        if !history.is_empty() {
+            Arc::make_mut(self.history.entry(hunt.clone()).or_default()).insert(segment, history);
+        } else if let Some(segments) = self.history.get_mut(hunt).filter(|segments| segments.contains_key(&segment)) {
+            Arc::make_mut(segments).remove(&segment);
+            if segments.is_empty() {
+                self.history.remove(hunt);
+            }
+        }
+    }
+
+    pub(crate) fn forget_hunts(&mut self, is_deleted: impl Fn(&HuntKey) -> bool) {
+        self.history.retain(|hunt, _| !is_deleted(hunt));
+    }
+
+    /// Validates a copy from another cell.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        if !self.outbox.is_valid() || self.outbox.end().sequence > MAX_IMPORTED_NUMBER {
+            return Err("the outbox is inconsistent".to_owned());
+        }
+        if !(1..=MAX_DESTINATIONS).contains(&self.destinations.len()) {
+            return Err("the number of destinations is out of range".to_owned());
+        }
+        let end = self.outbox.end();
+        let earliest = self.destinations.values().map(|destination| destination.cursor.sequence).min();
+        if earliest != Some(end.sequence - self.outbox.len())
+            || self.destinations.values().any(|it| it.cursor > end || it.revision > MAX_IMPORTED_NUMBER)
+        {
+            return Err("a destination does not match the outbox".to_owned());
+        }
+        if self.objects().any(|(.., object)| object.lease.index >= MAX_LEASE_FLOOR) {
+            return Err("a lease in the outbox is out of range".to_owned());
+        }
+        self.destinations.values().try_for_each(|it| it.spec.validate().and_then(|()| it.tallies.check()))
+    }
+}

@@ -1,0 +1,182 @@
+//! Feeds: the sources that rulesets follow, and the outcome of their latest updates.
+//!
+//! The leader polls the sources. A poll that finds no change, or fails to connect, is not recorded here.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use types::{CorpusSelection, Digest, FeedRevision, FeedSource, FeedSpec, Name, RulesetKey, RulesetVersion, Timestamp};
+
+use crate::{Approval, triage::check_user};
+
+/// Maximum number of feeds per tenant. It is small in this crate's tests, so that random histories reach it.
+pub const MAX_FEEDS: usize = if cfg!(test) { 2 } else { 100 };
+/// The length to which the reason for blocking a revision is truncated.
+pub const MAX_FEED_REASON_CHARS: usize = 4_096;
+
+/// A tenant's feeds by the names of their rulesets.
+pub(crate) type Feeds = BTreeMap<Name, Feed>;
+
+/// A feed. Its ruleset need not exist before the first update.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Feed {
+    pub spec: FeedSpec,
+    /// An administrator's approval. The source must not be contacted without one.
+    pub approval: Option<Approval>,
+    /// Increases with each change of `spec`, so that the result of an older poll is rejected.
+    pub generation: u64,
+    /// The caller that last changed `spec`.
+    pub updated_by: String,
+    pub updated_at: Timestamp,
+    /// The last update that was applied. Cleared when the source changes.
+    pub applied: Option<AppliedRevision>,
+    /// A later update that was not applied. Cleared when `spec` changes, so that it is evaluated again.
+    pub blocked: Option<BlockedRevision>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppliedRevision {
+    pub revision: String,
+    /// The feed's generation at the time of the update.
+    pub generation: u64,
+    /// The version that has the revision's rules. It is older than the revision if no rule changed.
+    pub version: RulesetVersion,
+    /// The number of rules.
+    pub rules: u32,
+    pub at: Timestamp,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlockedRevision {
+    pub revision: String,
+    pub kind: BlockKind,
+    pub reason: String,
+    pub at: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum BlockKind {
+    /// The update is valid but suspicious. A user can accept it.
+    Held,
+    /// The update cannot be used, for example because it does not compile.
+    Rejected,
+}
+
+/// A change to a feed. The results of a poll carry the feed's generation, and require an approval.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FeedCommand {
+    /// Adds or changes a feed. Once an update has been applied, `spec.corpora` takes effect at once.
+    ///
+    /// With `approve`, the caller also approves it. Otherwise an existing approval is kept only if it
+    /// [still applies](FeedSpec::keeps_approval_of).
+    Put {
+        key: RulesetKey,
+        spec: Box<FeedSpec>,
+        by: String,
+        approve: bool,
+    },
+    /// Deletes a feed. Its ruleset keeps running.
+    Delete {
+        key: RulesetKey,
+    },
+    /// Approves a feed, provided that its displayed [`FeedSource`] is still the one that the administrator saw.
+    Approve {
+        key: RulesetKey,
+        source: String,
+        by: String,
+    },
+    Update(FeedUpdate),
+    /// Records why a revision was not applied.
+    Block {
+        key: RulesetKey,
+        generation: u64,
+        revision: String,
+        kind: BlockKind,
+        reason: String,
+    },
+    /// Forgets the blocked revision, because the source has returned to the applied one.
+    Unblock {
+        key: RulesetKey,
+        generation: u64,
+    },
+}
+
+/// Pushes a revision's rules like [`crate::Command::PutRuleset`], and records the revision.
+///
+/// The ruleset keeps its priority and stays paused or retired, except that a source's first update revives a retired
+/// ruleset.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FeedUpdate {
+    pub key: RulesetKey,
+    pub generation: u64,
+    pub revision: String,
+    pub digest: Digest,
+    /// Sorted, without duplicates.
+    pub units: Vec<Digest>,
+    pub source_bytes: u64,
+    /// The number of rules.
+    pub rules: u32,
+}
+
+impl Feed {
+    pub fn is_approved(&self) -> bool {
+        self.approval.is_some()
+    }
+
+    /// Returns whether `revision` was applied under the current `spec`, so that it need not be evaluated again.
+    pub fn has_applied(&self, revision: &str) -> bool {
+        self.applied.as_ref().is_some_and(|it| it.revision == revision && it.generation == self.generation)
+    }
+}
+
+impl FeedCommand {
+    pub fn key(&self) -> &RulesetKey {
+        let (Self::Put { key, .. }
+        | Self::Delete { key }
+        | Self::Approve { key, .. }
+        | Self::Update(FeedUpdate { key, .. })
+        | Self::Block { key, .. }
+        | Self::Unblock { key, .. }) = self;
+        key
+    }
+
+    /// Checks the form and size of the command's parts.
+    pub fn check(&self) -> Result<(), String> {
+        match self {
+            Self::Put { spec, by, .. } => spec.validate().and_then(|()| check_user(by)),
+            Self::Approve { by, .. } => check_user(by),
+            Self::Update(FeedUpdate { revision, .. }) | Self::Block { revision, .. } => {
+                FeedRevision::validate_revision(revision)
+            }
+            Self::Delete { .. } | Self::Unblock { .. } => Ok(()),
+        }
+    }
+
+    /// Estimates the size of the variable parts in a log entry, in bytes.
+    pub(crate) fn estimated_size(&self) -> usize {
+        /// The field names and the numbers.
+        const FIXED_BYTES: usize = 256;
+        let variable = match self {
+            Self::Put { spec, by, .. } => estimated_spec_size(spec) + by.len(),
+            Self::Approve { source, by, .. } => source.len() + by.len(),
+            Self::Update(update) => update.revision.len() + update.units.len() * 34,
+            Self::Block { revision, reason, .. } => revision.len() + reason.len(),
+            Self::Delete { .. } | Self::Unblock { .. } => 0,
+        };
+        FIXED_BYTES + variable
+    }
+}
+
+fn estimated_spec_size(spec: &FeedSpec) -> usize {
+    let source = match &spec.source {
+        FeedSource::Git { url, reference, path } => url.len() + reference.len() + path.len(),
+        FeedSource::Url { url } => url.len(),
+    };
+    let corpora = match &spec.corpora {
+        CorpusSelection::All => 0,
+        CorpusSelection::Named(names) => names.len() * 65,
+    };
+    let sealed = spec.sealed.as_ref().map_or(0, |sealed| sealed.as_bytes().len());
+    let definitions: usize = spec.definitions.iter().map(|text| 3 + text.len()).sum();
+    source + corpora + sealed + definitions + spec.ca_pem.as_ref().map_or(0, String::len)
+}

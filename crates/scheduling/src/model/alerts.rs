@@ -1,0 +1,179 @@
+//! Destinations in the reference model. It shares the limits and the checks of a command's sizes with the core.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use types::{CorpusKey, DestinationKey, DestinationSpec, Exception, FileOrdinal, Name, RulesetKey, Tenant};
+
+use super::{Model, SegmentKey, commands::malformed};
+use crate::{
+    ALERTS_FORMAT, AlertCommand, Approval, Cursor, Destination, Event, Feed, FindingsObject, MAX_DESTINATIONS,
+    OutboxEntry, Progress, Rejection, Stamp, State, Tallies,
+};
+
+type Result<T> = std::result::Result<T, Rejection>;
+
+/// The tables of log format 10.
+#[derive(Default)]
+pub(super) struct AlertTables {
+    /// Whether a command of that format has been applied.
+    pub(super) is_enabled: bool,
+    /// Only tenants that have a destination.
+    pub(super) tenants: BTreeMap<Tenant, AlertRows>,
+    /// No row is empty.
+    pub(super) history: BTreeMap<SegmentKey, HistoryRow>,
+    pub(super) feeds: BTreeMap<RulesetKey, Feed>,
+}
+
+#[derive(Default)]
+pub(super) struct AlertRows {
+    pub(super) destinations: BTreeMap<Name, Destination>,
+    pub(super) entries: VecDeque<OutboxEntry>,
+    pub(super) next: u64,
+    pub(super) weight: u64,
+}
+
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct HistoryRow {
+    pub(super) discarded: Vec<(FileOrdinal, Exception)>,
+    pub(super) replaced: Vec<(FindingsObject, BTreeSet<u32>)>,
+}
+
+impl AlertTables {
+    pub(super) fn from_state(state: &State) -> Self {
+        let feeds = state.feeds().map(|(key, feed)| (key, feed.clone())).collect();
+        let mut tables = Self { is_enabled: state.format() >= ALERTS_FORMAT, feeds, ..Self::default() };
+        for (tenant, alerts) in state.all_alerts() {
+            let mut rows = AlertRows { next: alerts.outbox().end().sequence, ..AlertRows::default() };
+            rows.destinations = alerts.destinations().map(|(name, it)| (name.clone(), it.clone())).collect();
+            rows.entries = alerts.outbox().entries().cloned().collect();
+            rows.weight = rows.entries.iter().map(OutboxEntry::weight).sum();
+            tables.tenants.insert(tenant.clone(), rows);
+        }
+        tables.history = history_rows(state).collect();
+        tables
+    }
+}
+
+/// Returns the state's histories. One whose hunt is unknown gets the ID 0, which the model never has.
+pub(super) fn history_rows(state: &State) -> impl Iterator<Item = (SegmentKey, HistoryRow)> {
+    let all = state.all_alerts().flat_map(|(tenant, alerts)| alerts.histories().map(move |it| (tenant, it)));
+    all.map(|(tenant, (hunt, segment, history))| {
+        let corpus = state.corpus_id(&CorpusKey { tenant: tenant.clone(), name: hunt.corpus.clone() });
+        let ruleset = state.ruleset_id(&RulesetKey { tenant: tenant.clone(), name: hunt.ruleset.clone() });
+        let row = HistoryRow {
+            discarded: history.discarded.clone().into_iter().collect(),
+            replaced: history.replaced.iter().map(|it| (it.object, it.files.iter().collect())).collect(),
+        };
+        ((corpus.unwrap_or_default(), ruleset.unwrap_or_default(), segment), row)
+    })
+}
+
+impl Model {
+    pub(super) fn enable_alerts(&mut self) -> Result<Vec<Event>> {
+        self.alerts.is_enabled = true;
+        self.enable_triage()
+    }
+
+    pub(super) fn apply_alert(&mut self, stamp: Stamp, command: AlertCommand) -> Result<Vec<Event>> {
+        command.check().map_err(|what| malformed(&what))?;
+        let (tenant, at, mut events) = (command.key().tenant.clone(), self.now, Vec::new());
+        match command {
+            AlertCommand::Put { key, spec, by, approve } => {
+                self.put_destination(stamp, &key, *spec, &by)?;
+                if approve {
+                    set_approval(self.destination(&key)?, Approval { by, at });
+                }
+            }
+            AlertCommand::Delete { key } => {
+                self.destination(&key)?;
+                self.alerts.tenants.entry(key.tenant).or_default().destinations.remove(&key.name);
+            }
+            AlertCommand::Approve { key, origin, by } => match self.destination(&key)? {
+                row if row.spec.origin == origin => set_approval(row, Approval { by, at }),
+                row => return Err(Rejection::ApprovalMismatch { current: row.spec.origin.clone() }),
+            },
+            AlertCommand::Replay { key } => events.push(self.replay(&key)?),
+            AlertCommand::Progress(progress) => self.record_progress(progress)?,
+        }
+        self.drop_handled(&tenant);
+        self.enable_alerts().map(|_| events)
+    }
+
+    pub(super) fn destination(&mut self, key: &DestinationKey) -> Result<&mut Destination> {
+        let rows = self.alerts.tenants.get_mut(&key.tenant);
+        rows.and_then(|rows| rows.destinations.get_mut(&key.name)).ok_or(Rejection::UnknownDestination)
+    }
+
+    fn put_destination(&mut self, stamp: Stamp, key: &DestinationKey, spec: DestinationSpec, by: &str) -> Result<()> {
+        let rows = self.alerts.tenants.entry(key.tenant.clone()).or_default();
+        let (updated_by, updated_at) = (by.to_owned(), self.now);
+        let row = match rows.destinations.get(&key.name).cloned() {
+            Some(old) if old.spec == spec => old,
+            Some(old) if old.spec.origin != spec.origin && old.spec.sealed == spec.sealed => {
+                return Err(malformed("a destination with a new origin cannot keep its secrets"));
+            }
+            Some(old) => {
+                let is_sensitive = old.spec.origin != spec.origin
+                    || old.spec.ca_pem != spec.ca_pem
+                    || old.spec.include_matches != spec.include_matches;
+                let (approval, revision) = (old.approval.clone().filter(|_| !is_sensitive), old.revision + 1);
+                Destination { spec, approval, revision, updated_by, updated_at, replay_from: None, ..old }
+            }
+            None if rows.destinations.len() == MAX_DESTINATIONS => return Err(Rejection::TooManyDestinations),
+            None => Destination {
+                spec,
+                approval: None,
+                generation: stamp.index + self.cell.lease_offset,
+                revision: 1,
+                created_at: self.now,
+                updated_by,
+                updated_at,
+                cursor: Cursor { sequence: rows.next, offset: 0 },
+                delivered: 0,
+                held_back: 0,
+                failed: 0,
+                overflowed: 0,
+                last_delivered_at: None,
+                tallies: Tallies::default(),
+                replay_from: None,
+            },
+        };
+        rows.destinations.insert(key.name.clone(), row);
+        Ok(())
+    }
+
+    fn record_progress(&mut self, progress: Progress) -> Result<()> {
+        let (now, next) = (self.now, self.alerts.tenants.get(&progress.key.tenant).map_or(0, |rows| rows.next));
+        let row = self.destination(&progress.key)?;
+        let exists = progress.to.sequence < next || (progress.to.sequence, progress.to.offset) == (next, 0);
+        if row.generation != progress.generation || row.cursor != progress.from || !exists {
+            return Err(Rejection::StaleProgress);
+        }
+        row.cursor = progress.to;
+        row.delivered = row.delivered.saturating_add(progress.delivered);
+        row.held_back = row.held_back.saturating_add(progress.held_back);
+        row.failed = row.failed.saturating_add(progress.failed);
+        row.last_delivered_at = if progress.delivered == 0 { row.last_delivered_at } else { Some(now) };
+        row.tallies = progress.tallies.unwrap_or_else(|| row.tallies.clone());
+        Ok(())
+    }
+
+    fn drop_handled(&mut self, tenant: &Tenant) {
+        let Some(rows) = self.alerts.tenants.get_mut(tenant) else { return };
+        while let Some(first) = rows.entries.front()
+            && rows.destinations.values().all(|row| row.cursor.sequence > first.sequence)
+        {
+            rows.weight -= first.weight();
+            rows.entries.pop_front();
+        }
+        if rows.destinations.is_empty() {
+            self.alerts.tenants.remove(tenant);
+            self.alerts.history.retain(|key, _| self.corpora[&key.0].key.tenant != *tenant);
+        }
+    }
+}
+
+fn set_approval(row: &mut Destination, approval: Approval) {
+    row.revision += u64::from(row.approval.is_none());
+    row.approval.get_or_insert(approval);
+}

@@ -1,0 +1,165 @@
+//! Turns committed results and replays into outbox entries.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use roaring::RoaringBitmap;
+use types::{
+    CorpusId, DestinationKey, Exception, FileOrdinal, LeaseId, Name, RulesetId, RulesetVersion, SegmentOrdinal, Tenant,
+    Timestamp,
+};
+
+use super::State;
+use crate::{Alerts, Corpus, Coverage, FindingsObject, HuntKey, OutboxEntry, ScanDone, Target, alerts::SegmentHistory};
+
+/// A hunt of a tenant that has destinations.
+struct AlertedHunt<'a> {
+    key: HuntKey,
+    corpus: &'a Corpus,
+    coverage: &'a Coverage,
+    alerts: &'a Alerts,
+    now: Timestamp,
+}
+
+impl State {
+    /// Queues the alerts of a valid result. Must be called before the result replaces the segment's previous one.
+    pub(super) fn queue_alerts(
+        &mut self,
+        lease: LeaseId,
+        corpus: CorpusId,
+        segment: SegmentOrdinal,
+        target: Target,
+        done: &ScanDone,
+    ) {
+        let Some(hunt) = self.alerted_hunt(corpus, target.ruleset) else { return };
+        let history = hunt.alerts.history(&hunt.key, segment).cloned().unwrap_or_default();
+        let before: BTreeMap<_, _> = hunt.coverage.excepted_of(segment).chain(history.discarded.clone()).collect();
+        let replaced = hunt.coverage.findings_of(segment).copied();
+        let object = FindingsObject { version: target.to, lease, files: done.matched, findings: done.findings };
+        let findings = (done.findings > 0).then_some(object);
+        let live = segment >= hunt.coverage.first_fresh && hunt.coverage.done_version(segment).is_none();
+        let unscanned = if hunt.wants_unscanned() { newly_unscanned(done, &before, live) } else { Vec::new() };
+        let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
+        let entry = hunt.entry(segment, target.to, findings, unscanned).map(|it| OutboxEntry { previous, live, ..it });
+        let entry = entry.filter(|entry| hunt.alerts.destinations().any(|(name, it)| entry.is_for(name, &it.spec)));
+
+        let existing = done.excepted.iter().filter(|(file, _)| !hunt.corpus.is_gone(segment, *file));
+        let excepted: RoaringBitmap = existing.map(|(file, _)| file.0).collect();
+        let lost = excepted.iter().filter(|file| !before.contains_key(&FileOrdinal(*file))).collect();
+        let history = history.after(replaced, &excepted, lost);
+
+        let (tenant, key) = (hunt.corpus.key.tenant.clone(), hunt.key);
+        let Some(alerts) = self.alerts_mut(&tenant) else { return };
+        alerts.set_history(&key, segment, history);
+        if let Some(entry) = entry {
+            alerts.append(entry);
+        }
+    }
+
+    /// Remembers a hunt's exceptions before a full rescan discards them.
+    pub(super) fn remember_exceptions(&mut self, corpus: CorpusId, ruleset: RulesetId) {
+        let Some(hunt) = self.alerted_hunt(corpus, ruleset) else { return };
+        let histories = hunt.coverage.excepted().map(|(segment, files)| {
+            let history = hunt.alerts.history(&hunt.key, segment).cloned().unwrap_or_default();
+            (segment, SegmentHistory { discarded: files.clone(), ..history })
+        });
+        let histories: Vec<_> = histories.collect();
+        let (tenant, key) = (hunt.corpus.key.tenant.clone(), hunt.key);
+        let Some(alerts) = self.alerts_mut(&tenant) else { return };
+        for (segment, history) in histories {
+            alerts.set_history(&key, segment, history);
+        }
+    }
+
+    /// Forgets the history of a hunt that is about to be deleted, or with `None`, of all hunts in the corpus.
+    pub(super) fn forget_alert_history(&mut self, corpus: CorpusId, ruleset: Option<RulesetId>) {
+        let Some(corpus) = self.corpus(corpus).map(|corpus| corpus.key.clone()) else { return };
+        let ruleset = ruleset.and_then(|id| self.ruleset(id)).map(|ruleset| ruleset.key.name.clone());
+        if let Some(alerts) = self.alerts_mut(&corpus.tenant) {
+            alerts
+                .forget_hunts(|it| it.corpus == corpus.name && ruleset.as_ref().is_none_or(|name| it.ruleset == *name));
+        }
+    }
+
+    /// Returns an entry for each segment with a current result that the destination selects, except in ended hunts.
+    pub(super) fn replay_entries(&self, key: &DestinationKey) -> Vec<OutboxEntry> {
+        let Some(spec) = self.destination(key).map(|destination| &destination.spec) else { return Vec::new() };
+        let hunts = self.coverage.keys().filter(|it| self.owner_of(it.0) == Some(&key.tenant) && !self.has_ended(**it));
+        let hunts = hunts.filter_map(|(corpus, ruleset)| self.alerted_hunt(*corpus, *ruleset));
+        let selected = hunts.filter(|hunt| spec.filter.selects_hunt(&hunt.key.ruleset, &hunt.key.corpus));
+        selected.flat_map(|hunt| hunt.replay(&key.name, spec.unscanned)).collect()
+    }
+
+    fn alerted_hunt(&self, corpus: CorpusId, ruleset: RulesetId) -> Option<AlertedHunt<'_>> {
+        if self.alerts.is_empty() {
+            return None;
+        }
+        let (coverage, corpus) = (self.coverage(corpus, ruleset)?, self.corpus(corpus)?);
+        let alerts = self.alerts(&corpus.key.tenant)?;
+        let key = HuntKey { ruleset: self.ruleset(ruleset)?.key.name.clone(), corpus: corpus.key.name.clone() };
+        Some(AlertedHunt { key, corpus, coverage, alerts, now: self.now })
+    }
+
+    fn alerts_mut(&mut self, tenant: &Tenant) -> Option<&mut Alerts> {
+        self.alerts.get_mut(tenant).map(Arc::make_mut)
+    }
+}
+
+impl AlertedHunt<'_> {
+    /// Returns a retroactive entry for all destinations, or `None` if there is nothing to report.
+    fn entry(
+        &self,
+        segment: SegmentOrdinal,
+        version: RulesetVersion,
+        findings: Option<FindingsObject>,
+        unscanned: Vec<(FileOrdinal, Exception)>,
+    ) -> Option<OutboxEntry> {
+        let descriptor = self.corpus.segment(segment).filter(|_| findings.is_some() || !unscanned.is_empty())?;
+        Some(OutboxEntry {
+            sequence: 0,
+            at: self.now,
+            corpus: self.key.corpus.clone(),
+            ruleset: self.key.ruleset.clone(),
+            version,
+            segment,
+            manifest: descriptor.manifest,
+            findings,
+            previous: Vec::new(),
+            corpus_url: if unscanned.is_empty() { String::new() } else { self.corpus.spec.url.clone() },
+            unscanned,
+            live: false,
+            replay_for: None,
+        })
+    }
+
+    fn replay(&self, destination: &Name, with_unscanned: bool) -> Vec<OutboxEntry> {
+        let coverage = self.coverage;
+        let mut segments: RoaringBitmap = coverage.findings().map(|(segment, _)| segment.0).collect();
+        segments.extend(coverage.excepted().map(|(segment, _)| segment.0));
+        let entries = segments.iter().map(SegmentOrdinal).filter_map(|segment| {
+            let findings = coverage.findings_of(segment).copied();
+            let version = findings.map(|object| object.version).or_else(|| coverage.done_version(segment))?;
+            let unscanned = coverage.excepted_of(segment).filter(|(_, it)| with_unscanned && *it != Exception::Gone);
+            self.entry(segment, version, findings, unscanned.collect())
+        });
+        entries.map(|entry| OutboxEntry { replay_for: Some(destination.clone()), ..entry }).collect()
+    }
+
+    fn wants_unscanned(&self) -> bool {
+        let mut specs = self.alerts.destinations().map(|(_, destination)| &destination.spec);
+        specs.any(|spec| spec.unscanned && spec.filter.selects_hunt(&self.key.ruleset, &self.key.corpus))
+    }
+}
+
+/// Returns the exceptions of files that were not reported as unscanned `before`.
+///
+/// A deleted file is reported only by a live result. Otherwise each retrohunt would report every file ever deleted.
+fn newly_unscanned(
+    done: &ScanDone,
+    before: &BTreeMap<FileOrdinal, Exception>,
+    live: bool,
+) -> Vec<(FileOrdinal, Exception)> {
+    let is_new = |(file, exception): &(FileOrdinal, Exception)| {
+        (live || *exception != Exception::Gone) && before.get(file).is_none_or(|earlier| *earlier == Exception::Gone)
+    };
+    done.excepted.iter().copied().filter(is_new).collect()
+}

@@ -1,0 +1,119 @@
+//! Feeds: approval, updates and blocked revisions.
+
+use types::{CorpusSelection, FeedRevision, FeedSource, FeedSpec, RulesetVersion, Sealed, Tenant};
+
+use crate::{
+    BlockKind, Command, Feed, FeedCommand, FeedUpdate, MAX_FEED_REASON_CHARS, Rejection, Ruleset, RulesetState,
+    tests::harness::{Scenario, push, ruleset_key},
+};
+
+fn spec(url: &str) -> FeedSpec {
+    FeedSpec::new(FeedSource::Git { url: url.to_owned(), reference: "main".to_owned(), path: String::new() })
+}
+
+fn put(spec: FeedSpec, approve: bool) -> Command {
+    Command::Feeds(FeedCommand::Put { key: ruleset_key("rules"), spec: Box::new(spec), by: "ada".to_owned(), approve })
+}
+
+fn approved() -> Scenario {
+    let mut scenario = Scenario::new();
+    scenario.accept(put(spec("https://a.test/r"), true));
+    scenario
+}
+
+fn feed(scenario: &Scenario) -> &Feed {
+    scenario.state.feed(&ruleset_key("rules")).unwrap()
+}
+
+fn ruleset(scenario: &Scenario) -> &Ruleset {
+    scenario.state.rulesets().next().unwrap().1
+}
+
+fn update(scenario: &Scenario, revision: &str, unit: &str) -> Command {
+    let Command::PutRuleset { key, digest, units, source_bytes, .. } = push("rules", &[unit], CorpusSelection::All)
+    else {
+        unreachable!();
+    };
+    let (generation, revision) = (feed(scenario).generation, revision.to_owned());
+    Command::Feeds(FeedCommand::Update(FeedUpdate { key, generation, revision, digest, units, source_bytes, rules: 1 }))
+}
+
+fn apply(scenario: &mut Scenario, revision: &str, unit: &str) {
+    let command = update(scenario, revision, unit);
+    scenario.accept(command);
+}
+
+#[test]
+fn only_changed_rules_become_a_version_with_their_revision() {
+    let mut scenario = approved();
+    for (revision, unit) in [("c1", "a"), ("c2", "b"), ("c3", "b")] {
+        apply(&mut scenario, revision, unit);
+    }
+    let source = "https://a.test/r#main";
+    let expected = ["c1", "c2"].map(|it| Some(FeedRevision { source: source.to_owned(), revision: it.to_owned() }));
+    assert_eq!(ruleset(&scenario).versions.iter().map(|it| it.feed.clone()).collect::<Vec<_>>(), expected);
+    assert!(feed(&scenario).has_applied("c3"));
+    assert_eq!(feed(&scenario).applied.as_ref().unwrap().version, RulesetVersion(2));
+
+    scenario.accept(Command::Feeds(FeedCommand::Delete { key: ruleset_key("rules") }));
+    assert_eq!(ruleset(&scenario).state, RulesetState::Active);
+    assert_eq!(scenario.state.export(&Tenant::default()).0.format, 10, "the versions still have revisions");
+}
+
+#[test]
+fn update_requires_the_approved_and_unchanged_feed() {
+    let mut scenario = approved();
+    let late = update(&scenario, "c1", "a");
+    scenario.accept(put(spec("https://b.test/r"), false));
+    let unapproved = update(&scenario, "c1", "a");
+    assert_eq!(scenario.rejection(unapproved.clone()), Rejection::StalePoll);
+
+    let approve = |source: &str| {
+        let (key, by) = (ruleset_key("rules"), "admin".to_owned());
+        Command::Feeds(FeedCommand::Approve { key, source: source.to_owned(), by })
+    };
+    let current = "https://b.test/r#main".to_owned();
+    assert_eq!(scenario.rejection(approve("https://a.test/r#main")), Rejection::ApprovalMismatch { current });
+    scenario.accept(approve("https://b.test/r#main"));
+    assert_eq!(scenario.rejection(late), Rejection::StalePoll);
+    scenario.accept(unapproved);
+}
+
+#[test]
+fn new_url_cannot_keep_the_credentials() {
+    let with_credentials = |url: &str| put(FeedSpec { sealed: Some(Sealed::new([1])), ..spec(url) }, true);
+    let mut scenario = Scenario::new();
+    scenario.accept(with_credentials("https://a.test/r"));
+    assert!(matches!(scenario.rejection(with_credentials("https://b.test/r")), Rejection::Malformed { .. }));
+}
+
+#[test]
+fn only_a_first_update_revives_a_retired_ruleset() {
+    let mut scenario = approved();
+    scenario.push("rules", &["a"]);
+    scenario.set_state("rules", RulesetState::Retired);
+    apply(&mut scenario, "c1", "a");
+    assert_eq!(ruleset(&scenario).state, RulesetState::Active);
+    for (state, unit) in [(RulesetState::Paused, "b"), (RulesetState::Retired, "c")] {
+        scenario.set_state("rules", state);
+        apply(&mut scenario, unit, unit);
+        assert_eq!(ruleset(&scenario).state, state);
+    }
+    assert_eq!(ruleset(&scenario).versions.len(), 3);
+}
+
+#[test]
+fn changed_settings_take_effect_and_clear_the_blocked_revision() {
+    let mut scenario = approved();
+    apply(&mut scenario, "c1", "a");
+    let (key, generation, reason) = (ruleset_key("rules"), feed(&scenario).generation, "é".repeat(5_000));
+    let block = FeedCommand::Block { key, generation, revision: "c2".to_owned(), kind: BlockKind::Held, reason };
+    scenario.accept(Command::Feeds(block));
+    scenario.accept(put(spec("https://a.test/r"), false));
+    assert_eq!(feed(&scenario).blocked.as_ref().unwrap().reason.chars().count(), MAX_FEED_REASON_CHARS);
+
+    let corpora = CorpusSelection::Named(["mail".parse().unwrap()].into());
+    scenario.accept(put(FeedSpec { corpora: corpora.clone(), ..spec("https://a.test/r") }, false));
+    assert_eq!((&ruleset(&scenario).corpora, &feed(&scenario).blocked), (&corpora, &None));
+    assert!(feed(&scenario).is_approved() && !feed(&scenario).has_applied("c1"));
+}

@@ -10,7 +10,7 @@ use protocol::{
     ConvertError,
     v1::{self, state_part::Part},
 };
-use scheduling::{CellCommand, Chunk, Command, MAX_STAGE_BYTES, Phase, State, StateManifest};
+use scheduling::{CellCommand, Chunk, MAX_STAGE_BYTES, Phase, State, StateManifest};
 use tonic::Status;
 use types::Digest;
 
@@ -58,8 +58,8 @@ impl Cell {
             let stage = CellCommand::Stage { tenant: id.tenant.clone(), epoch: id.epoch, manifest, chunks };
             self.propose(stage, None).await?;
         }
-        if self.replica.view.read(|state| state.must_enable_triage(&id.tenant)) {
-            self.proposer.propose(Command::EnableTriage, None).await?;
+        if let Some(enable) = self.replica.view.read(|state| state.format_to_enable(&id.tenant)) {
+            self.proposer.propose(enable, None).await?;
         }
         self.replica.view.read(|state| staged(state, &id))
     }

@@ -434,6 +434,7 @@ impl LeaderState {
             | Event::SegmentsAppended { .. }
             | Event::ListingSettled { .. }
             | Event::NodeAllocated { .. }
+            | Event::ReplayQueued { .. }
             | Event::Rejected { .. } => {}
         }
     }

@@ -1,10 +1,15 @@
 //! Test fixtures: small states and logs.
 
 use openraft::{EntryPayload, alias::LeaderIdOf, entry::RaftEntry as _, vote::RaftLeaderId as _};
-use scheduling::{Command, Event, Grant, ListingResult, Priority, Stamp, State, Work};
+use scheduling::{
+    AlertCommand, AttemptResult, Command, Event, Grant, ListingResult, Priority, ScanDone, SegmentGrant, Stamp, State,
+    Work,
+};
+use store::keys;
 use types::{
-    CorpusKey, CorpusSelection, CorpusSpec, Digest, Name, RulesetKey, SegmentDescriptor, SessionId, Skipped, Tenant,
-    Timestamp,
+    AlertFormat, CorpusId, CorpusKey, CorpusSelection, CorpusSpec, DestinationKey, DestinationSpec, Digest, Exception,
+    FileOrdinal, LeaseId, Name, RulesetId, RulesetKey, RulesetVersion, Sealed, SegmentDescriptor, SegmentOrdinal,
+    SessionId, Skipped, Tenant, Timestamp,
 };
 
 use crate::raft::{Entry, LogEntry, LogId, Term, TypeConfig};
@@ -34,9 +39,7 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
     let (mut state, mut index) = (State::default(), 0);
     let mut commit = |command| {
         index += 1;
-        let mut events = state.apply(Stamp { index, at: Timestamp(1), first_slot: 0 }, command);
-        assert!(!events.iter().any(|event| matches!(event, Event::Rejected { .. })), "{events:?}");
-        events.pop()
+        commit(&mut state, index, command)
     };
     commit(Command::OpenSession { worker: "w".to_owned() });
     for (tenant, segments) in tenants {
@@ -67,4 +70,48 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
         });
     }
     state
+}
+
+/// Builds a state with pending alerts about a finding and an unscanned file of a deleted corpus. Also returns the
+/// sorted keys of the objects that they need.
+pub(crate) fn state_with_alerts(tenant: &str) -> (State, [String; 2]) {
+    let (mut state, key) = (state_with(&[(tenant, 2)]), destination_key(tenant));
+    let corpus = CorpusKey { tenant: key.tenant.clone(), name: key.name.clone() };
+    let ruleset = RulesetKey { tenant: key.tenant.clone(), name: key.name.clone() };
+    commit(&mut state, 100, put_destination(tenant));
+    let matched = ScanDone { matched: 1, findings: 1, ..ScanDone::default() };
+    let crashed = ScanDone { excepted: vec![(FileOrdinal(0), Exception::Crashed)], ..ScanDone::default() };
+    let leases = [101, 103].map(|index| LeaseId { index, slot: 0 });
+    for ((segment, lease), done) in (0..).map(SegmentOrdinal).zip(leases).zip([matched, crashed]) {
+        let grant = SegmentGrant { session: SESSION, corpus: CorpusId(1), segment, rulesets: vec![RulesetId(1)] };
+        commit(&mut state, lease.index, Command::GrantSegments { grants: vec![grant] });
+        let settle = Command::SettleCompact { lease, outcome: AttemptResult::Done(done), others: Vec::new() };
+        commit(&mut state, lease.index + 1, settle);
+    }
+    let findings = keys::findings(&ruleset, RulesetVersion(1), &corpus, SegmentOrdinal(0), leases[0]);
+    commit(&mut state, 105, Command::DeleteCorpus { key: corpus });
+    (state, [findings, keys::manifest(&manifest(tenant, 1))])
+}
+
+/// Adds a destination for all findings and unscanned files. Nothing delivers to it.
+pub(crate) fn put_destination(tenant: &str) -> Command {
+    let spec = DestinationSpec::new(AlertFormat::Json, "https://a.test".to_owned(), Sealed::new([1]));
+    let (key, spec) = (destination_key(tenant), Box::new(DestinationSpec { unscanned: true, ..spec }));
+    Command::Alerts(AlertCommand::Put { key, spec, by: "ada".to_owned(), approve: false })
+}
+
+/// Deletes the destination of [`state_with_alerts`].
+pub(crate) fn delete_destination(state: &mut State, tenant: &str) {
+    commit(state, 106, Command::Alerts(AlertCommand::Delete { key: destination_key(tenant) }));
+}
+
+fn destination_key(tenant: &str) -> DestinationKey {
+    DestinationKey { tenant: tenant.parse().unwrap(), name: Name::new("things").unwrap() }
+}
+
+/// Applies a command that must be accepted, and returns its last event.
+fn commit(state: &mut State, index: u64, command: Command) -> Option<Event> {
+    let mut events = state.apply(Stamp { index, at: Timestamp(1), first_slot: 0 }, command);
+    assert!(!events.iter().any(|event| matches!(event, Event::Rejected { .. })), "{events:?}");
+    events.pop()
 }

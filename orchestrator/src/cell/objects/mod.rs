@@ -5,13 +5,15 @@ mod mutable;
 mod unnamed;
 mod write;
 
+use std::{cell::LazyCell, collections::BTreeSet};
+
 use bytes::Bytes;
 use futures::{
     StreamExt as _, TryStreamExt as _,
     stream::{self, BoxStream},
 };
 use protocol::v1;
-use scheduling::{Phase, State};
+use scheduling::{Alerts, Phase, State};
 use store::Store;
 use tonic::Status;
 use types::Digest;
@@ -67,10 +69,15 @@ fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result
     if keys.len() > MAX_KEYS {
         return Err(too_many_keys());
     }
+    // Pending alerts may need the manifests of deleted corpora.
+    let alerts = source.and_then(|state| state.alerts(&id.tenant));
+    let for_alerts = LazyCell::new(|| alerts.into_iter().flat_map(Alerts::manifests).collect::<BTreeSet<_>>());
     let mut selected = Vec::new();
     for key in keys {
         let parsed = ObjectKey::parse(&key, &id.tenant)?;
-        if source.is_none_or(|state| parsed.is_used_by(state, &id.tenant)) {
+        if source.is_none_or(|state| parsed.is_used_by(state, &id.tenant))
+            || matches!(parsed, ObjectKey::Manifest(digest) if for_alerts.contains(&digest))
+        {
             selected.push(key);
         }
     }
@@ -106,4 +113,20 @@ fn split((stat, content): (v1::ObjectStat, Bytes)) -> impl Iterator<Item = v1::O
         let end = content.len().min(offset + MAX_PART_BYTES);
         v1::ObjectPart { start: start.take(), data: content[offset..end].to_vec() }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use store::keys;
+
+    use super::*;
+    use crate::testing::fixtures::{manifest, state_with_alerts};
+
+    #[test]
+    fn source_serves_the_objects_of_pending_alerts() {
+        let (state, needed) = state_with_alerts("red");
+        let id = MoveId { tenant: "red".parse().unwrap(), epoch: 2 };
+        let requested = needed.iter().cloned().chain([keys::manifest(&manifest("red", 0))]).collect();
+        assert_eq!(select_keys(&id, requested, Some(&state)).unwrap(), needed);
+    }
 }

@@ -17,7 +17,7 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use scheduling::{State, Work};
 use store::{ObjectInfo, Store, keys};
 use tonic::Status;
-use types::{Digest, Timestamp};
+use types::{Digest, LeaseId, Name, Tenant, Timestamp};
 
 use crate::cell::Deletions;
 
@@ -63,10 +63,31 @@ pub(crate) struct GcStats {
     pub(crate) waiting: Usage,
 }
 
-/// The content-addressed objects that the state references.
-struct LiveSet {
+/// The referenced objects that cannot be looked up in the state by their keys.
+struct LiveSet<'a> {
     manifests: BTreeSet<Digest>,
     rulesets: BTreeSet<Digest>,
+    /// The findings that alerts need, by tenant, ruleset and lease.
+    for_alerts: BTreeSet<(&'a Tenant, &'a Name, LeaseId)>,
+}
+
+impl<'a> LiveSet<'a> {
+    fn new(state: &'a State) -> Self {
+        let manifests = state.corpora().flat_map(|(_, corpus)| corpus.segments()).map(|segment| segment.manifest);
+        let versions = state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions).map(|version| version.digest);
+        let mut live =
+            Self { manifests: manifests.collect(), rulesets: versions.collect(), for_alerts: BTreeSet::new() };
+        for (tenant, alerts) in state.all_alerts() {
+            live.manifests.extend(alerts.manifests());
+            live.for_alerts.extend(alerts.objects().map(|(ruleset, _, _, object)| (tenant, ruleset, object.lease)));
+        }
+        live
+    }
+
+    fn is_needed_for_alerts(&self, attempt: &keys::Attempt) -> bool {
+        let keys::Attempt { ruleset, lease, is_findings, .. } = attempt;
+        *is_findings && self.for_alerts.contains(&(&ruleset.tenant, &ruleset.name, *lease))
+    }
 }
 
 /// The time at which each object was first seen unreferenced, by key.
@@ -97,9 +118,7 @@ impl Plan {
 impl GarbageCollector<'_> {
     /// Finds the objects that are due for deletion. Changes nothing.
     pub(crate) async fn plan(&self, store: &Store) -> Result<Plan, store::Error> {
-        let manifests = self.state.corpora().flat_map(|(_, corpus)| corpus.segments()).map(|segment| segment.manifest);
-        let versions = self.state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions).map(|version| version.digest);
-        let live = LiveSet { manifests: manifests.collect(), rulesets: versions.collect() };
+        let live = LiveSet::new(self.state);
         let listings = self.state.leases().filter(|(_, lease)| matches!(lease.work, Work::List { .. }));
         let started = listings.map(|(_, lease)| Timestamp(lease.granted_at.0.saturating_sub(self.skew_ms)));
         let first_listing = started.min().unwrap_or(self.now);
@@ -142,9 +161,9 @@ impl GarbageCollector<'_> {
 
     /// Returns whether an object is garbage. `first_listing` is the start time of the oldest running listing, or the
     /// current time if no listing is running.
-    fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet, first_listing: Timestamp) -> bool {
+    fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet<'_>, first_listing: Timestamp) -> bool {
         if let Some(attempt) = keys::Attempt::parse(&object.key) {
-            return !self.may_be_referenced(&attempt);
+            return !self.may_be_referenced(&attempt) && !live.is_needed_for_alerts(&attempt);
         }
         if let Some(digest) = keys::parse_ruleset(&object.key) {
             return !live.rulesets.contains(&digest);
@@ -216,7 +235,7 @@ async fn read_marks(store: &Store) -> Result<(Marks, Vec<String>), store::Error>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fixtures::{manifest, state_with};
+    use crate::testing::fixtures::{delete_destination, manifest, state_with, state_with_alerts};
 
     fn store() -> (tempfile::TempDir, Store) {
         let dir = tempfile::tempdir().unwrap();
@@ -249,6 +268,22 @@ mod tests {
         for (key, stays) in [(&live, true), (&unreferenced, false), (&sources, true), (&old_sources, false)] {
             assert_eq!(store.stat(key).await.unwrap().is_some(), stays, "{key}");
         }
+    }
+
+    #[tokio::test]
+    async fn objects_of_a_deleted_corpus_are_kept_for_pending_alerts() {
+        let ((_dir, store), (mut state, needed)) = (store(), state_with_alerts("red"));
+        for key in &needed {
+            store.put(key, "files".into()).await.unwrap();
+        }
+        let unreferenced = async |state: &State| {
+            let collector =
+                GarbageCollector { index: 999, state, now: Timestamp(1 << 50), skew_ms: 0, retention_ms: 1 };
+            collector.plan(&store).await.unwrap().waiting.into_keys().collect::<Vec<_>>()
+        };
+        assert_eq!(unreferenced(&state).await, [""; 0]);
+        delete_destination(&mut state, "red");
+        assert_eq!(unreferenced(&state).await, needed);
     }
 
     #[tokio::test]

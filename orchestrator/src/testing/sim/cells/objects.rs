@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use scheduling::{Command, Event, Phase, State, invariants::Step};
 use store::keys;
-use types::{CorpusId, LeaseId, SegmentOrdinal, Tenant};
+use types::{CorpusId, CorpusKey, LeaseId, RulesetKey, SegmentOrdinal, Tenant};
 
 use super::{bucket::Bucket, history::phase};
 
@@ -104,6 +104,14 @@ impl Objects {
                 needed.extend(mutable.into_iter().filter(|key| self.is_committed(key)));
                 needed.extend(self.results(state, id, ordinal));
             }
+        }
+        if let Some(alerts) = state.alerts(tenant) {
+            needed.extend(alerts.manifests().map(|manifest| keys::manifest(&manifest)));
+            needed.extend(alerts.objects().map(|(ruleset, corpus, segment, object)| {
+                let ruleset = RulesetKey { tenant: tenant.clone(), name: ruleset.clone() };
+                let corpus = CorpusKey { tenant: tenant.clone(), name: corpus.clone() };
+                keys::findings(&ruleset, object.version, &corpus, segment, object.lease)
+            }));
         }
         needed
     }

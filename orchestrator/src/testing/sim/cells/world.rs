@@ -27,12 +27,15 @@ use super::{
 };
 use crate::{
     raft::{Instant, log_store::LogStore},
-    testing::sim::{
-        lock,
-        network::Network,
-        runtime::{Runtime, abort_tasks, spawn_for},
-        tally,
-        worker::Worker,
+    testing::{
+        fixtures::put_destination,
+        sim::{
+            lock,
+            network::Network,
+            runtime::{Runtime, abort_tasks, spawn_for},
+            tally,
+            worker::Worker,
+        },
     },
 };
 
@@ -123,7 +126,7 @@ impl World {
         }
         for (cell, tenant) in self.cells.iter().zip(tenants()) {
             // With an older format in the log, the leader would query the members' formats by gRPC.
-            let newest = Command::EnableTriage;
+            let newest = put_destination(&tenant.to_string());
             assert_eq!(newest.format(), scheduling::NEWEST_FORMAT, "use a command of the newest format here");
             let allowed_prefixes = Some(vec![format!("file:///{tenant}")]);
             let restrict = Command::Cell(CellCommand::SetAllowedPrefixes { tenant: tenant.clone(), allowed_prefixes });

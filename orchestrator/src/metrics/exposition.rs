@@ -17,6 +17,8 @@ use crate::node::Node;
 const PREFIX: &str = "dragnet_orchestrator_";
 /// Maximum number of tenants with their own series. Bounds label cardinality.
 const MAX_TENANTS: usize = 50;
+/// Maximum number of destinations, and of feeds, with their own series.
+const MAX_NAMED: usize = 500;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
 /// Registers the node's collector with `registry`.
@@ -109,6 +111,10 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
     )?;
     archives(&state, out)?;
     super::tenancies::encode(&state, out)?;
+    if node.replica.raft.is_leader() {
+        super::alerts::encode(node, &state, out)?;
+        super::feeds::encode(node, &state, out)?;
+    }
     let pending = limit_tenants(state.pending_work());
     let mut family = |name: &str, help: &str, value: fn(&PendingWork) -> u64| {
         let series: Vec<_> = pending
@@ -147,6 +153,11 @@ fn limit_tenants(
         sum.bytes = sum.bytes.saturating_add(work.bytes);
     }
     sums
+}
+
+/// Returns the labels of the destination or feed at `index`. Those after the first [`MAX_NAMED`] share `other`.
+pub(super) fn limit_names(index: usize, tenant: &types::Tenant, name: &types::Name) -> (String, String) {
+    if index < MAX_NAMED { (tenant.to_string(), name.to_string()) } else { ("other".to_owned(), "other".to_owned()) }
 }
 
 pub(super) struct MetricWriter<'a>(DescriptorEncoder<'a>);

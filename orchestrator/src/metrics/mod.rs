@@ -3,7 +3,9 @@
 //! Metrics of the state and of Raft are read at scrape time. All members export them, and the leader's are the most
 //! current.
 
+mod alerts;
 mod exposition;
+mod feeds;
 mod sessions;
 mod tenancies;
 
@@ -171,6 +173,7 @@ impl Metrics {
             | Event::ShareSet { .. }
             | Event::TenancyChanged { .. }
             | Event::HuntDeleted { .. }
+            | Event::ReplayQueued { .. }
             | Event::VersionDeleted { .. } => 0,
         };
     }

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
 
 mod access;
+mod alert_metrics;
 mod alerts;
 mod archives;
 mod audit;

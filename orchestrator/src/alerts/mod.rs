@@ -1,0 +1,83 @@
+//! Connects the alert delivery engine to this member's Raft replica.
+
+use std::sync::Arc;
+
+use ::alerts::{Engine, Host, Status, TestError, TestOutcome};
+use futures::future::BoxFuture;
+use outbound::Keyring;
+use scheduling::{AlertCommand, Command, Progress, State};
+use tokio::sync::watch;
+use types::{DestinationKey, Timestamp};
+
+use crate::{cluster::Replica, leader::Proposer, storage::Storage};
+
+/// Delivers alerts while this node is the leader.
+pub(crate) struct Alerts {
+    engine: Engine,
+}
+
+impl Alerts {
+    pub(crate) fn new(
+        replica: Arc<Replica>,
+        proposer: Arc<Proposer>,
+        storage: &Storage,
+        keyring: Keyring,
+        web_url: Option<String>,
+    ) -> Self {
+        Self { engine: Engine::new(Arc::new(RaftHost { replica, proposer }), storage.store.clone(), keyring, web_url) }
+    }
+
+    /// Runs until it is dropped.
+    pub(crate) fn run(&self) -> BoxFuture<'_, ()> {
+        Box::pin(self.engine.run())
+    }
+
+    /// Returns a destination's status, which is empty if it does not exist. Must not be called while reading the state.
+    pub(crate) fn status(&self, key: &DestinationKey) -> Status {
+        self.engine.status(key).unwrap_or_default()
+    }
+
+    /// Sends a test alert to an approved destination.
+    pub(crate) async fn test(&self, key: &DestinationKey) -> Result<TestOutcome, tonic::Status> {
+        let test: BoxFuture<'_, _> = Box::pin(self.engine.test(key));
+        test.await.map_err(|error| match error {
+            TestError::Unknown => tonic::Status::not_found(error.to_string()),
+            TestError::NotApproved => tonic::Status::failed_precondition(error.to_string()),
+            TestError::Busy => tonic::Status::resource_exhausted(error.to_string()),
+        })
+    }
+}
+
+struct RaftHost {
+    replica: Arc<Replica>,
+    proposer: Arc<Proposer>,
+}
+
+impl Host for RaftHost {
+    fn with_state(&self, read: &mut dyn FnMut(&State)) {
+        self.replica.view.read(read);
+    }
+
+    fn watch_state(&self) -> watch::Receiver<u64> {
+        self.replica.view.watch_applied()
+    }
+
+    fn now(&self) -> Timestamp {
+        self.replica.view.time()
+    }
+
+    fn is_leader(&self) -> bool {
+        self.replica.raft.is_leader()
+    }
+
+    fn confirm_leadership(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { self.replica.ensure_leader().await.is_ok() })
+    }
+
+    fn commit(&self, progress: Progress) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            let proposed = self.proposer.propose(Command::Alerts(AlertCommand::Progress(progress)), None).await;
+            proposed.map(drop).map_err(|status| status.message().to_owned())
+        })
+    }
+}

@@ -1,0 +1,60 @@
+//! Tests the metrics of alert destinations and feeds.
+
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use client::{
+    alerts::{DestinationSettings, PutDestination, Secret},
+    feeds::{FeedSettings, PutFeed},
+};
+use types::{AlertFormat, FeedSource, Tenant};
+
+use crate::{
+    cluster::{Cluster, eventually},
+    faults::{SEGMENTS, check_complete, script},
+    receiver::Receiver,
+    worker::FakeWorker,
+};
+
+#[tokio::test]
+async fn leader_exports_receipts_and_feed_failures() {
+    let (keys, server) = (tempfile::tempdir().unwrap(), Receiver::start(StatusCode::NOT_FOUND).await);
+    outbound::Keyring::create(keys.path()).unwrap();
+    let cluster = Cluster::start_with(1, &["--keyring", keys.path().to_str().unwrap()]).await;
+    let client = client::Cluster::new(cluster.addresses(), Tenant::default());
+    for (name, paused) in [("active", false), ("paused", true)] {
+        let settings = DestinationSettings { paused, ..DestinationSettings::new(AlertFormat::Json) };
+        let put = PutDestination { url: Some(Secret::new(server.origin.clone())), ..PutDestination::new(settings) };
+        client.put_destination(&name.parse().unwrap(), put).await.unwrap();
+    }
+    let feed = FeedSettings::new(FeedSource::Url { url: format!("{}/rules.yar", server.origin) });
+    client.put_feed(&"community".parse().unwrap(), PutFeed::new(feed)).await.unwrap();
+
+    // The worker reports 2 findings per segment without storing them, so their alerts fail.
+    cluster.put_corpus("files").await;
+    cluster.put_ruleset("one", "rule one {condition: true}").await;
+    let ledger = Arc::default();
+    let _worker = FakeWorker::start(script(&cluster, "w", &ledger));
+    check_complete(&cluster, &ledger, 1).await;
+
+    let due = 2 * SEGMENTS;
+    let expected = [
+        format!(r#"alerts{{tenant="default",destination="active",state="failed"}} {due}"#),
+        format!(r#"alerts{{tenant="default",destination="paused",state="pending"}} {due}"#),
+        format!(r#"alerts_due{{tenant="default",destination="active"}} {due}"#),
+        format!(r#"alerts_due{{tenant="default",destination="paused"}} {due}"#),
+        r#"alert_delay_seconds{tenant="default",destination="active"} 0"#.to_owned(),
+        r#"alert_destination_paused{tenant="default",destination="active"} 0"#.to_owned(),
+        r#"alert_destination_paused{tenant="default",destination="paused"} 1"#.to_owned(),
+        r#"feed_update_blocked{tenant="default",ruleset="community"} 0"#.to_owned(),
+    ];
+    let text = eventually("the metrics show both receipts and a failed poll", async || {
+        let (_, text) = cluster.get(0, "/metrics").await?;
+        let has = |sample: &str| text.contains(&format!("\ndragnet_orchestrator_{sample}\n"));
+        let has_polled = !has(r#"feed_poll_failures{tenant="default",ruleset="community"} 0"#);
+        (has_polled && expected.iter().all(|sample| has(sample))).then_some(text)
+    })
+    .await;
+    assert!(text.contains(r#"feed_poll_failures{tenant="default",ruleset="community"}"#), "{text}");
+    testkit::metrics::assert_documented("orchestrator", &text);
+}

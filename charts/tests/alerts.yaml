@@ -426,3 +426,56 @@ tests:
             exp_annotations: {summary: "A site has an unreachable cell, an unreadable placement or a conflict between its cells"}
           - exp_labels: {severity: warning, job: south}
             exp_annotations: {summary: "A site has an unreachable cell, an unreadable placement or a conflict between its cells"}
+
+  - name: one destination is down across a leader change, one is paused, and one keeps up
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_alert_delay_seconds{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",destination="siem"}', values: 0+60x18 stale}
+      - {series: 'dragnet_orchestrator_alert_delay_seconds{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",tenant="red",destination="siem"}', values: _x19 1140+60x20}
+      - {series: 'dragnet_orchestrator_alert_destination_paused{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",tenant="red",destination="siem"}', values: _x19 0x20}
+      - {series: 'dragnet_orchestrator_alert_delay_seconds{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",tenant="red",destination="chat"}', values: 0+60x40}
+      - {series: 'dragnet_orchestrator_alert_destination_paused{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",tenant="red",destination="chat"}', values: 1x40}
+      - {series: 'dragnet_orchestrator_alert_delay_seconds{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",tenant="red",destination="hook"}', values: 1x40}
+    alert_rule_test:
+      - {alertname: DragnetAlertsUndelivered, eval_time: 20m, exp_alerts: []}
+      - alertname: DragnetAlertsUndelivered
+        eval_time: 22m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, destination: siem}
+            exp_annotations: {summary: "Alerts for destination red/siem of red/main have been pending for 22m 0s"}
+
+  - name: alerts fail after a leader change, and older failures do not count
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_alerts{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",destination="siem",state="failed"}', values: 5x10 stale}
+      - {series: 'dragnet_orchestrator_alerts{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",tenant="red",destination="siem",state="failed"}', values: _x11 5x9 8x400}
+      - {series: 'dragnet_orchestrator_alerts{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-1",tenant="red",destination="siem",state="delivered"}', values: _x11 0+9x400}
+    alert_rule_test:
+      - {alertname: DragnetAlertsFailed, eval_time: 15m, exp_alerts: []}
+      - alertname: DragnetAlertsFailed
+        eval_time: 25m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, destination: siem}
+            exp_annotations: {summary: "3 alerts for destination red/siem of red/main failed and will not be retried"}
+      - {alertname: DragnetAlertsFailed, eval_time: 400m, exp_alerts: []}
+
+  - name: one feed keeps failing, and another recovers but has a held update
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_feed_poll_failures{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",ruleset="forge"}', values: 1+1x70}
+      - {series: 'dragnet_orchestrator_feed_poll_failures{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",ruleset="own"}', values: 1x30 0x40}
+      - {series: 'dragnet_orchestrator_feed_update_blocked{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",ruleset="forge"}', values: 0x70}
+      - {series: 'dragnet_orchestrator_feed_update_blocked{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",ruleset="own"}', values: 1x70}
+    alert_rule_test:
+      - {alertname: DragnetFeedFailing, eval_time: 59m, exp_alerts: []}
+      - alertname: DragnetFeedFailing
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, ruleset: forge}
+            exp_annotations: {summary: "The feed of ruleset red/forge of red/main has been failing for an hour"}
+      - {alertname: DragnetFeedUpdateBlocked, eval_time: 59m, exp_alerts: []}
+      - alertname: DragnetFeedUpdateBlocked
+        eval_time: 65m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, ruleset: own}
+            exp_annotations: {summary: "An update of ruleset red/own of red/main was held or rejected"}

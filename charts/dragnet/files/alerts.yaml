@@ -124,6 +124,40 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Workers of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} had a prefilter false negative: a matching rule was skipped"
+  # Only the leader exports these metrics, so the rules drop the pod label to outlast a leader change.
+  - name: dragnet-integrations
+    rules:
+      - alert: DragnetAlertsUndelivered
+        expr: >-
+          max by (namespace, app_kubernetes_io_instance, tenant, destination)
+          (dragnet_orchestrator_alert_delay_seconds) > 900
+          unless on (namespace, app_kubernetes_io_instance, tenant, destination)
+          dragnet_orchestrator_alert_destination_paused == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Alerts for destination {{ $labels.tenant }}/{{ $labels.destination }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} have been pending for {{ $value | humanizeDuration }}"
+      - alert: DragnetAlertsFailed
+        expr: >-
+          max by (namespace, app_kubernetes_io_instance, tenant, destination)
+          (dragnet_orchestrator_alerts{state="failed"})
+          - min by (namespace, app_kubernetes_io_instance, tenant, destination)
+          (min_over_time(dragnet_orchestrator_alerts{state="failed"}[6h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} alerts for destination {{ $labels.tenant }}/{{ $labels.destination }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} failed and will not be retried"
+      - alert: DragnetFeedFailing
+        expr: max by (namespace, app_kubernetes_io_instance, tenant, ruleset) (dragnet_orchestrator_feed_poll_failures) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "The feed of ruleset {{ $labels.tenant }}/{{ $labels.ruleset }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} has been failing for an hour"
+      - alert: DragnetFeedUpdateBlocked
+        expr: max by (namespace, app_kubernetes_io_instance, tenant, ruleset) (dragnet_orchestrator_feed_update_blocked) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "An update of ruleset {{ $labels.tenant }}/{{ $labels.ruleset }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} was held or rejected"
   - name: dragnet-datasets
     rules:
       - alert: DragnetDatasetNotServed

@@ -1,4 +1,38 @@
 # Made of docs/runbooks, see charts/tests/it/runbooks.rs; not to be edited.
+DragnetAlertsFailed: |
+  What to look at
+
+  The leader logs the ID of each rejected alert, which is also its finding's ID, and the key of each lost object.
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet alerts show {{ $labels.destination }} --tenant {{ $labels.tenant }}
+  kubectl -n {{ $labels.namespace }} logs -l app.kubernetes.io/component=orchestrator --tail=-1 | grep -E 'alert rejected|alerts lost'
+
+  What to do
+
+  1. If the receiver responded with 413, raise its size limit, or stop sending matched bytes. For 400 and 422, find the
+     reason in the receiver's log.
+  2. If an object was lost, continue with DragnetObjectsDamaged.
+  3. If the logs have neither, the outbox overflowed during a long outage. Continue with
+     DragnetAlertsUndelivered.
+  4. Once the cause is fixed, `dragnet alerts replay` sends all current findings again, with the same IDs.
+DragnetAlertsUndelivered: |
+  What to look at
+
+  The destination's status has its receipt, the last error and the time of the next attempt. A test is sent at once.
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet alerts show {{ $labels.destination }} --tenant {{ $labels.tenant }}
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet alerts test {{ $labels.destination }} --tenant {{ $labels.tenant }}
+
+  What to do
+
+  1. If the destination awaits approval, have an administrator check its origin and run `dragnet alerts approve`.
+  2. If connections fail or time out, check the receiver, and that NetworkPolicies let the orchestrators reach it.
+  3. If the receiver responds with a redirect or a 4xx status other than 429, correct the URL, secret or format with
+     `dragnet alerts set`, or in the AlertDestination.
+  4. If the secret cannot be decrypted, restore the key to the keyring, or set the URL and secret again.
+  5. If findings cannot be read, continue with DragnetStorageUnavailable.
+  6. If the status is 429 or there is no error, the receiver is too slow. Raise the batch size or narrow the filter.
+  7. If the receiver is gone for good, remove the destination. Its pending alerts keep old findings in storage.
 DragnetBacklogWithoutWorkers: |
   What to look at
 
@@ -128,6 +162,29 @@ DragnetDatasetVersionFails: |
   | `verification` | The version is corrupt or incomplete, and is never selected automatically again. Build it again. |
   | `no_space` | Increase `spec.volume.size`. A server needs space for the served version and the next. |
   | `local` | The server's disk is failing. Delete the PVC and the pod. |
+DragnetFeedFailing: |
+  What to look at
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet feeds show {{ $labels.ruleset }} --tenant {{ $labels.tenant }}
+
+  What to do
+
+  1. If the server cannot be reached, check it, and that NetworkPolicies let the orchestrators reach it.
+  2. If authentication fails, the token may have expired. Replace the feed's credentials.
+  3. If the branch, tag or path no longer exists, correct the feed's source.
+  4. If the credentials cannot be decrypted, restore the key to the keyring, or set them again.
+  5. Run `dragnet feeds poll` to try again now.
+DragnetFeedUpdateBlocked: |
+  What to look at
+
+  The feed's status has the revision and the reason.
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet feeds show {{ $labels.ruleset }} --tenant {{ $labels.tenant }}
+
+  What to do
+
+  1. If the revision was rejected, fix the rules at their source. The next good revision is applied automatically.
+  2. If it is held, review the change. If it is intended, apply it with `dragnet feeds accept`.
 DragnetFilesAbandoned: |
   What to look at
 
@@ -194,7 +251,7 @@ DragnetMoveStuck: |
      the source's. The move then continues by itself.
   2. If a cell is unreachable or cannot use its storage, repair it. Aborting a move also needs both cells.
   3. If the cells' clocks or releases differ, synchronize or upgrade them.
-  4. To give up, run `dragnet tenant move TENANT --abort`.
+  4. To give up, run `dragnet tenant move {{ $labels.tenant }} --abort`.
 DragnetNoLeader: |
   What to look at
 
@@ -224,7 +281,7 @@ DragnetNoSpareCell: |
 
   1. Start a new cluster with its own storage and workers, and add it to the site file with `spare: true`. The tenant then
      moves automatically.
-  2. To keep the tenant where it is, run `dragnet tenant pin TENANT CELL`, or raise `isolate_above_files`.
+  2. To keep the tenant where it is, run `dragnet tenant pin {{ $labels.tenant }} CELL`, or raise `isolate_above_files`.
 DragnetNothingScanned: |
   What to look at
 

@@ -21,6 +21,9 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("NAME", "app_kubernetes_io_instance"),
     ("POD", "pod"),
     ("KIND", "kind"),
+    ("TENANT", "tenant"),
+    ("DESTINATION", "destination"),
+    ("RULESET", "ruleset"),
 ];
 
 /// Returns the runbook from its second section on, without heading and link markup. Placeholders are filled from the

@@ -157,6 +157,11 @@ impl TenantCache {
         (listing.check, listing.relist) = Default::default();
     }
 
+    /// Makes the next request check whether the hunts have new results.
+    pub(super) async fn expire_check(&self) {
+        self.listing.lock().await.check = Timer::default();
+    }
+
     /// Lists the objects if they may have changed, and returns whether it did.
     async fn check(&self, scope: &Scope, listing: &mut Listing) -> Result<bool, ApiError> {
         let (cluster, started) = (scope.cluster(), Instant::now());

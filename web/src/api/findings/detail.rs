@@ -65,7 +65,11 @@ async fn find(scope: &Scope, id: FindingId) -> Result<(Entry, FindingSummary), A
         Ok((found, view.snapshot.coverage()))
     };
     let (found, coverage) = match query(scope, find).await? {
-        (None, coverage) if coverage.pending > 0 => query_complete(scope, find).await?,
+        (None, _) => {
+            // An alert can name a finding that was committed after the last check.
+            scope.state().features.findings.tenant(scope.tenant()).expire_check().await;
+            query_complete(scope, find).await?
+        }
         answer => answer,
     };
     found.map(|(summary, entry)| (entry, summary)).ok_or_else(|| not_found(id, coverage.unreadable))

@@ -144,7 +144,7 @@ impl Export {
             out.write_record(CSV_COLUMNS)?;
         }
         for finding in findings {
-            out.write_record(csv_row(finding).map(|cell| as_text(cell).into_owned()))?;
+            out.write_record(csv_row(finding).map(|cell| formats::spreadsheet_text(cell).into_owned()))?;
         }
         out.into_inner().map_err(csv::IntoInnerError::into_error)
     }
@@ -195,10 +195,4 @@ fn csv_row(finding: &FindingSummary) -> [Cow<'_, str>; CSV_COLUMNS.len()] {
         triage.user.as_deref().unwrap_or_default().into(),
         time(triage.time),
     ]
-}
-
-/// Prefixes an apostrophe to a cell that a spreadsheet would evaluate as a formula.
-fn as_text(cell: Cow<'_, str>) -> Cow<'_, str> {
-    let is_formula = cell.starts_with(['\t', '\r', '\n']) || cell.trim_start().starts_with(['=', '+', '-', '@']);
-    if is_formula { format!("'{cell}").into() } else { cell }
 }

@@ -39,6 +39,25 @@ impl Time {
     }
 }
 
+impl From<types::Timestamp> for Time {
+    fn from(time: types::Timestamp) -> Self {
+        Self::from_ms(time.0)
+    }
+}
+
+/// An admin's permission to contact a destination or a feed's source.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct Approval {
+    pub(crate) user: String,
+    pub(crate) at: Time,
+}
+
+impl From<client::alerts::Approval> for Approval {
+    fn from(approval: client::alerts::Approval) -> Self {
+        Self { user: approval.user, at: approval.at.into() }
+    }
+}
+
 /// A user's role. Each includes the permissions of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]

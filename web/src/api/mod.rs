@@ -3,6 +3,8 @@
 mod audit;
 pub(crate) mod common;
 mod corpora;
+mod destinations;
+mod feeds;
 mod files;
 mod findings;
 mod hunts;
@@ -56,6 +58,8 @@ fn routes() -> OpenApiRouter<AppState> {
         findings::routes(),
         files::routes(),
         rules::routes(),
+        feeds::routes(),
+        destinations::routes(),
         tokens::routes(),
         corpora::routes(),
         hunts::routes(),

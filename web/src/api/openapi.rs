@@ -46,7 +46,7 @@ fn document() -> Value {
     let mut document = json!(super::routes().into_openapi());
     document["info"] = json!({
         "title": "Dragnet HTTP API",
-        "description": "Rulesets, corpora, hunts and findings. Every request is made as the authenticated user.",
+        "description": "Rulesets, corpora, hunts, findings and alerts. Every request is made as the authenticated user.",
         "version": "1",
         "license": {"name": "Apache-2.0", "identifier": "Apache-2.0"},
     });
@@ -107,7 +107,7 @@ fn complete(path: &str, operation: &mut Value) {
     }
 }
 
-/// Sets the schema of a path parameter that names a tenant, a corpus or a ruleset.
+/// Sets the schema of a path parameter that names a tenant, a corpus, a ruleset or a destination.
 fn restrict_name(mut parameter: Value) -> Value {
     if parameter["in"] == "path" && ["tenant", "name", "corpus", "ruleset"].iter().any(|it| parameter["name"] == *it) {
         parameter["schema"] = json!({"type": "string", "maxLength": types::Name::MAX_LEN, "pattern": NAME_PATTERN});

@@ -3,8 +3,8 @@
 `dragnet` and `schemathesis` must be on PATH. Arguments are passed to `schemathesis run`, such as `--seed 7`.
 
 Generated requests must not make the cluster read other directories or contact other hosts. They are therefore sent as
-an analyst, who can add corpora only in one approved temporary directory. An admin gets only operations that take no
-location.
+an analyst, who can add corpora only in one approved temporary directory, and whose destinations and feeds are never
+approved. An admin gets only operations that neither take nor approve a location.
 """
 
 import hashlib
@@ -28,6 +28,8 @@ DOCUMENT = HERE.parent.parent / "openapi.json"
 TIMEOUT_SECONDS = 300
 # The operations that need more than an analyst's token, or that could revoke it.
 ADMIN_OPERATIONS = "^(list_audit_records|download_file|list_tokens|create_token|revoke_token)$"
+# Keeps an `--include` argument from adding operations with a location to the admin's run.
+NO_LOCATIONS = [f"--exclude-tag={tag}" for tag in ["alerts", "corpora", "feeds"]]
 
 WEBSHELL = b'<?php eval($_POST["cmd"]); ?>'
 RULE = 'rule php_eval : php { meta: severity = "high" strings: $a = "eval($_POST" condition: $a }'
@@ -111,6 +113,20 @@ def analyst_headers(cluster: Cluster) -> dict[str, str]:
     return headers
 
 
+def add_unapproved(cluster: Cluster, headers: dict[str, str]) -> None:
+    """Adds the destination and the feed that the document's examples name, and checks that neither is contacted."""
+    for path, settings, action in [
+        ("/tenants/default/destinations/siem", {"format": "json"}, "test"),
+        ("/tenants/default/feeds/community", {"kind": "url"}, "poll"),
+    ]:
+        with cluster.send("PUT", path, {**settings, "url": cluster.url}, headers) as response:
+            if response.status != 201:
+                sys.exit(f"PUT {path} got status {response.status} instead of 201")
+        with cluster.send("POST", f"{path}/{action}", {}, headers) as response:
+            if response.status != 409 or b"approve" not in response.read():
+                sys.exit(f"POST {path}/{action} was not refused for lack of approval")
+
+
 def admin_headers(cluster: Cluster) -> dict[str, str]:
     link = cluster.dragnet("web", "login", "--dir", cluster.dir / "data", "--tenant", "default")
     with cluster.send("POST", "/auth/link", {"token": urlsplit(link).fragment}, {}) as response:
@@ -144,10 +160,11 @@ def main() -> int:
     with tempfile.TemporaryDirectory() as root, start_cluster(Path(root).resolve()) as cluster:
         seed(cluster)
         # The admin's run comes first, because the analyst's changes the rules and so removes the finding.
-        results = [
-            run_schemathesis(cluster, admin_headers(cluster), "--include-operation-id-regex", ADMIN_OPERATIONS),
-            run_schemathesis(cluster, analyst_headers(cluster), "--exclude-operation-id-regex", ADMIN_OPERATIONS),
-        ]
+        admin = admin_headers(cluster)
+        results = [run_schemathesis(cluster, admin, "--include-operation-id-regex", ADMIN_OPERATIONS, *NO_LOCATIONS)]
+        analyst = analyst_headers(cluster)
+        add_unapproved(cluster, analyst)
+        results.append(run_schemathesis(cluster, analyst, "--exclude-operation-id-regex", ADMIN_OPERATIONS))
     return 0 if all(results) else 1
 
 

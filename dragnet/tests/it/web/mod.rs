@@ -7,6 +7,7 @@ mod guards;
 mod guide;
 mod hunts;
 mod login;
+mod outbound;
 mod overview;
 mod rules;
 mod secured;

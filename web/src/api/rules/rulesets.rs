@@ -9,8 +9,8 @@ use types::{Name, RulesetArtifact, SkippedSource};
 use utoipa::IntoParams;
 
 use super::types::{
-    RuleSource, Ruleset, RulesetPriority, RulesetSources, RulesetState, RulesetVersion, SaveRuleset, SavedRuleset,
-    SkippedRule, UpdateRuleset,
+    FeedRevision, RuleSource, Ruleset, RulesetPriority, RulesetSources, RulesetState, RulesetVersion, SaveRuleset,
+    SavedRuleset, SkippedRule, UpdateRuleset,
 };
 use crate::{ApiError, Json, Page, Path, Scope, Time};
 
@@ -182,7 +182,7 @@ fn view(ruleset: v1::Ruleset) -> Ruleset {
 }
 
 fn version_view(version: v1::RulesetVersion) -> RulesetVersion {
-    let v1::RulesetVersion { version, put_at_ms, source_bytes, units_new, units_carried } = version;
+    let v1::RulesetVersion { version, put_at_ms, source_bytes, units_new, units_carried, feed } = version;
     let v1::VersionRef { number, digest } = version.unwrap_or_default();
     RulesetVersion {
         version: number,
@@ -191,5 +191,6 @@ fn version_view(version: v1::RulesetVersion) -> RulesetVersion {
         source_bytes,
         units_new,
         units_reused: units_carried,
+        feed: feed.map(|v1::FeedRevision { source, revision }| FeedRevision { source, revision }),
     }
 }

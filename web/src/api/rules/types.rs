@@ -57,6 +57,17 @@ pub(super) struct RulesetVersion {
     pub(super) units_new: u32,
     /// The number of units whose findings are reused from the previous version.
     pub(super) units_reused: u32,
+    /// Null unless a feed added the version.
+    #[schema(required)]
+    pub(super) feed: Option<FeedRevision>,
+}
+
+/// Identifies the rules that a feed fetched.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct FeedRevision {
+    pub(super) source: String,
+    /// A commit ID, or the SHA-256 of a download.
+    pub(super) revision: String,
 }
 
 /// A version with its sources. Includes are already expanded, and variables are replaced by their values.

@@ -1,0 +1,207 @@
+//! Requests and responses for destinations. Those that hold a secret do not implement `Debug`.
+
+use serde::{Deserialize, Serialize};
+use types::Name;
+use utoipa::ToSchema;
+
+use crate::{Time, api::common::Approval};
+
+/// The protocol and payload. `json`, `ocsf` and `ecs` are webhooks, signed as Standard Webhooks specifies.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum AlertFormat {
+    Json,
+    Ocsf,
+    Ecs,
+    SplunkHec,
+    Slack,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum AlertSeverity {
+    Informational,
+    Low,
+    Medium,
+    High,
+    Critical,
+}
+
+/// Selects findings. A finding must match one item of every list that is not empty.
+#[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AlertFilter {
+    #[serde(default)]
+    #[schema(value_type = Vec<String>, max_items = 100)]
+    pub(super) rulesets: Vec<Name>,
+    #[serde(default)]
+    #[schema(value_type = Vec<String>, max_items = 100)]
+    pub(super) corpora: Vec<Name>,
+    /// Patterns for rule names, in which `*` matches any characters and `?` matches one.
+    #[serde(default)]
+    #[schema(max_items = 100)]
+    pub(super) rules: Vec<String>,
+    #[serde(default)]
+    #[schema(max_items = 100)]
+    pub(super) tags: Vec<String>,
+    /// Excludes findings with a lower severity or with none.
+    pub(super) min_severity: Option<AlertSeverity>,
+}
+
+/// A receiver of alerts, without its secrets.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Destination {
+    pub(super) name: String,
+    pub(super) format: AlertFormat,
+    /// The scheme, host and port of the URL. The rest of the URL is secret.
+    pub(super) origin: String,
+    pub(super) filter: AlertFilter,
+    pub(super) unscanned: bool,
+    pub(super) include_matches: bool,
+    /// 0 means no cap.
+    #[schema(value_type = u64)]
+    pub(super) max_per_rule_per_hour: u32,
+    pub(super) batch_size: u32,
+    #[schema(required)]
+    pub(super) ca_pem: Option<String>,
+    #[schema(required)]
+    pub(super) web_url: Option<String>,
+    pub(super) paused: bool,
+    /// Null until an admin approves the destination.
+    #[schema(required)]
+    pub(super) approval: Option<Approval>,
+    pub(super) receipt: DestinationReceipt,
+    pub(super) status: DeliveryStatus,
+}
+
+/// Accounts for a destination's alerts: `due = delivered + pending + held_back + failed`.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct DestinationReceipt {
+    /// Alerts that passed the filter.
+    pub(super) due: u64,
+    pub(super) delivered: u64,
+    pub(super) pending: u64,
+    /// False positives, findings over the cap, and retroactive findings that were summarized.
+    pub(super) held_back: u64,
+    /// Alerts that the receiver rejected permanently, or that were lost.
+    pub(super) failed: u64,
+    /// Scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
+    pub(super) uncounted_results: u64,
+}
+
+/// The progress of delivery since the current leader was elected.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct DeliveryStatus {
+    pub(super) state: DeliveryState,
+    /// The reason why the last attempt failed.
+    #[schema(required)]
+    pub(super) error: Option<String>,
+    #[schema(required)]
+    pub(super) failing_since: Option<Time>,
+    #[schema(required)]
+    pub(super) next_attempt_at: Option<Time>,
+    #[schema(required)]
+    pub(super) last_delivered_at: Option<Time>,
+    /// The time of the oldest scan result that is not fully delivered.
+    #[schema(required)]
+    pub(super) oldest_pending_at: Option<Time>,
+    /// The reason why an alert was last counted as failed.
+    #[schema(required)]
+    pub(super) last_loss: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum DeliveryState {
+    AwaitingApproval,
+    Paused,
+    CaughtUp,
+    Delivering,
+    Retrying,
+}
+
+/// The settings of a destination. Omitted settings get their defaults, except for `url` and `secret`.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PutDestination {
+    pub(super) format: AlertFormat,
+    /// The receiver's HTTP or HTTPS URL, which is stored encrypted. If omitted, an existing destination keeps its URL.
+    #[schema(example = "https://siem.example/hooks/dragnet")]
+    pub(super) url: Option<String>,
+    /// A webhook's signing secret (`whsec_` and Base64), or a Splunk HEC token. If omitted, the stored one is kept,
+    /// unless the origin changes. A webhook that would have no secret gets a generated one.
+    pub(super) secret: Option<String>,
+    /// Default: all findings.
+    pub(super) filter: Option<AlertFilter>,
+    /// Also send alerts for files that could not be scanned.
+    #[serde(default)]
+    pub(super) unscanned: bool,
+    /// Include the matched bytes in alerts.
+    #[serde(default)]
+    pub(super) include_matches: bool,
+    /// A rule's further findings are held back; 0 means no cap. Default: 10 for Slack, and otherwise 0.
+    #[schema(value_type = Option<u64>, maximum = 4_294_967_295_u64)]
+    pub(super) max_per_rule_per_hour: Option<u32>,
+    /// Maximum number of alerts in one request. Default: 1 for Slack, and otherwise 100.
+    #[schema(minimum = 1, maximum = 1000)]
+    pub(super) batch_size: Option<u32>,
+    /// PEM certificates of the CAs that may sign the receiver's certificate, at most 64 KiB.
+    pub(super) ca_pem: Option<String>,
+    /// The address of the web UI, for links in alerts. Default: the orchestrator's `--web-url`.
+    pub(super) web_url: Option<String>,
+    /// Keep alerts pending instead of sending them.
+    #[serde(default)]
+    pub(super) paused: bool,
+    /// Fail with status 409 instead of changing an existing destination.
+    #[serde(default)]
+    pub(super) create_only: bool,
+    /// Treat an admin's request like an analyst's, which grants no approval.
+    #[serde(default)]
+    pub(super) request_approval: bool,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct SavedDestination {
+    pub(super) destination: Destination,
+    /// The signing secret, if one was generated. It cannot be retrieved again.
+    #[schema(required)]
+    pub(super) generated_secret: Option<String>,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UpdateDestination {
+    pub(super) paused: bool,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ApproveDestination {
+    /// The destination's `origin`, as the admin reviewed it.
+    pub(super) origin: String,
+}
+
+/// The outcome of sending a test alert.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct DestinationTest {
+    /// True if the receiver accepted the alert.
+    pub(super) delivered: bool,
+    /// Null if the receiver did not respond.
+    #[schema(required)]
+    pub(super) http_status: Option<u16>,
+    #[schema(required)]
+    pub(super) error: Option<String>,
+    pub(super) elapsed_ms: u64,
+}
+
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct DestinationReplay {
+    /// The number of findings that were queued, before filtering by rule, tag and severity.
+    pub(super) findings: u64,
+}
+
+#[derive(Serialize, ToSchema)]
+pub(super) struct SigningSecret {
+    /// The secret with which the receiver verifies signatures. It cannot be retrieved again.
+    pub(super) secret: String,
+}

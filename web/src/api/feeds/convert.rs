@@ -1,0 +1,130 @@
+//! Converts feeds between the API's types and the client's.
+
+use std::time::Duration;
+
+use client::feeds::{self, Credentials, PutMode, Secret};
+use types::{FeedSource, Name};
+
+use super::types::{AppliedRevision, BlockedRevision, Feed, FeedKind, FeedState, FeedStatus, PollOutcome, PutFeed};
+use crate::{ApiError, Time, api::common::non_empty};
+
+impl TryFrom<PutFeed> for feeds::PutFeed {
+    type Error = ApiError;
+
+    fn try_from(request: PutFeed) -> Result<Self, ApiError> {
+        let settings = feeds::FeedSettings {
+            source: source(request.kind, request.url, request.reference, request.path)?,
+            ca_pem: request.ca_pem,
+            interval: request.interval_ms.map(Duration::from_millis),
+            corpora: request.corpora,
+            known_good: request.known_good,
+            max_loss_percent: request.max_loss_percent,
+            skip_invalid: request.skip_invalid,
+            definitions: request.definitions,
+        };
+        Ok(Self {
+            settings,
+            credentials: credentials(request.username, request.password, request.clear_credentials)?,
+            request_approval: request.request_approval,
+            mode: if request.create_only { PutMode::Create } else { PutMode::CreateOrUpdate },
+        })
+    }
+}
+
+fn source(
+    kind: FeedKind,
+    url: String,
+    reference: Option<String>,
+    path: Option<String>,
+) -> Result<FeedSource, ApiError> {
+    let (reference, path) = (reference.unwrap_or_default(), path.unwrap_or_default());
+    match kind {
+        FeedKind::Git => Ok(FeedSource::Git { url, reference, path }),
+        FeedKind::Url if reference.is_empty() && path.is_empty() => Ok(FeedSource::Url { url }),
+        FeedKind::Url => Err(ApiError::invalid("reference and path require the kind git")),
+    }
+}
+
+fn credentials(username: Option<String>, password: Option<String>, clear: bool) -> Result<Credentials, ApiError> {
+    match (username, password, clear) {
+        (None, None, false) => Ok(Credentials::Keep),
+        (None, None, true) => Ok(Credentials::Clear),
+        (username, Some(password), false) => Ok(Credentials::Set { username, password: Secret::new(password) }),
+        (Some(_), None, false) => Err(ApiError::invalid("username requires a password")),
+        (_, _, true) => Err(ApiError::invalid("clear_credentials cannot be combined with a username or password")),
+    }
+}
+
+impl From<feeds::Feed> for Feed {
+    fn from(feed: feeds::Feed) -> Self {
+        let settings = feed.settings;
+        let (kind, url, reference, path) = match settings.source {
+            FeedSource::Git { url, reference, path } => (FeedKind::Git, url, non_empty(reference), non_empty(path)),
+            FeedSource::Url { url } => (FeedKind::Url, url, None, None),
+        };
+        Self {
+            ruleset: feed.ruleset.to_string(),
+            source: feed.source,
+            kind,
+            url,
+            reference,
+            path,
+            has_credentials: feed.has_credentials,
+            ca_pem: settings.ca_pem,
+            interval_ms: u64::try_from(settings.interval.unwrap_or_default().as_millis()).unwrap_or(u64::MAX),
+            corpora: settings.corpora.iter().map(Name::to_string).collect(),
+            known_good: settings.known_good.as_ref().map(Name::to_string),
+            max_loss_percent: settings.max_loss_percent.unwrap_or_default(),
+            skip_invalid: settings.skip_invalid,
+            definitions: settings.definitions,
+            approval: feed.approval.map(Into::into),
+            applied: feed.applied.map(Into::into),
+            blocked: feed.blocked.map(Into::into),
+            status: feed.status.into(),
+        }
+    }
+}
+
+impl From<feeds::AppliedRevision> for AppliedRevision {
+    fn from(feeds::AppliedRevision { revision, version, at }: feeds::AppliedRevision) -> Self {
+        Self { revision, version, at: at.into() }
+    }
+}
+
+impl From<feeds::BlockedRevision> for BlockedRevision {
+    fn from(feeds::BlockedRevision { revision, is_held, reason, at }: feeds::BlockedRevision) -> Self {
+        Self { revision, held: is_held, reason, at: at.into() }
+    }
+}
+
+impl From<feeds::FeedStatus> for FeedStatus {
+    fn from(status: feeds::FeedStatus) -> Self {
+        let state = match status.state {
+            feeds::FeedState::AwaitingApproval => FeedState::AwaitingApproval,
+            feeds::FeedState::Pending => FeedState::Pending,
+            feeds::FeedState::Current => FeedState::Current,
+            feeds::FeedState::Held => FeedState::Held,
+            feeds::FeedState::Rejected => FeedState::Rejected,
+            feeds::FeedState::Failing => FeedState::Failing,
+        };
+        Self {
+            state,
+            error: status.error,
+            last_polled_at: status.last_polled_at.map(Time::from),
+            last_success_at: status.last_success_at.map(Time::from),
+            next_poll_at: status.next_poll_at.map(Time::from),
+            polling: status.is_polling,
+        }
+    }
+}
+
+impl From<feeds::PollOutcome> for PollOutcome {
+    fn from(outcome: feeds::PollOutcome) -> Self {
+        match outcome {
+            feeds::PollOutcome::Unchanged => Self::Unchanged,
+            feeds::PollOutcome::Updated => Self::Updated,
+            feeds::PollOutcome::Held => Self::Held,
+            feeds::PollOutcome::Rejected => Self::Rejected,
+        }
+    }
+}

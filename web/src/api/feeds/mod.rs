@@ -1,0 +1,147 @@
+//! Manages rule feeds. The cluster fetches and compiles their rules, and decides who may approve them.
+
+mod convert;
+mod types;
+
+use ::types::Name;
+use axum::http::StatusCode;
+use serde::Deserialize;
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+use self::types::{AcceptRevision, ApproveFeed, Feed, FeedPoll, PutFeed};
+use crate::{ApiError, AppState, Json, Page, Path, Scope};
+
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new()
+        .routes(routes!(list))
+        .routes(routes!(get, put, delete))
+        .routes(routes!(approve))
+        .routes(routes!(poll))
+        .routes(routes!(accept))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct FeedPath {
+    /// The name of the ruleset that follows the feed.
+    #[param(value_type = String, example = "community")]
+    ruleset: Name,
+}
+
+/// List feeds
+///
+/// Returns the tenant's feeds, sorted by ruleset.
+#[utoipa::path(get, path = "/tenants/{tenant}/feeds", operation_id = "list_feeds", tag = "feeds",
+    responses((status = 200, description = "The feeds", body = Page<Feed>)))]
+async fn list(scope: Scope) -> Result<Json<Page<Feed>>, ApiError> {
+    Ok(Json(Page::all(scope.cluster().feeds().await?.into_iter().map(Feed::from).collect())))
+}
+
+/// Get a feed
+#[utoipa::path(get, path = "/tenants/{tenant}/feeds/{ruleset}", operation_id = "get_feed", tag = "feeds",
+    params(FeedPath),
+    responses(
+        (status = 200, description = "The feed", body = Feed),
+        (status = 404, description = "The ruleset has no feed"),
+    ))]
+async fn get(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<Feed>, ApiError> {
+    Ok(Json(scope.cluster().feed(&path.ruleset).await?.into()))
+}
+
+/// Add a feed or replace its settings
+///
+/// The first update creates the ruleset, or replaces its rules. Nothing is fetched until the feed is approved. An
+/// admin's request approves it. Another user's change of the source or `ca_pem` withdraws the approval.
+#[utoipa::path(put, path = "/tenants/{tenant}/feeds/{ruleset}", operation_id = "put_feed", tag = "feeds",
+    params(FeedPath), request_body = PutFeed,
+    responses(
+        (status = 200, description = "The feed existed and has these settings", body = Feed),
+        (status = 201, description = "The feed was added", body = Feed),
+        (status = 404, description = "The site has no such tenant yet"),
+        (status = 409, description = "The feed exists and `create_only` is set, there are too many feeds, or the \
+            cluster has no keyring or is being upgraded"),
+    ))]
+async fn put(
+    scope: Scope,
+    Path(path): Path<FeedPath>,
+    Json(request): Json<PutFeed>,
+) -> Result<(StatusCode, Json<Feed>), ApiError> {
+    let saved = Box::pin(scope.cluster().put_feed(&path.ruleset, request.try_into()?)).await?;
+    Ok((if saved.created { StatusCode::CREATED } else { StatusCode::OK }, Json(saved.feed.into())))
+}
+
+/// Remove a feed
+///
+/// Its ruleset keeps running with the current version.
+#[utoipa::path(delete, path = "/tenants/{tenant}/feeds/{ruleset}", operation_id = "delete_feed", tag = "feeds",
+    params(FeedPath),
+    responses(
+        (status = 204, description = "The feed was removed"),
+        (status = 404, description = "The ruleset has no feed"),
+        (status = 409, description = "The tenant does not accept changes at the moment"),
+    ))]
+async fn delete(scope: Scope, Path(path): Path<FeedPath>) -> Result<StatusCode, ApiError> {
+    let deleted = scope.cluster().delete_feed(&path.ruleset).await?;
+    if deleted { Ok(StatusCode::NO_CONTENT) } else { Err(client::Error::NoSuchFeed(path.ruleset).into()) }
+}
+
+/// Approve a feed
+///
+/// Allows the cluster to contact the feed's source, which may be an internal address. Requires the admin role.
+#[utoipa::path(post, path = "/tenants/{tenant}/feeds/{ruleset}/approve", operation_id = "approve_feed", tag = "feeds",
+    params(FeedPath), request_body = ApproveFeed,
+    responses(
+        (status = 200, description = "The approved feed", body = Feed),
+        (status = 404, description = "The ruleset has no feed"),
+        (status = 409, description = "The feed has another source; nothing was approved"),
+    ))]
+async fn approve(
+    scope: Scope,
+    Path(path): Path<FeedPath>,
+    Json(request): Json<ApproveFeed>,
+) -> Result<Json<Feed>, ApiError> {
+    Ok(Json(scope.cluster().approve_feed(&path.ruleset, &request.source).await?.into()))
+}
+
+/// Poll a feed now
+///
+/// Waits for the outcome. If that takes more than 5 minutes, the request fails with status 503; the feed's `status`
+/// then shows whether the poll is still running.
+#[utoipa::path(post, path = "/tenants/{tenant}/feeds/{ruleset}/poll", operation_id = "poll_feed", tag = "feeds",
+    params(FeedPath),
+    responses(
+        (status = 200, description = "The outcome, and the feed after the poll", body = FeedPoll),
+        (status = 404, description = "The ruleset has no feed"),
+        (status = 409, description = "The feed is not approved, or its rules could not be fetched"),
+    ))]
+async fn poll(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<FeedPoll>, ApiError> {
+    poll_now(&scope, &path.ruleset, None).await
+}
+
+/// Accept a held update
+///
+/// Polls the feed, and applies the held revision although it loses many rules or matches the known-good corpus.
+#[utoipa::path(post, path = "/tenants/{tenant}/feeds/{ruleset}/accept", operation_id = "accept_feed_revision",
+    tag = "feeds", params(FeedPath), request_body = AcceptRevision,
+    responses(
+        (status = 200, description = "The outcome, and the feed after the poll", body = FeedPoll),
+        (status = 404, description = "The ruleset has no feed"),
+        (status = 409, description = "The revision is not held, or the feed could not be polled"),
+    ))]
+async fn accept(
+    scope: Scope,
+    Path(path): Path<FeedPath>,
+    Json(AcceptRevision { revision }): Json<AcceptRevision>,
+) -> Result<Json<FeedPoll>, ApiError> {
+    // The cluster would treat an empty revision as an ordinary poll.
+    if !(7..=64).contains(&revision.len()) {
+        return Err(ApiError::invalid("revision must be the held revision, or at least 7 of its first digits"));
+    }
+    poll_now(&scope, &path.ruleset, Some(&revision)).await
+}
+
+async fn poll_now(scope: &Scope, ruleset: &Name, accept: Option<&str>) -> Result<Json<FeedPoll>, ApiError> {
+    let (outcome, feed) = Box::pin(scope.cluster().poll_feed(ruleset, accept)).await?;
+    Ok(Json(FeedPoll { outcome: outcome.into(), feed: feed.into() }))
+}

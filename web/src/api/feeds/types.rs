@@ -1,0 +1,178 @@
+//! Requests and responses for feeds. Those that hold a secret do not implement `Debug`.
+
+use serde::{Deserialize, Serialize};
+use types::Name;
+use utoipa::ToSchema;
+
+use crate::{Time, api::common::Approval};
+
+/// The type of a feed's source: a git repository, or the URL of a rule file or a ZIP archive.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FeedKind {
+    Git,
+    Url,
+}
+
+/// A source of rules that a ruleset follows, without its credentials.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct Feed {
+    pub(super) ruleset: String,
+    /// The URL, reference and path as one line of text.
+    pub(super) source: String,
+    pub(super) kind: FeedKind,
+    pub(super) url: String,
+    #[schema(required)]
+    pub(super) reference: Option<String>,
+    #[schema(required)]
+    pub(super) path: Option<String>,
+    pub(super) has_credentials: bool,
+    #[schema(required)]
+    pub(super) ca_pem: Option<String>,
+    pub(super) interval_ms: u64,
+    /// Empty means all of the tenant's corpora.
+    pub(super) corpora: Vec<String>,
+    #[schema(required)]
+    pub(super) known_good: Option<String>,
+    pub(super) max_loss_percent: u32,
+    pub(super) skip_invalid: bool,
+    pub(super) definitions: Vec<String>,
+    /// Null until an admin approves the feed.
+    #[schema(required)]
+    pub(super) approval: Option<Approval>,
+    #[schema(required)]
+    pub(super) applied: Option<AppliedRevision>,
+    #[schema(required)]
+    pub(super) blocked: Option<BlockedRevision>,
+    pub(super) status: FeedStatus,
+}
+
+/// The last revision that a feed applied.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct AppliedRevision {
+    /// A commit ID, or the SHA-256 of a download.
+    pub(super) revision: String,
+    /// The ruleset version that has the revision's rules.
+    pub(super) version: u32,
+    pub(super) at: Time,
+}
+
+/// A newer revision that a feed did not apply.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct BlockedRevision {
+    pub(super) revision: String,
+    /// True if the revision can be accepted. False if it was rejected, for example because it does not compile.
+    pub(super) held: bool,
+    /// Viewers get only a summary, because the reason may quote rules.
+    pub(super) reason: String,
+    pub(super) at: Time,
+}
+
+/// The progress of polling since the current leader was elected.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct FeedStatus {
+    pub(super) state: FeedState,
+    /// The reason why the last poll failed.
+    #[schema(required)]
+    pub(super) error: Option<String>,
+    #[schema(required)]
+    pub(super) last_polled_at: Option<Time>,
+    #[schema(required)]
+    pub(super) last_success_at: Option<Time>,
+    #[schema(required)]
+    pub(super) next_poll_at: Option<Time>,
+    /// True while a poll is running.
+    pub(super) polling: bool,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum FeedState {
+    AwaitingApproval,
+    Pending,
+    Current,
+    Held,
+    Rejected,
+    Failing,
+}
+
+/// The settings of a feed. Omitted settings get their defaults, except for the credentials.
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct PutFeed {
+    pub(super) kind: FeedKind,
+    /// An HTTP or HTTPS URL. Other users can see it, so it must not have credentials or a query.
+    #[schema(max_length = 2048, example = "https://git.example/security/rules.git")]
+    pub(super) url: String,
+    /// A branch or tag, for git. Default: the repository's default branch.
+    pub(super) reference: Option<String>,
+    /// A directory or file in the repository, for git. Default: all of it.
+    pub(super) path: Option<String>,
+    /// The user name for `password`.
+    pub(super) username: Option<String>,
+    /// A password or token, which is stored encrypted. If omitted, the stored credentials are kept, unless `url`
+    /// changes.
+    pub(super) password: Option<String>,
+    /// Delete the stored credentials.
+    #[serde(default)]
+    pub(super) clear_credentials: bool,
+    /// PEM certificates of the CAs that may sign the server's certificate, at most 64 KiB.
+    pub(super) ca_pem: Option<String>,
+    /// The time between polls. Default: 900,000 (15 minutes).
+    #[schema(minimum = 1000, maximum = 2_592_000_000_u64)]
+    pub(super) interval_ms: Option<u64>,
+    /// The corpora to hunt in. Default: all of the tenant's.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>, max_items = 1000)]
+    pub(super) corpora: Vec<Name>,
+    /// A corpus of harmless files. An update whose rules match one is held.
+    #[schema(value_type = Option<String>)]
+    pub(super) known_good: Option<Name>,
+    /// An update that loses a larger share of the rules is held. Default: 50.
+    #[schema(maximum = 100)]
+    pub(super) max_loss_percent: Option<u32>,
+    /// Skip the rules that do not compile, instead of rejecting the update.
+    #[serde(default)]
+    pub(super) skip_invalid: bool,
+    /// External variables, each as `NAME=VALUE`.
+    #[serde(default)]
+    #[schema(max_items = 64)]
+    pub(super) definitions: Vec<String>,
+    /// Fail with status 409 instead of changing an existing feed.
+    #[serde(default)]
+    pub(super) create_only: bool,
+    /// Treat an admin's request like an analyst's, which grants no approval.
+    #[serde(default)]
+    pub(super) request_approval: bool,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct ApproveFeed {
+    /// The feed's `source`, as the admin reviewed it.
+    pub(super) source: String,
+}
+
+#[derive(Debug, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(super) struct AcceptRevision {
+    /// The feed's `blocked.revision`, or at least 7 of its first digits.
+    #[schema(min_length = 7, max_length = 64)]
+    pub(super) revision: String,
+}
+
+/// The result of a poll that reached the source.
+#[derive(Debug, Serialize, ToSchema)]
+pub(super) struct FeedPoll {
+    pub(super) outcome: PollOutcome,
+    pub(super) feed: Feed,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum PollOutcome {
+    Unchanged,
+    Updated,
+    Held,
+    Rejected,
+}

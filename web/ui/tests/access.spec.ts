@@ -1,14 +1,16 @@
 import { IMPLANT, sha256 } from "./support/samples";
 import { expect, test } from "./support/test";
 
-const ANALYST_SECTIONS = ["Overview", "Findings", "Rules", "Hunts", "Scan", "API tokens"];
+const ANALYST_SECTIONS = ["Overview", "Findings", "Alerts", "Rules", "Feeds", "Hunts", "Scan", "API tokens"];
 const IMPLANT_PAGE = `/files/${sha256(IMPLANT)}`;
 
 test("a viewer cannot open findings", async ({ page, signIn }) => {
   await signIn({ role: "viewer", path: IMPLANT_PAGE });
   await expect(page.getByRole("navigation", { name: "Main" }).getByRole("link")).toHaveText([
     "Overview",
+    "Alerts",
     "Rules",
+    "Feeds",
     "Hunts",
     "API tokens",
   ]);

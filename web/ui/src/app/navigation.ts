@@ -1,6 +1,17 @@
 // The sections in the sidebar.
 
-import { Braces, Inbox, KeyRound, LayoutDashboard, type LucideIcon, Radar, ScanSearch, ScrollText } from "lucide-react";
+import {
+  Bell,
+  Braces,
+  GitBranch,
+  Inbox,
+  KeyRound,
+  LayoutDashboard,
+  type LucideIcon,
+  Radar,
+  ScanSearch,
+  ScrollText,
+} from "lucide-react";
 
 export interface Section {
   label: string;
@@ -15,7 +26,9 @@ export interface Section {
 export const WORK_SECTIONS: Section[] = [
   { label: "Overview", path: "/", icon: LayoutDashboard, key: "o" },
   { label: "Findings", path: "/findings", icon: Inbox, key: "f", permission: "Scan/ListFindings" },
+  { label: "Alerts", path: "/alerts", icon: Bell, key: "l" },
   { label: "Rules", path: "/rules", icon: Braces, key: "r" },
+  { label: "Feeds", path: "/feeds", icon: GitBranch, key: "e" },
   { label: "Hunts", path: "/hunts", icon: Radar, key: "h" },
   { label: "Scan", path: "/scan", icon: ScanSearch, key: "s", permission: "OnDemand/ScanFile" },
 ];

@@ -4,7 +4,11 @@ import { Lock, SearchX } from "lucide-react";
 import type { ReactNode } from "react";
 import { Route, Switch } from "wouter";
 
+import { DestinationPage } from "../alerts/DestinationPage";
+import { DestinationsPage } from "../alerts/DestinationsPage";
 import { AuditPage } from "../audit/AuditPage";
+import { FeedPage } from "../feeds/FeedPage";
+import { FeedsPage } from "../feeds/FeedsPage";
 import { FilePage } from "../files/FilePage";
 import { FindingsPage } from "../findings/FindingsPage";
 import { HuntPage } from "../hunts/HuntPage";
@@ -33,8 +37,12 @@ export function Routes() {
           </Require>
         )}
       </Route>
+      <Route path="/alerts" component={DestinationsPage} />
+      <Route path="/alerts/:name">{({ name }) => <DestinationPage name={name} />}</Route>
       <Route path="/rules" component={RulesetsPage} />
       <Route path="/rules/:name">{({ name }) => <RulesetPage name={name} />}</Route>
+      <Route path="/feeds" component={FeedsPage} />
+      <Route path="/feeds/:ruleset">{({ ruleset }) => <FeedPage ruleset={ruleset} />}</Route>
       <Route path="/hunts" component={HuntsPage} />
       <Route path="/hunts/:ruleset/:corpus">{(hunt) => <HuntPage ruleset={hunt.ruleset} corpus={hunt.corpus} />}</Route>
       <Route path="/audit">

@@ -1,4 +1,5 @@
 // The findings inbox. The URL holds the filter, the grouping and the open finding.
+// Alerts link to `/findings?tenant=TENANT&finding=ID`, so that form must not change.
 
 import "./findings.css";
 import "./details.css";

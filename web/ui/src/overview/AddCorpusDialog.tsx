@@ -4,13 +4,10 @@ import { useMutation } from "@tanstack/react-query";
 import { useState } from "react";
 
 import { api, queryClient, unwrap } from "../api/client";
+import { lines } from "../lib/form";
 import { NAME_INPUT, suggestName } from "../lib/names";
 import { useTenant } from "../session/tenant";
-import { Button, Dialog, ErrorNotice, Field, toast } from "../ui";
-
-function lines(text: string): string[] {
-  return text.split("\n").flatMap((line) => line.trim() || []);
-}
+import { Button, Dialog, ErrorNotice, Field, FieldGroup, toast } from "../ui";
 
 export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const { tenant, role } = useTenant();
@@ -55,27 +52,24 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
       <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
         <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
       </Field>
-      <details className="overview-filters">
-        <summary className="muted">Scan only some of its files</summary>
-        <div className="stack">
-          <Field label="Include" hint="One pattern per line. Default: all files.">
-            <textarea
-              className="mono"
-              placeholder="**/*.exe"
-              value={include}
-              onChange={(event) => setInclude(event.target.value)}
-            />
-          </Field>
-          <Field label="Exclude">
-            <textarea
-              className="mono"
-              placeholder="tmp/**"
-              value={exclude}
-              onChange={(event) => setExclude(event.target.value)}
-            />
-          </Field>
-        </div>
-      </details>
+      <FieldGroup title="Scan only some of its files">
+        <Field label="Include" hint="One pattern per line. Default: all files.">
+          <textarea
+            className="mono"
+            placeholder="**/*.exe"
+            value={include}
+            onChange={(event) => setInclude(event.target.value)}
+          />
+        </Field>
+        <Field label="Exclude">
+          <textarea
+            className="mono"
+            placeholder="tmp/**"
+            value={exclude}
+            onChange={(event) => setExclude(event.target.value)}
+          />
+        </Field>
+      </FieldGroup>
       <ErrorNotice error={add.error} />
     </Dialog>
   );

@@ -1,8 +1,10 @@
-// Reports a deployment, a conflict with a newer version, and skipped rules above the editor.
+// Reports a deployment, a conflict with a newer version, a feed and skipped rules above the editor.
 
 import { useQuery } from "@tanstack/react-query";
 
 import type { Schemas } from "../api/client";
+import { feedsQuery } from "../feeds/queries";
+import { FeedBadge } from "../feeds/Status";
 import { plural } from "../lib/format";
 import { useUrlParams } from "../lib/url";
 import { corporaQuery } from "../overview/queries";
@@ -50,8 +52,25 @@ export function RulesetNotices({ ruleset, workspace, saved }: RulesetNoticesProp
           files that you edited.
         </Notice>
       )}
+      <FeedNotice ruleset={name} />
       {deployed.skipped.length > 0 && <Skipped skipped={deployed.skipped} />}
     </div>
+  );
+}
+
+function FeedNotice({ ruleset }: { ruleset: string }) {
+  const feed = useQuery(feedsQuery(useTenant().tenant)).data?.find((feed) => feed.ruleset === ruleset);
+  if (!feed) return null;
+  const action = (
+    <LinkButton size="small" to={`/feeds/${ruleset}`}>
+      Show the feed
+    </LinkButton>
+  );
+  return (
+    <Notice action={action}>
+      This ruleset follows <Text value={feed.source} mono />. Its next update replaces any edits.{" "}
+      {feed.status.state !== "current" && <FeedBadge state={feed.status.state} />}
+    </Notice>
   );
 }
 

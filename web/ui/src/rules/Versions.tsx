@@ -5,10 +5,12 @@ import { History } from "lucide-react";
 import { useState } from "react";
 
 import type { Schemas } from "../api/client";
+import { shortRevision } from "../feeds/Status";
 import { formatBytes, formatCount, plural } from "../lib/format";
+import { visible } from "../lib/text";
 import { useUrlParams } from "../lib/url";
 import { useTenant } from "../session/tenant";
-import { Badge, Button, ConfirmDialog, Query, Time, toast } from "../ui";
+import { Badge, Button, ConfirmDialog, Query, Text, Time, toast } from "../ui";
 import { Changes } from "./Changes";
 import { type Ruleset, sourcesQuery } from "./queries";
 import type { Source } from "./sources";
@@ -23,7 +25,7 @@ interface VersionListProps {
 export function VersionList({ versions, selected, onSelect }: VersionListProps) {
   return (
     <ol className="rules-versions" aria-label="Versions">
-      {versions.map(({ version, created_at, source_bytes, units_new, units_reused }, index) => {
+      {versions.map(({ version, created_at, source_bytes, units_new, units_reused, feed }, index) => {
         const content = (
           <>
             <span className="row">
@@ -37,6 +39,11 @@ export function VersionList({ versions, selected, onSelect }: VersionListProps) 
             <span className="muted small">
               {plural(units_new, "rule")} changed · {formatCount(units_reused)} reused · {formatBytes(source_bytes)}
             </span>
+            {feed && (
+              <span className="muted small" title={visible(`${feed.source} at ${feed.revision}`)}>
+                Feed revision <Text value={shortRevision(feed.revision)} mono />
+              </span>
+            )}
           </>
         );
         return (

@@ -111,3 +111,33 @@ export function Segmented<T extends string>({ label, value, options, onChange }:
     </div>
   );
 }
+
+interface CheckboxProps {
+  label: string;
+  checked: boolean;
+  onChange: (checked: boolean) => void;
+}
+
+export function Checkbox({ label, checked, onChange }: CheckboxProps) {
+  return (
+    <label className="checkbox row">
+      <input type="checkbox" checked={checked} onChange={(event) => onChange(event.target.checked)} />
+      {label}
+    </label>
+  );
+}
+
+/** Optional fields that can be collapsed. `open` is only the initial state. The group opens if a field is invalid. */
+export function FieldGroup({ title, open = false, children }: { title: string; open?: boolean; children: ReactNode }) {
+  const [initiallyOpen] = useState(open);
+  return (
+    <details
+      className="field-group"
+      open={initiallyOpen}
+      onInvalidCapture={({ currentTarget }) => (currentTarget.open = true)}
+    >
+      <summary className="muted">{title}</summary>
+      <div className="stack">{children}</div>
+    </details>
+  );
+}

@@ -2,7 +2,7 @@
 
 import type { UseQueryResult } from "@tanstack/react-query";
 import { CircleAlert, CircleCheck, Inbox, Info, Lock, type LucideIcon, SearchX, TriangleAlert } from "lucide-react";
-import type { ReactNode } from "react";
+import { type ReactNode, type Ref, useEffect, useRef } from "react";
 
 import { ApiError } from "../api/error";
 import { visible } from "../lib/text";
@@ -15,13 +15,14 @@ interface NoticeProps {
   tone?: Tone;
   title?: string;
   action?: ReactNode;
+  ref?: Ref<HTMLDivElement>;
   children?: ReactNode;
 }
 
-export function Notice({ tone = "neutral", title, action, children }: NoticeProps) {
+export function Notice({ tone = "neutral", title, action, ref, children }: NoticeProps) {
   const Icon = NOTICE_ICONS[tone];
   return (
-    <div className={`notice tone-${tone}`} role={tone === "danger" ? "alert" : "status"}>
+    <div ref={ref} className={`notice tone-${tone}`} role={tone === "danger" ? "alert" : "status"}>
       <Icon />
       <div className="notice-text">
         {title && <strong>{title}</strong>}
@@ -64,7 +65,7 @@ export function EmptyState({ icon: Icon = Inbox, title, action, children }: Empt
 }
 
 /** Returns an error's message as a sentence. Messages can quote file names. */
-function describe(error: unknown): string {
+export function describe(error: unknown): string {
   const message = visible((error instanceof Error ? error.message : String(error)).replaceAll("\n", " "));
   return message.replace(/^[a-z](?=[a-z]* )/, (letter) => letter.toUpperCase());
 }
@@ -90,7 +91,14 @@ export function ErrorState({ error, onRetry }: { error: unknown; onRetry?: () =>
 
 /** Reports a failed action. Renders nothing without an error. */
 export function ErrorNotice({ error }: { error: unknown }) {
-  return error ? <Notice tone="danger">{describe(error)}</Notice> : null;
+  const ref = useRef<HTMLDivElement>(null);
+  // A long form may be scrolled elsewhere.
+  useEffect(() => void ref.current?.scrollIntoView({ block: "nearest" }), [error]);
+  return error ? (
+    <Notice ref={ref} tone="danger">
+      {describe(error)}
+    </Notice>
+  ) : null;
 }
 
 interface QueryProps<T> {

@@ -1,0 +1,93 @@
+// Shows the state of a destination, and what to do about it.
+
+import { useState } from "react";
+
+import { api, type Schemas, unwrap } from "../api/client";
+import { useTenant } from "../session/tenant";
+import { Badge, Button, ConfirmDialog, describe, Notice, Text, Time, toast } from "../ui";
+import { type Destination, useDestinationAction } from "./queries";
+
+const STATES = {
+  awaiting_approval: { tone: "warning", label: "Awaiting approval" },
+  paused: { tone: "warning", label: "Paused" },
+  caught_up: { tone: "success", label: "Caught up" },
+  delivering: { tone: "accent", label: "Delivering" },
+  retrying: { tone: "danger", label: "Retrying" },
+} as const;
+
+export function DeliveryBadge({ state }: { state: Schemas["DeliveryState"] }) {
+  return (
+    <Badge tone={STATES[state].tone} dot>
+      {STATES[state].label}
+    </Badge>
+  );
+}
+
+export function DeliveryNotices({ destination }: { destination: Destination }) {
+  const { can } = useTenant();
+  // The dialog keeps the destination as it was, so that a later change cannot be approved unseen.
+  const [reviewed, setReviewed] = useState<Destination>();
+  const { approval, paused, status } = destination;
+  const approve = can("Alerts/ApproveDestination") && (
+    <Button size="small" onClick={() => setReviewed(destination)}>
+      Approve
+    </Button>
+  );
+  return (
+    <>
+      {!approval && (
+        <Notice tone="warning" action={approve}>
+          Nothing is sent until an admin approves this destination. Its alerts stay pending.
+        </Notice>
+      )}
+      {paused && <Notice>Delivery is paused. Alerts stay pending until it is resumed.</Notice>}
+      {status.error && (
+        <Notice tone="danger" title="The last attempt failed">
+          {describe(status.error)}
+          {status.next_attempt_at && (
+            <div>
+              Alerts stay pending. The next attempt is on <Time value={status.next_attempt_at} exact />.
+            </div>
+          )}
+        </Notice>
+      )}
+      {reviewed && <ApproveDialog destination={reviewed} onClose={() => setReviewed(undefined)} />}
+    </>
+  );
+}
+
+function ApproveDialog({ destination, onClose }: { destination: Destination; onClose: () => void }) {
+  const { name, origin, include_matches, ca_pem } = destination;
+  const approve = useDestinationAction(name, async (params) => {
+    await unwrap(api.POST("/tenants/{tenant}/destinations/{name}/approve", { params, body: { origin } }));
+    toast(`Approved ${name}`);
+    onClose();
+  });
+  return (
+    <ConfirmDialog
+      title={`Approve ${name}?`}
+      action="Approve destination"
+      variant="primary"
+      request={approve}
+      onConfirm={approve.mutate}
+      onClose={onClose}
+    >
+      The cluster will send file paths, hashes and rule names to <Text value={origin} mono />, even if that is an
+      internal address.
+      {include_matches && <strong> Alerts include the matched bytes.</strong>}
+      {ca_pem && " It will trust the CA certificates in the destination's settings."}
+    </ConfirmDialog>
+  );
+}
+
+export function TestResult({ result }: { result: Schemas["DestinationTest"] }) {
+  return result.delivered ? (
+    <Notice tone="success">
+      The receiver accepted the test alert with status {result.http_status} in {result.elapsed_ms} ms.
+    </Notice>
+  ) : (
+    <Notice tone="danger" title="The test alert was not delivered">
+      {describe(result.error)}
+    </Notice>
+  );
+}

@@ -1,0 +1,75 @@
+// Converts between a destination and the values of its form.
+
+import type { Schemas } from "../api/client";
+import { optional, optionalNumber, words } from "../lib/form";
+import { type Format, FORMATS } from "./formats";
+import type { Destination } from "./queries";
+
+export type Values = ReturnType<typeof initialValues>;
+
+export function initialValues(destination: Destination | undefined) {
+  const filter = destination?.filter;
+  return {
+    name: destination?.name ?? "",
+    format: destination?.format ?? "json",
+    url: "",
+    secret: "",
+    rulesets: filter?.rulesets?.join(", ") ?? "",
+    corpora: filter?.corpora?.join(", ") ?? "",
+    rules: filter?.rules?.join(", ") ?? "",
+    tags: filter?.tags?.join(", ") ?? "",
+    minSeverity: (filter?.min_severity ?? "") as Schemas["AlertSeverity"] | "",
+    unscanned: destination?.unscanned ?? false,
+    includeMatches: destination?.include_matches ?? false,
+    cap: String(destination?.max_per_rule_per_hour ?? ""),
+    batchSize: String(destination?.batch_size ?? ""),
+    webUrl: destination?.web_url ?? "",
+    caPem: destination?.ca_pem ?? "",
+  };
+}
+
+/** Returns the changes for another format, without the secret and the limits that do not apply to it. */
+export function withFormat(values: Values, format: Format): Partial<Values> {
+  const secret = FORMATS[format].secret === FORMATS[values.format].secret ? values.secret : "";
+  return [format, values.format].includes("slack") ? { format, secret, cap: "", batchSize: "" } : { format, secret };
+}
+
+/**
+ * Returns whether saving needs a new approval. An admin's other changes grant none, because the form does not show the
+ * stored URL, which another user may have chosen.
+ */
+export function needsApproval(values: Values, destination: Destination | undefined): boolean {
+  if (!destination || optional(values.url)) return true;
+  const changed =
+    values.includeMatches !== destination.include_matches || caPem(values, destination) !== destination.ca_pem;
+  return changed && destination.approval !== null;
+}
+
+/** Keeps stored certificates byte for byte unless they were edited, since any change withdraws the approval. */
+function caPem(values: Values, destination: Destination | undefined): string | null {
+  return values.caPem === destination?.ca_pem ? values.caPem : (optional(values.caPem) ?? null);
+}
+
+export function putRequest(values: Values, destination: Destination | undefined): Schemas["PutDestination"] {
+  return {
+    format: values.format,
+    url: optional(values.url),
+    secret: optional(values.secret),
+    filter: {
+      rulesets: words(values.rulesets),
+      corpora: words(values.corpora),
+      rules: words(values.rules),
+      tags: words(values.tags),
+      min_severity: values.minSeverity || undefined,
+    },
+    unscanned: values.unscanned,
+    include_matches: values.includeMatches,
+    max_per_rule_per_hour: optionalNumber(values.cap),
+    batch_size: optionalNumber(values.batchSize),
+    web_url: optional(values.webUrl),
+    ca_pem: caPem(values, destination),
+    paused: destination?.paused,
+    create_only: !destination,
+    request_approval: !needsApproval(values, destination),
+  };
+}

@@ -1,0 +1,158 @@
+// Adds a feed or changes its settings.
+
+import { useQuery } from "@tanstack/react-query";
+
+import { api, queryClient, unwrap } from "../api/client";
+import { type Form, SECRET_INPUT, useForm } from "../lib/form";
+import { NAME_INPUT } from "../lib/names";
+import { useGo } from "../lib/url";
+import { corporaQuery } from "../overview/queries";
+import { rulesetsQuery } from "../rules/queries";
+import { useTenant } from "../session/tenant";
+import { Button, Checkbox, Dialog, ErrorNotice, Field, FieldGroup, Notice, toast } from "../ui";
+import { type Feed, feedsQuery, useFeedAction } from "./queries";
+import { initialValues, intervalLabel, INTERVALS, putRequest, type Values } from "./values";
+
+interface FieldsProps {
+  form: Form<Values>;
+  feed: Feed | undefined;
+}
+
+export function FeedDialog({ feed, onClose }: { feed?: Feed; onClose: () => void }) {
+  const { tenant, can } = useTenant();
+  const go = useGo();
+  const form = useForm(() => initialValues(feed));
+  const { ruleset } = form.values;
+  const replacesRules = useQuery(rulesetsQuery(tenant)).data?.some(({ name }) => name === ruleset) && !feed;
+  const save = useFeedAction(ruleset, async (params) => {
+    await unwrap(api.PUT("/tenants/{tenant}/feeds/{ruleset}", { params, body: putRequest(form.values, feed) }));
+    // The feed's page opens next, and must find it in the list.
+    await queryClient.prefetchQuery(feedsQuery(tenant));
+  });
+
+  function finish() {
+    toast(`${feed ? "Saved" : "Added"} the feed of ${ruleset}`);
+    if (feed) onClose();
+    else go(`/feeds/${ruleset}`);
+  }
+
+  const approval = can("Feeds/ApproveFeed")
+    ? "Saving also approves the feed."
+    : feed
+      ? "A change of the source or the CA needs an admin's approval."
+      : "Nothing is fetched until an admin approves it.";
+  const footer = (
+    <>
+      <span className="muted small spacer">{approval}</span>
+      <Button onClick={onClose}>Cancel</Button>
+      <Button type="submit" variant="primary" busy={save.isPending}>
+        {feed ? "Save" : "Add feed"}
+      </Button>
+    </>
+  );
+  const submit = () => save.isPending || save.mutate(undefined, { onSuccess: finish });
+  return (
+    <Dialog title={feed ? `Edit ${ruleset}` : "New feed"} wide onClose={onClose} onSubmit={submit} footer={footer}>
+      <SourceFields form={form} feed={feed} />
+      {replacesRules && <Notice tone="warning">This ruleset exists. The feed will replace its rules.</Notice>}
+      <UpdateFields form={form} />
+      <AccessFields form={form} feed={feed} />
+      <ErrorNotice error={save.error} />
+    </Dialog>
+  );
+}
+
+function SourceFields({ form, feed }: FieldsProps) {
+  const isGit = form.values.kind === "git";
+  const intervals = [...new Set([...INTERVALS.keys(), ...(feed ? [feed.interval_ms] : [])])].sort((a, b) => a - b);
+  const exampleUrl = isGit ? "https://git.example/security/rules.git" : "https://rules.example/latest.zip";
+  return (
+    <>
+      <div className="fields">
+        <Field label="Ruleset" hint="Lowercase letters, digits, hyphens and dots.">
+          <input {...NAME_INPUT} placeholder="community" readOnly={Boolean(feed)} {...form.text("ruleset")} />
+        </Field>
+        <Field label="Source">
+          <select {...form.text("kind")}>
+            <option value="git">Git repository</option>
+            <option value="url">Rule file or ZIP archive</option>
+          </select>
+        </Field>
+      </div>
+      <Field label="URL">
+        <input type="url" required maxLength={2048} spellCheck={false} placeholder={exampleUrl} {...form.text("url")} />
+      </Field>
+      <div className="fields">
+        {isGit && (
+          <>
+            <Field label="Branch or tag">
+              <input spellCheck={false} placeholder="The default branch" {...form.text("reference")} />
+            </Field>
+            <Field label="Path">
+              <input spellCheck={false} placeholder="The whole repository" {...form.text("path")} />
+            </Field>
+          </>
+        )}
+        <Field label="Poll">
+          <select {...form.text("interval")}>
+            {intervals.map((ms) => (
+              <option key={ms} value={ms}>
+                {intervalLabel(ms)}
+              </option>
+            ))}
+          </select>
+        </Field>
+        <Field label="Corpora">
+          <input spellCheck={false} placeholder="All, or names separated by commas" {...form.text("corpora")} />
+        </Field>
+      </div>
+    </>
+  );
+}
+
+function UpdateFields({ form }: { form: Form<Values> }) {
+  const existing = useQuery(corporaQuery(useTenant().tenant)).data?.map(({ name }) => name) ?? [];
+  const corpora = [...new Set([...existing, form.values.knownGood])].filter(Boolean).sort();
+  return (
+    <FieldGroup title="Checks and compilation">
+      <div className="fields">
+        <Field label="Known-good corpus" hint="An update that matches a file in it is held.">
+          <select {...form.text("knownGood")}>
+            <option value="">None</option>
+            {corpora.map((name) => (
+              <option key={name}>{name}</option>
+            ))}
+          </select>
+        </Field>
+        <Field label="Maximum loss of rules (%)" hint="An update that loses more is held.">
+          <input type="number" min={0} max={100} placeholder="50" {...form.text("maxLoss")} />
+        </Field>
+      </div>
+      <Checkbox label="Skip rules that do not compile, instead of rejecting the update" {...form.flag("skipInvalid")} />
+      <Field label="External variables" hint="One per line.">
+        <textarea className="mono" spellCheck={false} placeholder="NAME=VALUE" {...form.text("definitions")} />
+      </Field>
+    </FieldGroup>
+  );
+}
+
+function AccessFields({ form, feed }: FieldsProps) {
+  const { clearCredentials, username } = form.values;
+  const keepHint = feed?.has_credentials && "Leave empty to keep the stored credentials, unless the URL changes.";
+  return (
+    <FieldGroup title="Credentials and certificates">
+      <div className="fields">
+        <Field label="User name" hint="Not needed with a token.">
+          <input autoComplete="off" spellCheck={false} disabled={clearCredentials} {...form.text("username")} />
+        </Field>
+        <Field label="Password or token" hint={keepHint}>
+          <input {...SECRET_INPUT} required={username !== ""} disabled={clearCredentials} {...form.text("password")} />
+        </Field>
+      </div>
+      {feed?.has_credentials && <Checkbox label="Delete the stored credentials" {...form.flag("clearCredentials")} />}
+      <Field label="CA certificates" hint="In PEM format, if a private CA signed the server's certificate.">
+        <textarea className="mono" spellCheck={false} {...form.text("caPem")} />
+      </Field>
+    </FieldGroup>
+  );
+}

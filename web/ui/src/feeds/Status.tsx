@@ -1,0 +1,132 @@
+// Shows the state of a feed, and what to do about it.
+
+import { useState } from "react";
+
+import { api, type Schemas, unwrap } from "../api/client";
+import { useTenant } from "../session/tenant";
+import { Badge, Button, ConfirmDialog, Notice, Text, toast } from "../ui";
+import { type Feed, useFeedAction } from "./queries";
+
+const STATES = {
+  awaiting_approval: { tone: "warning", label: "Awaiting approval" },
+  pending: { tone: "accent", label: "Pending" },
+  current: { tone: "success", label: "Current" },
+  held: { tone: "warning", label: "Update held" },
+  rejected: { tone: "danger", label: "Update rejected" },
+  failing: { tone: "danger", label: "Failing" },
+} as const;
+
+export function FeedBadge({ state }: { state: Schemas["FeedState"] }) {
+  return (
+    <Badge tone={STATES[state].tone} dot>
+      {STATES[state].label}
+    </Badge>
+  );
+}
+
+export function shortRevision(revision: string): string {
+  return revision.slice(0, 12);
+}
+
+export function describePoll({ outcome, feed }: Schemas["FeedPoll"]): string {
+  return {
+    unchanged: "The source has no new rules",
+    updated: `Deployed version ${feed.applied?.version}`,
+    held: "The update is held",
+    rejected: "The update was rejected",
+  }[outcome];
+}
+
+export function FeedNotices({ feed }: { feed: Feed }) {
+  const { can } = useTenant();
+  // The dialogs keep what the user saw, so that a later change cannot be approved or accepted unseen.
+  const [approving, setApproving] = useState<Feed>();
+  const [accepting, setAccepting] = useState<string>();
+  const { ruleset, approval, applied, blocked, status } = feed;
+  const approve = can("Feeds/ApproveFeed") && (
+    <Button size="small" onClick={() => setApproving(feed)}>
+      Approve
+    </Button>
+  );
+  const accept = blocked?.held && approval && can("Feeds/PollFeed") && (
+    <Button size="small" onClick={() => setAccepting(blocked.revision)}>
+      Accept
+    </Button>
+  );
+  return (
+    <>
+      {!approval && (
+        <Notice tone="warning" action={approve}>
+          Nothing is fetched until an admin approves this feed.
+        </Notice>
+      )}
+      {status.error && (
+        <Notice tone="danger" title="The last poll failed">
+          <Lines text={status.error} />
+        </Notice>
+      )}
+      {blocked && (
+        <Notice
+          tone={blocked.held ? "warning" : "danger"}
+          title={`Revision ${shortRevision(blocked.revision)} ${blocked.held ? "is held" : "was rejected"}`}
+          action={accept}
+        >
+          <Lines text={blocked.reason} />
+          {applied && <div>The ruleset keeps its current version.</div>}
+        </Notice>
+      )}
+      {approving && <ApproveDialog feed={approving} onClose={() => setApproving(undefined)} />}
+      {accepting && <AcceptDialog ruleset={ruleset} revision={accepting} onClose={() => setAccepting(undefined)} />}
+    </>
+  );
+}
+
+/** Shows a message from the compiler or from git, which may have several lines. */
+function Lines({ text }: { text: string }) {
+  return text.split("\n").map((line, index) => (
+    <pre key={index} className="notice-line">
+      <Text value={line} />
+    </pre>
+  ));
+}
+
+function ApproveDialog({ feed: { ruleset, source, ca_pem }, onClose }: { feed: Feed; onClose: () => void }) {
+  const approve = useFeedAction(ruleset, async (params) => {
+    await unwrap(api.POST("/tenants/{tenant}/feeds/{ruleset}/approve", { params, body: { source } }));
+    toast(`Approved the feed of ${ruleset}`);
+    onClose();
+  });
+  return (
+    <ConfirmDialog
+      title={`Approve the feed of ${ruleset}?`}
+      action="Approve feed"
+      variant="primary"
+      request={approve}
+      onConfirm={approve.mutate}
+      onClose={onClose}
+    >
+      The cluster will fetch and run rules from <Text value={source} mono />, even if that is an internal address.
+      {ca_pem && " It will trust the CA certificates in the feed's settings."}
+    </ConfirmDialog>
+  );
+}
+
+function AcceptDialog({ ruleset, revision, onClose }: { ruleset: string; revision: string; onClose: () => void }) {
+  const accept = useFeedAction(ruleset, async (params) => {
+    const request = api.POST("/tenants/{tenant}/feeds/{ruleset}/accept", { params, body: { revision } });
+    toast(describePoll(await unwrap(request)));
+    onClose();
+  });
+  return (
+    <ConfirmDialog
+      title={`Accept revision ${shortRevision(revision)}?`}
+      action="Accept update"
+      variant="primary"
+      request={accept}
+      onConfirm={accept.mutate}
+      onClose={onClose}
+    >
+      Its rules become the next version of {ruleset}, although they did not pass the feed's checks.
+    </ConfirmDialog>
+  );
+}

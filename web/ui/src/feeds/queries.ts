@@ -1,0 +1,31 @@
+// Reads and changes feeds through the API.
+
+import { queryOptions, useMutation } from "@tanstack/react-query";
+
+import { api, queryClient, type Schemas, unwrap } from "../api/client";
+import { useTenant } from "../session/tenant";
+
+export type Feed = Schemas["Feed"];
+
+export function feedsQuery(tenant: string) {
+  return queryOptions({
+    queryKey: [tenant, "feeds"],
+    queryFn: async () => (await unwrap(api.GET("/tenants/{tenant}/feeds", { params: { path: { tenant } } }))).items,
+    refetchInterval: ({ state }) =>
+      state.data?.some(({ status }) => status.polling || status.state === "pending") ? 1000 : 5000,
+  });
+}
+
+/** Returns a mutation of one feed, which reloads the feeds when it ends. */
+export function useFeedAction<Result>(
+  ruleset: string,
+  send: (params: { path: { tenant: string; ruleset: string } }) => Promise<Result>,
+) {
+  const { tenant } = useTenant();
+  return useMutation({
+    mutationFn: () => send({ path: { tenant, ruleset } }),
+    onSettled: () => void queryClient.invalidateQueries({ queryKey: [tenant, "feeds"] }),
+    // The request may hold a password.
+    gcTime: 0,
+  });
+}

@@ -1,0 +1,66 @@
+// Converts between a feed and the values of its form.
+
+import type { Schemas } from "../api/client";
+import { lines, optional, optionalNumber, words } from "../lib/form";
+import { formatDuration } from "../lib/format";
+import type { Feed } from "./queries";
+
+const MINUTE_MS = 60_000;
+const DEFAULT_INTERVAL_MS = 15 * MINUTE_MS;
+
+/** The usual intervals between polls, in milliseconds, with their names. */
+export const INTERVALS = new Map([
+  [MINUTE_MS, "Every minute"],
+  [5 * MINUTE_MS, "Every 5 minutes"],
+  [DEFAULT_INTERVAL_MS, "Every 15 minutes"],
+  [60 * MINUTE_MS, "Every hour"],
+  [360 * MINUTE_MS, "Every 6 hours"],
+  [1440 * MINUTE_MS, "Every day"],
+]);
+
+export function intervalLabel(ms: number): string {
+  return INTERVALS.get(ms) ?? `Every ${formatDuration(ms / 1000)}`;
+}
+
+export type Values = ReturnType<typeof initialValues>;
+
+export function initialValues(feed: Feed | undefined) {
+  return {
+    ruleset: feed?.ruleset ?? "",
+    kind: feed?.kind ?? "git",
+    url: feed?.url ?? "",
+    reference: feed?.reference ?? "",
+    path: feed?.path ?? "",
+    interval: String(feed?.interval_ms ?? DEFAULT_INTERVAL_MS),
+    corpora: feed?.corpora.join(", ") ?? "",
+    knownGood: feed?.known_good ?? "",
+    maxLoss: String(feed?.max_loss_percent ?? ""),
+    skipInvalid: feed?.skip_invalid ?? false,
+    definitions: feed?.definitions.join("\n") ?? "",
+    username: "",
+    password: "",
+    clearCredentials: false,
+    caPem: feed?.ca_pem ?? "",
+  };
+}
+
+export function putRequest(values: Values, feed: Feed | undefined): Schemas["PutFeed"] {
+  const unchanged = initialValues(feed);
+  return {
+    kind: values.kind,
+    url: values.url.trim(),
+    ...(values.kind === "git" && { reference: optional(values.reference), path: optional(values.path) }),
+    interval_ms: Number(values.interval),
+    corpora: words(values.corpora),
+    known_good: optional(values.knownGood),
+    max_loss_percent: optionalNumber(values.maxLoss),
+    skip_invalid: values.skipInvalid,
+    // Trimming text that the user did not edit would change a variable, or withdraw the approval.
+    definitions: values.definitions === unchanged.definitions ? feed?.definitions : lines(values.definitions),
+    ca_pem: values.caPem === unchanged.caPem ? feed?.ca_pem : optional(values.caPem),
+    ...(values.clearCredentials
+      ? { clear_credentials: true }
+      : { username: optional(values.username), password: values.password || undefined }),
+    create_only: !feed,
+  };
+}

@@ -1,0 +1,124 @@
+import type { Page } from "@playwright/test";
+
+import { CONTENT } from "./support/samples";
+import { isSignedWith, TestServer } from "./support/server";
+import { test as base, expect, newTenant } from "./support/test";
+
+const test = base.extend<{ server: TestServer }>({
+  // eslint-disable-next-line no-empty-pattern -- Playwright reads a fixture's dependencies from this pattern.
+  server: async ({}, use) => {
+    const server = new TestServer();
+    await server.listen();
+    await use(server);
+    server.close();
+  },
+});
+
+const button = (page: Page, name: string) => page.getByRole("button", { name, exact: true });
+
+async function copySecret(page: Page): Promise<string> {
+  const secret = await page.getByText(/^whsec_/).innerText();
+  await button(page, "Done").click();
+  return secret;
+}
+
+test("an approved destination gets signed alerts that link to their findings", async ({
+  page,
+  cluster,
+  server,
+  signIn,
+  checkAccessibility,
+}) => {
+  const tenant = newTenant();
+  const choose = async (name: string) => {
+    await button(page, "Destination actions").click();
+    await page.getByRole("menuitem", { name }).click();
+  };
+  await signIn({ role: "analyst", tenant, path: "/alerts" });
+  await button(page, "New destination").click();
+  await page.getByLabel("Name").fill("siem");
+  await page.getByLabel("URL").fill(`${server.origin}/private-path`);
+  await page.getByText("Send only some findings").click();
+  await page.getByLabel("Minimum severity").selectOption("critical");
+  await button(page, "Add destination").click();
+  const secret = await copySecret(page);
+
+  cluster.addCorpus(tenant, "www", { "shell.php": CONTENT.php("1"), "shell.jsp": CONTENT.jsp("2") });
+  cluster.pushRules(tenant, "webshells");
+  await expect(page.getByRole("group", { name: "Pending" })).toContainText("1");
+  await expect(button(page, "Send a test")).toBeDisabled();
+  await expect(button(page, "Approve")).toBeHidden();
+
+  // An admin's edit must not approve a URL that the form does not show.
+  await signIn({ tenant, path: "/alerts/siem" });
+  await button(page, "Edit").click();
+  await page.getByLabel("Tags").fill("php, java");
+  await checkAccessibility();
+  await button(page, "Save").click();
+  await expect(page.getByRole("region", { name: "Filter and content" })).toContainText("php, java");
+  await expect(page.getByText("private-path")).toBeHidden();
+  expect(server.requests).toEqual([]);
+
+  await button(page, "Approve").click();
+  await expect(page.getByRole("dialog")).toContainText(server.origin);
+  await button(page, "Approve destination").click();
+  await expect(page.getByRole("group", { name: "Delivered" })).toContainText("1");
+  expect(server.requests.map((request) => isSignedWith(request, secret))).toEqual([true]);
+  const link = /http:[^"]+finding=[\da-f]+/.exec(server.requests[0]?.body ?? "")?.[0];
+  await page.goto(String(link));
+  await expect(page.getByRole("region", { name: "Finding" })).toContainText("shell.php");
+  await page.goBack();
+
+  await choose("Rotate secret");
+  await button(page, "Rotate secret").click();
+  const rotated = await copySecret(page);
+  await button(page, "Send a test").click();
+  await expect(page.getByText("The receiver accepted the test alert with status 200")).toBeVisible();
+  expect(server.requests.map((request) => isSignedWith(request, rotated))).toEqual([false, true]);
+
+  server.response.status = 503;
+  await choose("Replay findings");
+  await button(page, "Replay").click();
+  await expect(page.getByRole("alert")).toContainText("503");
+  await choose("Remove");
+  await expect(page.getByRole("dialog")).toContainText("1 pending alert will not be sent");
+  await button(page, "Remove destination").click();
+  await expect(page.getByText("No destinations yet")).toBeVisible();
+});
+
+test("a feed deploys updates, and says why it does not", async ({ page, server, signIn, checkAccessibility }) => {
+  const serve = (...names: string[]) => {
+    server.response.body = names
+      .map((name) => `rule ${name} { strings: $a = "text ${name}" condition: $a }\n`)
+      .join("");
+  };
+  const updates = page.getByRole("region", { name: "Updates" });
+  serve("a", "b", "c", "d");
+  await signIn({ tenant: newTenant(), path: "/feeds" });
+  await button(page, "New feed").click();
+  await page.getByLabel("Ruleset").fill("community");
+  await page.getByLabel("Source").selectOption("url");
+  await page.getByLabel("URL").fill(`${server.origin}/rules.yar`);
+  await button(page, "Add feed").click();
+  await expect(updates).toContainText("community, version 1");
+
+  server.response.body = "rule broken { condition: misspelled }";
+  await button(page, "Poll now").click();
+  await expect(page.getByRole("alert")).toContainText("misspelled");
+  await expect(button(page, "Accept")).toBeHidden();
+
+  serve("a");
+  await button(page, "Poll now").click();
+  await expect(button(page, "Accept")).toBeVisible();
+  await checkAccessibility();
+  await button(page, "Accept").click();
+  await button(page, "Accept update").click();
+  await updates.getByRole("link", { name: "community, version 2" }).click();
+  await expect(page.getByRole("list", { name: "Versions" }).getByText("Feed revision")).toHaveCount(2);
+
+  await page.getByRole("link", { name: "Show the feed" }).click();
+  await button(page, "Feed actions").click();
+  await page.getByRole("menuitem", { name: "Remove" }).click();
+  await button(page, "Remove feed").click();
+  await expect(page.getByText("No feeds yet")).toBeVisible();
+});

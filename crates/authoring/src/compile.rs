@@ -140,18 +140,7 @@ fn check_skipping_invalid(
     loader: &mut RuleLoader,
     definitions: &[Definition],
 ) -> Result<Checked, Error> {
-    loader.tolerate_stray_bytes();
-    let mut errors = Vec::new();
-    let loaded = loop {
-        match loader.sources() {
-            Ok(sources) => break sources,
-            Err(LoadError::Empty { .. }) if !errors.is_empty() => break Vec::new(),
-            Err(error) => match error.problem().filter(|problem| loader.exclude(problem)) {
-                Some(problem) => errors.push(problem),
-                None => return Err(error.into()),
-            },
-        }
-    };
+    let (loaded, mut errors) = loader.valid_sources()?;
     let (mut sources, mut warnings) = (Vec::new(), Vec::new());
     for (source, skipped) in loaded.iter().zip(check::skip_invalid(analyzer, &loaded, definitions)?) {
         sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));

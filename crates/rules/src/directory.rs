@@ -160,6 +160,11 @@ impl Walk {
     }
 }
 
+/// Returns whether loading a directory would load the file at this relative, `/`-separated path.
+pub fn is_rule_path(path: &str) -> bool {
+    is_rule_file(Path::new(path)) && path.split('/').all(|name| !name.is_empty() && !name.starts_with('.'))
+}
+
 fn is_rule_file(path: &Path) -> bool {
     has_extension(path, &["yar", "yara"])
 }

@@ -42,11 +42,13 @@ pub use dedup_includes::{recompute_units, split_loaded};
 pub use definition::{DefinedValue, Definition, DefinitionError, substitute_variables};
 pub use delta::{Owners, Program, all_owners, program};
 pub use diagnostics::{MAX_PROBLEMS, Problem, Severity, render};
-pub use directory::SymlinkPolicy;
+pub use directory::{SymlinkPolicy, is_rule_path};
 pub use dropped::{Dropped, PLACEHOLDER, Skipped};
 pub use encoding::{NotRuleText, sanitize_metadata};
 pub use lexer::{MAX_NESTING, MAX_TEXT_BYTES, mentions, rule_names, unclosed, unsafe_syntax, xor_patterns};
-pub use load::{LoadError, LoadedSource, MAX_INCLUDE_DEPTH, Origin, RuleLoader, load, load_with_warnings};
+pub use load::{
+    LoadError, LoadedSource, MAX_INCLUDE_DEPTH, Origin, RuleLoader, include_names, load, load_with_warnings,
+};
 pub use load_yara_cli::{IncludeProblem, RuleFile, YaraCliSource, YaraCliSources, load_yara_cli};
 pub use outline::{PatternOutline, RuleOutline, outline, public_rule_names, rename_patterns};
 pub use preconditions::{

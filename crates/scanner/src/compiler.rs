@@ -24,6 +24,7 @@ use rustix::fs::{MemfdFlags, memfd_create};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 use crate::{
+    bundle::Bundle,
     process::MALLOC_TUNABLES,
     sandbox::{self, Mode, Sandbox},
 };
@@ -33,12 +34,13 @@ use crate::{
 pub(crate) const SUBCOMMAND: &str = "--compile-rules";
 const CHECK: &str = "check";
 const CHECK_LIMITED: &str = "check-limited";
+const BUNDLE: &str = "bundle";
 const SKIP: &str = "skip";
 const MESSAGES: &str = "messages";
 const STATISTICS: &str = "statistics";
 /// Exit code of a compiler that failed to start. It writes the reason to standard output.
 const EXIT_SETUP_FAILED: u8 = 3;
-/// Memory limit of [`check_each_within`].
+/// Memory limit of [`check_each_within`] and [`compile_bundle`].
 const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
 /// Maximum response size. It fits millions of errors and bounds the output of a compromised compiler.
 const MAX_RESPONSE_BYTES: u64 = 512 << 20;
@@ -80,6 +82,13 @@ pub fn check_each_within(
     time_limit: Duration,
 ) -> Result<Vec<Vec<Problem>>, Error> {
     call_within(CHECK_LIMITED, &(sources, definitions), Some(time_limit))
+}
+
+/// Unpacks, loads and compiles a bundle in a sandboxed process, with the limits of [`check_each_within`].
+///
+/// Returns the ruleset artifact as JSON, or the reason why the rules cannot be used.
+pub fn compile_bundle(bundle: &Bundle, time_limit: Duration) -> Result<Result<String, String>, Error> {
+    call_within(BUNDLE, bundle, Some(time_limit))
 }
 
 /// Runs [`engine::skip_invalid`] in a sandboxed process. A source that crashes the compiler is skipped entirely.
@@ -242,7 +251,7 @@ fn read_response(child: &mut Child, time_limit: Option<Duration>) -> Result<Vec<
 
 /// Runs this process as a compiler and returns its exit code.
 pub(crate) fn serve(operation: &str) -> ExitCode {
-    let memory_limit_bytes = if operation == CHECK_LIMITED { MEMORY_LIMIT_BYTES } else { u64::MAX };
+    let memory_limit_bytes = if matches!(operation, CHECK_LIMITED | BUNDLE) { MEMORY_LIMIT_BYTES } else { u64::MAX };
     if let Err(error) = sandbox::die_with_parent().and_then(|()| enter_sandbox(memory_limit_bytes)) {
         let _ = stdout().write_all(error.to_string().as_bytes());
         return ExitCode::from(EXIT_SETUP_FAILED);
@@ -257,6 +266,7 @@ pub(crate) fn serve(operation: &str) -> ExitCode {
             let (sources, definitions): (Vec<LoadedSource>, Vec<Definition>) = rmp_serde::from_slice(&request).ok()?;
             rmp_serde::to_vec(&engine::skip_invalid(&sources, &definitions)).ok()
         }
+        BUNDLE => rmp_serde::to_vec(&rmp_serde::from_slice::<Bundle>(&request).ok()?.compile()).ok(),
         MESSAGES => rmp_serde::to_vec(&compile_messages(rmp_serde::from_slice(&request).ok()?)).ok(),
         STATISTICS => {
             rmp_serde::to_vec(&rmp_serde::from_slice::<Input>(&request).ok()?.compile(engine::statistics)).ok()

@@ -8,6 +8,7 @@
 //!
 //! [`driver`] enforces timeouts, restarts scanners and attributes crashes. The caller chooses and opens the files.
 
+pub mod bundle;
 pub mod compiler;
 pub mod content;
 pub mod driver;

@@ -5,6 +5,7 @@
 //!         ◄──────────ScanReport────────────
 //! ```
 
+mod feed;
 mod find;
 mod read;
 
@@ -45,7 +46,7 @@ use crate::{
 };
 
 /// The orders that this worker supports besides scans.
-const ORDER_KINDS: &[v1::OrderKind] = &[v1::OrderKind::ReadFile, v1::OrderKind::TestRules];
+const ORDER_KINDS: &[v1::OrderKind] = &[v1::OrderKind::ReadFile, v1::OrderKind::TestRules, v1::OrderKind::CompileFeed];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Retry delay when the leader runs an older release without on-demand scans.
@@ -172,6 +173,7 @@ impl Server {
                         Ok(Outcome::Tested(v1::TestRulesResponse { scanners_per_worker, ..response }))
                     });
                 }
+                Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),
                 None => debug!(order, "ignoring unknown on-demand scan message"),
             }
             while work.tasks.try_join_next().is_some() {}

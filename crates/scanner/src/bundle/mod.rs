@@ -1,0 +1,98 @@
+//! Turns downloaded rule files into a ruleset artifact, as `dragnet rules push` does with a directory.
+//!
+//! This code runs in the sandbox; see [`compile_bundle`](crate::compiler::compile_bundle).
+
+#[cfg(test)]
+mod tests;
+mod zip;
+
+use std::{collections::BTreeMap, path::PathBuf};
+
+use rules::{Definition, LoadError, LoadedSource, Problem, RuleLoader, Severity};
+use serde::{Deserialize, Serialize};
+
+/// Number of compile errors that a reason lists.
+const LISTED_ERRORS: usize = 3;
+const NO_RULES: &str = "there are no rules; rule files must end in .yar or .yara";
+
+/// The content of files, by relative path.
+pub type Contents = BTreeMap<PathBuf, Vec<u8>>;
+
+/// Untrusted rule files, and the options for compiling them.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Bundle {
+    pub files: Files,
+    /// External variables, as `NAME=VALUE`.
+    pub definitions: Vec<String>,
+    /// Skips files that cannot be loaded, rules that do not compile, and their dependents.
+    pub skip_invalid: bool,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Files {
+    /// Rule files, and other files that are loaded only where they are included.
+    Plain { rules: Contents, includes: Contents },
+    /// A ZIP archive.
+    Zip(Vec<u8>),
+}
+
+impl Bundle {
+    /// Returns the artifact as JSON, or the reason why the rules cannot be used.
+    pub(crate) fn compile(self) -> Result<String, String> {
+        let definitions = parse_definitions(&self.definitions)?;
+        let (rules, includes) = match self.files {
+            Files::Plain { rules, includes } => (rules, includes),
+            Files::Zip(bytes) => zip::unpack(&bytes)?,
+        };
+        let mut loader = RuleLoader::from_memory(rules).with_includes(includes);
+        let check = if self.skip_invalid { check_skipping_invalid } else { check_all };
+        let sources = check(&mut loader, &definitions)?;
+        let (artifact, _unused) = rules::split_loaded(&sources, &definitions);
+        artifact.validate().map_err(|error| error.to_string())?;
+        serde_json::to_string(&artifact).map_err(|error| error.to_string())
+    }
+}
+
+fn parse_definitions(texts: &[String]) -> Result<Vec<Definition>, String> {
+    let definitions = texts.iter().map(|text| text.parse::<Definition>()).collect::<Result<Vec<_>, _>>();
+    let definitions = definitions.map_err(|error| format!("invalid variable: {error}"))?;
+    engine::check_definitions(&definitions).map_err(|error| format!("invalid variable: {error}"))?;
+    Ok(definitions)
+}
+
+fn check_all(loader: &mut RuleLoader, definitions: &[Definition]) -> Result<Vec<LoadedSource>, String> {
+    let sources = loader.sources().map_err(describe_load_error)?;
+    let problems = engine::check_each(&sources, definitions).into_iter().flatten();
+    let errors: Vec<_> = problems.filter(|problem| problem.severity == Severity::Error).collect();
+    if errors.is_empty() { Ok(sources) } else { Err(describe_errors(&errors)) }
+}
+
+fn check_skipping_invalid(loader: &mut RuleLoader, definitions: &[Definition]) -> Result<Vec<LoadedSource>, String> {
+    let (loaded, mut errors) = loader.valid_sources().map_err(describe_load_error)?;
+    let mut sources = Vec::new();
+    for (source, skipped) in loaded.iter().zip(engine::skip_invalid(&loaded, definitions)) {
+        sources.push(source.without(&skipped.dropped, |file| loader.relative(file)));
+        errors.extend(skipped.dropped.into_iter().map(|dropped| dropped.problem));
+    }
+    let is_empty = sources.iter().all(|source| source.rules().next().is_none());
+    if is_empty && !errors.is_empty() { Err(describe_errors(&errors)) } else { Ok(sources) }
+}
+
+fn describe_load_error(error: LoadError) -> String {
+    match error {
+        LoadError::Empty { .. } => NO_RULES.to_owned(),
+        LoadError::TooLarge { .. } => {
+            format!("the rules and their includes exceed the size limit of {} MiB", types::MAX_RULESET_BYTES >> 20)
+        }
+        error => error.to_string(),
+    }
+}
+
+fn describe_errors(errors: &[Problem]) -> String {
+    let describe = |Problem { file, line, column, message, .. }: &Problem| format!("{file}:{line}:{column}: {message}");
+    let mut parts: Vec<_> = errors.iter().take(LISTED_ERRORS).map(describe).collect();
+    if errors.len() > LISTED_ERRORS {
+        parts.push(format!("and {} more", errors.len() - LISTED_ERRORS));
+    }
+    format!("the rules do not compile: {}", parts.join("; "))
+}

@@ -1,0 +1,96 @@
+//! Tests of loading and compiling bundles, outside the sandbox.
+
+use std::{fs, process::Command};
+
+use types::{RulesetArtifact, SkippedSource};
+
+use super::*;
+
+const RULE: &str = "rule a { condition: filesize == 1 }";
+
+fn plain(rules: &[(&str, &str)], includes: &[(&str, &str)]) -> Files {
+    let contents =
+        |files: &[(&str, &str)]| files.iter().map(|(path, text)| (path.into(), text.as_bytes().to_vec())).collect();
+    Files::Plain { rules: contents(rules), includes: contents(includes) }
+}
+
+fn zip(files: &[(&str, &str)], options: &[&str]) -> Vec<u8> {
+    let dir = tempfile::tempdir().unwrap();
+    for (path, text) in files {
+        let path = dir.path().join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    let mut zip = Command::new("zip");
+    assert!(zip.args(options).args(["-qr", "out.zip", "."]).current_dir(&dir).status().unwrap().success());
+    fs::read(dir.path().join("out.zip")).unwrap()
+}
+
+fn compile(files: Files, definitions: &[&str], skip_invalid: bool) -> Result<RulesetArtifact, String> {
+    let definitions = definitions.iter().map(ToString::to_string).collect();
+    Bundle { files, definitions, skip_invalid }.compile().map(|json| serde_json::from_str(&json).unwrap())
+}
+
+fn rule_names(artifact: &RulesetArtifact) -> Vec<String> {
+    let name = |unit: &types::UnitSource| {
+        format!("{}:{}", artifact.sources[unit.source as usize].namespace, unit.rules.join(","))
+    };
+    let mut names: Vec<_> = artifact.units.iter().map(name).collect();
+    names.sort();
+    names
+}
+
+fn replace(bytes: &mut [u8], from: &str, to: &str) {
+    while let Some(at) = bytes.windows(from.len()).position(|window| window == from.as_bytes()) {
+        bytes[at..at + to.len()].copy_from_slice(to.as_bytes());
+    }
+}
+
+#[test]
+fn other_files_are_loaded_only_where_they_are_included() {
+    let main = ("linux/main.yar", "include \"../base.inc\"\nrule b { condition: a and level == 3 }");
+    let files = || plain(&[main], &[("base.inc", RULE), ("notes.txt", "not YARA")]);
+    assert_eq!(rule_names(&compile(files(), &["level=3"], false).unwrap()), ["linux/main:a", "linux/main:b"]);
+
+    let error = compile(files(), &[], false).unwrap_err();
+    assert!(error.starts_with("the rules do not compile: linux/main.yar:2:") && error.contains("level"), "{error}");
+    assert!(compile(files(), &["filename=x"], false).unwrap_err().starts_with("invalid variable: "));
+    assert_eq!(compile(plain(&[], &[("base.inc", RULE)]), &[], true).unwrap_err(), NO_RULES);
+}
+
+#[test]
+fn skips_invalid_rules_and_files_only_on_request() {
+    let broken = ("broken.yar", "rule b { condition: unknown }");
+    let files = || plain(&[("a.yar", RULE), broken, ("lost.yar", "include \"/etc/passwd\"")], &[]);
+    let error = compile(files(), &[], false).unwrap_err();
+    assert_eq!(error, "lost.yar:1:9: the included file \"/etc/passwd\" is not one of the ruleset's files");
+
+    let artifact = compile(files(), &[], true).unwrap();
+    assert_eq!(rule_names(&artifact), ["a:a"]);
+    let skipped = SkippedSource::from_sources(&artifact.sources);
+    assert_eq!(skipped.iter().map(|it| it.file.as_str()).collect::<Vec<_>>(), ["broken.yar", "lost.yar"]);
+    assert!(compile(plain(&[broken], &[]), &[], true).unwrap_err().contains("broken.yar:1:"));
+}
+
+#[test]
+fn top_directory_of_a_zip_is_not_part_of_namespaces() {
+    let names = |files: &[(&str, &str)]| rule_names(&compile(Files::Zip(zip(files, &[])), &[], false).unwrap());
+    let ignored = [("v1/.github/test.yar", "junk"), ("__MACOSX/v1/a.yar", "junk"), ("v1/README", "junk")];
+    assert_eq!(names(&[&ignored[..], &[("v1/linux/a.YARA", RULE)]].concat()), ["linux/a:a"]);
+    assert_eq!(names(&[("linux/a.yar", RULE), ("README", "junk")]), ["linux/a:a"]);
+}
+
+#[test]
+fn zip_that_cannot_be_read_completely_is_rejected() {
+    let files = [("aa/a.yar", RULE), ("bb/a.yar", "rule b { condition: filesize == 2 }")];
+    let edited = |from: &str, to: &str| {
+        let mut bytes = zip(&files, &["-0", "-D"]);
+        replace(&mut bytes, from, to);
+        compile(Files::Zip(bytes), &[], true).unwrap_err()
+    };
+    assert!(edited("== 2", "== 3").starts_with("failed to unpack the ZIP archive: bb/a.yar: damaged"));
+    assert_eq!(edited("bb/a", "../a"), "the ZIP archive has a member with the invalid path \"../a.yar\"");
+    assert_eq!(edited("bb/a", "aa/a"), "the ZIP archive has two members named \"aa/a.yar\"");
+    let encrypted = compile(Files::Zip(zip(&files, &["-P", "secret"])), &[], true).unwrap_err();
+    assert!(encrypted.contains("encrypted"), "{encrypted}");
+}

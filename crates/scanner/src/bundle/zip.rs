@@ -1,0 +1,57 @@
+//! Unpacks a ZIP archive of rule files in memory.
+
+use std::{collections::BTreeMap, ops::ControlFlow, path::PathBuf};
+
+use types::{ArchiveLimits, ArchiveProblem, MAX_RULESET_BYTES};
+
+use super::Contents;
+
+const LIMITS: ArchiveLimits = ArchiveLimits { max_depth: 1, max_members: 100_000, max_total_bytes: 256 << 20 };
+/// The directory of metadata that macOS adds to archives.
+const MACOS_METADATA: &str = "__MACOSX/";
+
+/// Returns the rule files and the other files. Fails unless every member is readable, so that no rule is lost silently.
+pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
+    let members = members(bytes)?;
+    let prefix = common_directory(members.keys().map(String::as_str)).len();
+    let (mut rules, mut includes) = (Contents::new(), Contents::new());
+    for (name, content) in members {
+        let path = &name[prefix..];
+        if rules::is_rule_path(path) {
+            rules.insert(PathBuf::from(path), content);
+        } else if content.len() <= MAX_RULESET_BYTES {
+            includes.insert(PathBuf::from(path), content);
+        }
+    }
+    Ok((rules, includes))
+}
+
+fn members(bytes: &[u8]) -> Result<BTreeMap<String, Vec<u8>>, String> {
+    let max_member_bytes = LIMITS.max_total_bytes;
+    let options = archive::Options { limits: LIMITS, max_member_bytes, passwords: &[], is_expired: &|| false };
+    let (mut members, mut error) = (BTreeMap::new(), None);
+    let report = archive::unpack(bytes, "rules.zip", &options, &mut |path: &[String], content: &[u8]| {
+        let name = path.concat();
+        if name.split('/').any(|part| matches!(part, "" | "." | "..")) {
+            error.get_or_insert(format!("the ZIP archive has a member with the invalid path {name:?}"));
+        } else if !name.starts_with(MACOS_METADATA) && members.insert(name.clone(), content.to_vec()).is_some() {
+            error.get_or_insert(format!("the ZIP archive has two members named {name:?}"));
+        }
+        ControlFlow::Continue(())
+    });
+    let report = report.ok_or("the download is not a valid ZIP archive")?;
+    // Nested archives are not opened, just as they are not in a directory.
+    match report.problems.iter().find(|unopened| unopened.problem != ArchiveProblem::DepthLimit) {
+        Some(unopened) => Err(format!("failed to unpack the ZIP archive: {unopened}")),
+        None => error.map_or(Ok(members), Err),
+    }
+}
+
+/// Returns the top-level directory that contains all of the paths, with its slash, or else an empty string.
+///
+/// Its name often has a version or a commit ID, which would change the namespace of every rule with each update.
+fn common_directory<'a>(mut paths: impl Iterator<Item = &'a str>) -> &'a str {
+    let first = paths.next().unwrap_or_default();
+    let directory = first.find('/').map_or("", |at| &first[..=at]);
+    if paths.all(|path| path.starts_with(directory)) { directory } else { "" }
+}

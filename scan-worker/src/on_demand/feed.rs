@@ -1,0 +1,48 @@
+//! Compiles the rules that a feed fetched. The sandboxed compiler also unpacks and loads them.
+
+use std::{thread, time::Duration};
+
+use protocol::v1::{self, compiled_feed, scan_done_report::Result as Outcome};
+use scanner::{
+    bundle::{Bundle, Files},
+    compiler::{self, Error},
+};
+use telemetry::chain;
+use tokio::{
+    sync::{Semaphore, oneshot},
+    time::Instant,
+};
+use tracing::info;
+
+/// Limits the worker to one compiler, because that of a cancelled order runs until it finishes or times out.
+static COMPILER: Semaphore = Semaphore::const_new(1);
+
+/// Executes an order. An error means that the environment failed, not the rules.
+pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, String> {
+    let v1::CompileFeedOrder { files, includes, zip, definitions, skip_invalid, time_limit_ms } = order;
+    let by_path = |files: Vec<v1::FeedFile>| files.into_iter().map(|file| (file.path.into(), file.content)).collect();
+    let files = if zip.is_empty() {
+        Files::Plain { rules: by_path(files), includes: by_path(includes) }
+    } else {
+        Files::Zip(zip)
+    };
+    let bundle = Bundle { files, definitions, skip_invalid };
+
+    let permit = COMPILER.acquire().await.map_err(|error| chain(&error))?;
+    let started = Instant::now();
+    let (sender, compiled) = oneshot::channel();
+    // The runtime would wait for `spawn_blocking` on shutdown. This thread and its compiler end with the process.
+    let thread = thread::Builder::new().name("feed-compiler".to_owned()).spawn(move || {
+        let _permit = permit;
+        let _ = sender.send(compiler::compile_bundle(&bundle, Duration::from_millis(time_limit_ms)));
+    });
+    thread.map_err(|error| format!("failed to start a thread for the rule compiler: {error}"))?;
+    let result = match compiled.await.map_err(|error| chain(&error))? {
+        Ok(Ok(artifact)) => compiled_feed::Result::Artifact(artifact.into_bytes()),
+        Ok(Err(reason)) => compiled_feed::Result::Error(reason),
+        Err(error @ (Error::Crashed { .. } | Error::TimedOut { .. })) => compiled_feed::Result::Error(chain(&error)),
+        Err(error) => return Err(chain(&error)),
+    };
+    info!(elapsed = ?started.elapsed(), "feed compilation finished");
+    Ok(Outcome::Compiled(v1::CompiledFeed { result: Some(result) }))
+}

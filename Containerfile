@@ -5,12 +5,12 @@
 #
 # What of the checkout it is given is in .containerignore, and for Docker's BuildKit, which reads only that, in Containerfile.dockerignore.
 #
-# What is in it: the programs, the shared libraries they are linked against, certificates of public authorities, licences, and the bill of
+# What is in it: the programs, git, the shared libraries they are linked against, certificates of public authorities, licences, and the bill of
 # materials as /usr/share/doc/dragnet/sbom.cdx.json. No shell and no package manager; nothing in it is ever written to.
 
 FROM docker.io/library/rust:1.95-bookworm AS build
 RUN apt-get update && DEBIAN_FRONTEND=noninteractive apt-get install --yes --no-install-recommends \
-        libbz2-dev libclang-dev libjansson-dev liblzma-dev libmagic-dev libssl-dev mold pkg-config zlib1g-dev \
+        git libbz2-dev libclang-dev libjansson-dev liblzma-dev libmagic-dev libssl-dev mold pkg-config zlib1g-dev \
     && rm -rf /var/lib/apt/lists/*
 WORKDIR /dragnet
 COPY . .

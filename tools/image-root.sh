@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Lays out the files of Dragnet's image: all programs, what they need of this machine (shared libraries and their loader, certificates
-# of public authorities), licences and the bill of materials. No shell, no package manager.
+# of public authorities), git for rule feeds, licences and the bill of materials. No shell, no package manager.
 #
 #   image-root.sh PROGRAMS ROOT    from the folder that cargo built into, to a folder that is to be the image's root
 set -euo pipefail
@@ -30,8 +30,16 @@ for name in "${ours[@]}"; do
     strip --strip-debug -o "$root/$name" "$programs/$name"
     chmod 0755 "$root/$name"
 done
+# Rule feeds run git, with its helper for HTTP and HTTPS. The image's PATH is /.
+command -v git >/dev/null || fail "git is missing: install it"
+git_core=$(git --exec-path)
+git_programs=("$git_core/git" "$git_core/git-remote-http")
+for program in "${git_programs[@]}"; do put "$program" "$program" 0755; done
+ln -s git-remote-http "$root$git_core/git-remote-https"
+ln -s "${git_core#/}/git" "$root/git"
+[[ ! -f /usr/share/doc/git/copyright ]] || put /usr/share/doc/git/copyright /usr/share/doc/git/copyright 0644
 # Libraries that a program is linked against, and the loader that starts it.
-mapfile -t libraries < <(ldd "${ours[@]/#/$programs/}" | grep -o '/[^ ]*\.so[^ ]*' | grep -v ':$' | sort -u)
+mapfile -t libraries < <(ldd "${ours[@]/#/$programs/}" "${git_programs[@]}" | grep -o '/[^ ]*\.so[^ ]*' | grep -v ':$' | sort -u)
 for library in "${libraries[@]}"; do put "$library" "$library" 0755; done
 put /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt 0644
 install -d "$root/etc" "$root/usr/share/doc/dragnet" "$root/data"
@@ -40,6 +48,6 @@ printf 'root:x:0:0::/:/none\nnonroot:x:65532:65532::/:/none\n' >"$root/etc/passw
 printf 'root:x:0:\nnonroot:x:65532:\n' >"$root/etc/group"
 printf 'hosts: files dns\n' >"$root/etc/nsswitch.conf"
 # The certificates are written by a program of their package, and belong to none.
-"$here/sbom.sh" "${libraries[@]}" /usr/sbin/update-ca-certificates >"$root/usr/share/doc/dragnet/sbom.cdx.json"
+"$here/sbom.sh" "${libraries[@]}" "$git_core/git-remote-http" /usr/sbin/update-ca-certificates >"$root/usr/share/doc/dragnet/sbom.cdx.json"
 put "$here/../LICENSE" /usr/share/doc/dragnet/LICENSE 0644
 put "$here/../NOTICE" /usr/share/doc/dragnet/NOTICE 0644

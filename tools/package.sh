@@ -79,7 +79,7 @@ Priority: optional
 Maintainer: The Dragnet contributors <contributors@dragnet.invalid>
 Installed-Size: $(du -sk --exclude DEBIAN "$files" | cut -f1)
 Depends: $depends
-Recommends: ca-certificates
+Recommends: ca-certificates, git (>= 1:2.37)
 Description: Keeps every stored file under examination with YARA rules
  New rules are run over all files that are stored already, new files are scanned
  under all rules, and a receipt says what became of each single file.

@@ -1,0 +1,124 @@
+//! Fetches rule files from a git repository, by running git.
+//!
+//! A poll without a change only lists the server's references. A new commit is fetched without its history into a
+//! temporary bare repository. Nothing is checked out, so a repository's paths, links, hooks and filters have no effect.
+
+mod output;
+mod process;
+mod remote;
+mod selection;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use outbound::{Url, parse_url};
+
+use self::{
+    output::{Blob, Reference},
+    process::{Failure, Git},
+    selection::Selection,
+};
+use crate::{Content, FetchError, Fetched, Request, fetch::blocking};
+
+/// The local name of the fetched branch or tag.
+const LOCAL_REFERENCE: &str = "refs/feed";
+
+type Files = BTreeMap<String, Vec<u8>>;
+
+pub(crate) async fn fetch(
+    url: &str,
+    reference: &str,
+    path: &str,
+    request: &Request<'_>,
+) -> Result<Fetched, FetchError> {
+    let repository = Repository::open(parse_url(url)?, request).await?;
+    let reference = repository.find(reference).await?;
+    let (revision, content) = if request.known.contains(&reference.commit) {
+        (reference.commit, Content::Known)
+    } else if let Some(commit) = repository.fetch(&reference).await? {
+        let content = repository.read(&commit, path).await?;
+        (commit, content)
+    } else {
+        let reason = format!(
+            "the commit's files exceed the limit of {} MiB, compressed; keep the rules in a smaller repository",
+            request.limits.pack_bytes >> 20
+        );
+        (reference.commit, Content::Unusable(reason))
+    };
+    Ok(Fetched { revision, content, cached: None })
+}
+
+struct Repository<'r> {
+    git: Git,
+    url: Url,
+    request: &'r Request<'r>,
+}
+
+impl<'r> Repository<'r> {
+    async fn open(url: Url, request: &'r Request<'r>) -> Result<Self, FetchError> {
+        let mut repository = Self { git: Git::new(request.limits.pack_bytes)?, url, request };
+        remote::check_version(&String::from_utf8_lossy(&repository.run("version", &[], b"").await?))?;
+        remote::configure(&mut repository.git, &repository.url, request).await?;
+        Ok(repository)
+    }
+
+    /// Looks up a branch or tag on the server.
+    async fn find(&self, reference: &str) -> Result<Reference, FetchError> {
+        let names = output::full_names(reference);
+        let patterns: Vec<_> = names.iter().flat_map(|name| [name.clone(), format!("{name}^{{}}")]).collect();
+        let mut args = if names == ["HEAD"] { Vec::new() } else { vec!["--heads", "--tags"] };
+        args.extend(["--", self.url.as_str()]);
+        args.extend(patterns.iter().map(String::as_str));
+        output::find_reference(&String::from_utf8_lossy(&self.run("ls-remote", &args, b"").await?), reference)
+    }
+
+    /// Fetches a reference and returns its commit, which may be newer than listed. Returns `None` if it is too large.
+    async fn fetch(&self, reference: &Reference) -> Result<Option<String>, FetchError> {
+        let format = if reference.commit.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
+        self.run("init", &["--quiet", "--bare", "--template=", format], b"").await?;
+        // With `--stdin`, git starts its helpers only after the resource limits are in effect.
+        let args = ["fetch", "--quiet", "--depth=1", "--no-tags", "--stdin", "--", self.url.as_str()];
+        let refspec = format!("+{}:{LOCAL_REFERENCE}\n", reference.name);
+        match self.git.run(&args, refspec.as_bytes()).await? {
+            Ok(_) => {}
+            Err(Failure::Exited(stderr)) if self.git.has_hit_file_limit(&stderr) => return Ok(None),
+            Err(failure) => return Err(remote::explain("fetch", failure, self.request.credentials)),
+        }
+        let commit = self.run("rev-parse", &["--verify", &format!("{LOCAL_REFERENCE}^{{commit}}")], b"").await?;
+        Ok(Some(String::from_utf8_lossy(&commit).trim().to_owned()))
+    }
+
+    /// Reads the rule files below `path`, and the files that they include.
+    async fn read(&self, commit: &str, path: &str) -> Result<Content, FetchError> {
+        let (tree, path) = (self.run("ls-tree", &["-r", "-l", "-z", commit], b"").await?, path.to_owned());
+        let mut selection = match blocking(move || Selection::new(output::blobs(&tree), &path)).await? {
+            Ok(selection) => selection,
+            Err(reason) => return Ok(Content::Unusable(reason)),
+        };
+        let (mut rules, mut includes) = (Files::new(), Files::new());
+        let mut names = self.read_blobs(std::mem::take(&mut selection.rules), &mut rules).await?;
+        for _ in 0..rules::MAX_INCLUDE_DEPTH {
+            match selection.take_includes(&names) {
+                Ok(blobs) if blobs.is_empty() => break,
+                Ok(blobs) => names = self.read_blobs(blobs, &mut includes).await?,
+                Err(reason) => return Ok(Content::Unusable(reason)),
+            }
+        }
+        Ok(Content::Files { rules, includes })
+    }
+
+    /// Adds the contents of `blobs` to `files`. Returns the base names of the files that they include.
+    async fn read_blobs(&self, blobs: Vec<Blob>, files: &mut Files) -> Result<BTreeSet<String>, FetchError> {
+        let ids: String = blobs.iter().flat_map(|blob| [blob.id.as_str(), "\n"]).collect();
+        let batch = self.run("cat-file", &["--batch", "--buffer"], ids.as_bytes()).await?;
+        let unexpected = || FetchError::Git { command: "cat-file", message: "its output is incomplete".to_owned() };
+        let contents = output::contents(&batch, &blobs).ok_or_else(unexpected)?;
+        let (names, contents) = blocking(move || (selection::included_names(&contents), contents)).await?;
+        files.extend(blobs.into_iter().map(|blob| blob.path).zip(contents));
+        Ok(names)
+    }
+
+    async fn run(&self, command: &'static str, args: &[&str], input: &[u8]) -> Result<Vec<u8>, FetchError> {
+        let output = Box::pin(self.git.run(&[&[command], args].concat(), input)).await?;
+        output.map_err(|failure| remote::explain(command, failure, self.request.credentials))
+    }
+}

@@ -1,0 +1,109 @@
+//! Selects the files of a commit that `dragnet rules push PATH` would read in a checkout.
+
+use std::collections::BTreeSet;
+
+use types::MAX_RULESET_BYTES;
+
+use super::output::Blob;
+
+const MAX_FILES: usize = 20_000;
+
+/// The files below a feed's path, with paths relative to it.
+pub(super) struct Selection {
+    pub(super) rules: Vec<Blob>,
+    /// The other files that have not been selected as includes.
+    others: Vec<Blob>,
+    files: usize,
+    bytes: usize,
+}
+
+impl Selection {
+    /// Selects the rule files in the directory `path`, or the file `path`. An error is the reason for a rejection.
+    pub(super) fn new(blobs: Vec<Blob>, path: &str) -> Result<Self, String> {
+        let path = path.trim_matches('/');
+        let is_file = blobs.iter().any(|blob| blob.path == path);
+        let (dir, file) = if is_file { path.rsplit_once('/').unwrap_or(("", path)) } else { (path, "") };
+        let prefix = if dir.is_empty() { String::new() } else { format!("{dir}/") };
+        let below = blobs.into_iter().filter_map(|blob| {
+            let path = blob.path.strip_prefix(&prefix)?.to_owned();
+            path.split('/').all(|name| !matches!(name, "" | "." | "..")).then_some(Blob { path, ..blob })
+        });
+        let (rules, others): (Vec<_>, Vec<_>) =
+            below.partition(|blob| if is_file { blob.path == file } else { rules::is_rule_path(&blob.path) });
+        match (rules.is_empty(), others.is_empty(), path) {
+            (false, _, _) => {}
+            (true, _, "") => return Err("the commit has no .yar or .yara files".to_owned()),
+            (true, true, _) => return Err(format!("the commit has no file or directory {path:?}")),
+            (true, false, _) => return Err(format!("the commit has no .yar or .yara files in {path:?}")),
+        }
+        let mut selection = Self { rules: Vec::new(), others, files: 0, bytes: 0 };
+        selection.count(&rules)?;
+        Ok(Self { rules, ..selection })
+    }
+
+    /// Returns the files that have one of these base names and were not returned before.
+    ///
+    /// That may be more files than are included. The loader resolves the actual paths.
+    pub(super) fn take_includes(&mut self, names: &BTreeSet<String>) -> Result<Vec<Blob>, String> {
+        let taken: Vec<_> = self.others.extract_if(.., |blob| names.contains(base_name(&blob.path))).collect();
+        self.count(&taken)?;
+        Ok(taken)
+    }
+
+    fn count(&mut self, blobs: &[Blob]) -> Result<(), String> {
+        self.files += blobs.len();
+        self.bytes = blobs.iter().map(|blob| blob.bytes).fold(self.bytes, usize::saturating_add);
+        if self.files > MAX_FILES || self.bytes > MAX_RULESET_BYTES {
+            let mib = MAX_RULESET_BYTES >> 20;
+            return Err(format!("the rules exceed the limit of {MAX_FILES} files or {mib} MiB; follow a subdirectory"));
+        }
+        Ok(())
+    }
+}
+
+/// Returns the base names of the files that the given files include.
+pub(super) fn included_names(contents: &[Vec<u8>]) -> BTreeSet<String> {
+    let names = contents.iter().flat_map(|content| rules::include_names(&String::from_utf8_lossy(content)));
+    names.map(|name| base_name(&name).to_owned()).collect()
+}
+
+fn base_name(path: &str) -> &str {
+    path.rsplit(['/', '\\']).next().unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PATHS: [&str; 7] =
+        ["top.yar", "yara2/x.yar", "yara/a.yar", "yara/.ci/t.yar", "yara/lib/base.inc", "yara/../up.yar", "doc/README"];
+
+    fn select(path: &str, bytes: usize) -> Result<Selection, String> {
+        Selection::new(PATHS.map(|path| Blob { path: path.to_owned(), id: String::new(), bytes }).into(), path)
+    }
+
+    fn paths(blobs: &[Blob]) -> Vec<&str> {
+        blobs.iter().map(|blob| blob.path.as_str()).collect()
+    }
+
+    #[test]
+    fn selects_the_rule_files_of_a_directory_or_one_file() {
+        assert_eq!(paths(&select("", 1).unwrap().rules), ["top.yar", "yara2/x.yar", "yara/a.yar"]);
+        assert_eq!(paths(&select("yara/", 1).unwrap().rules), ["a.yar"]);
+        assert_eq!(paths(&select("yara/lib/base.inc", 1).unwrap().rules), ["base.inc"]);
+        assert_eq!(paths(&select("top.yar", 1).unwrap().rules), ["top.yar"]);
+        assert_eq!(select("yar", 1).err().unwrap(), "the commit has no file or directory \"yar\"");
+        assert_eq!(select("doc", 1).err().unwrap(), "the commit has no .yar or .yara files in \"doc\"");
+    }
+
+    #[test]
+    fn includes_are_selected_once_and_count_towards_the_limit() {
+        let names =
+            included_names(&[b"include \"lib\\base.inc\" include \"../top.yar\" // include \"t.yar\"".to_vec()]);
+        let mut selection = select("yara", 1).unwrap();
+        assert_eq!(paths(&selection.take_includes(&names).unwrap()), ["lib/base.inc"]);
+        assert_eq!(selection.take_includes(&names), Ok(Vec::new()));
+        assert!(select("yara", MAX_RULESET_BYTES).unwrap().take_includes(&names).unwrap_err().contains("16 MiB"));
+        assert!(select("", usize::MAX).is_err());
+    }
+}

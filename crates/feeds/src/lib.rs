@@ -1,0 +1,20 @@
+//! Fetches rules from git repositories and URLs, and decides whether to apply an update.
+//!
+//! ```text
+//!  git repository ─┐
+//!                  ├──fetch──► Content ──a worker's sandbox──► artifact ──policy──► new version, or held
+//!  URL ────────────┘
+//! ```
+//!
+//! This crate neither compiles rules nor opens archives. The orchestrator sends both to a worker.
+
+mod download;
+mod error;
+mod fetch;
+mod git;
+pub mod policy;
+mod status;
+
+pub use error::FetchError;
+pub use fetch::{CachedDownload, Content, Fetched, Limits, Request, fetch};
+pub use status::{PollOutcome, PollStatus};

@@ -1,0 +1,122 @@
+//! Decides when to poll, and whether to hold an update. The functions are pure.
+
+use std::collections::BTreeSet;
+
+use types::{Digest, RulesetArtifact};
+
+/// Delay after the first failure.
+const RETRY_DELAY_MS: u64 = 5_000;
+/// Number of rules that a reason names.
+const LISTED_RULES: usize = 5;
+/// The shortest abbreviation of a revision, as in git.
+const MIN_PREFIX_CHARS: usize = 7;
+
+/// Returns the time until the next poll. After a failure it starts at 5 s, and doubles up to the interval.
+pub fn delay_ms(interval_ms: u64, failures: u32) -> u64 {
+    match failures.checked_sub(1) {
+        None => interval_ms,
+        Some(retries) => RETRY_DELAY_MS.saturating_mul(2_u64.saturating_pow(retries)).min(interval_ms),
+    }
+}
+
+/// Returns whether `text` is the revision or an abbreviation of it.
+pub fn names_revision(text: &str, revision: &str) -> bool {
+    text.len() >= MIN_PREFIX_CHARS && revision.get(..text.len()).is_some_and(|start| start.eq_ignore_ascii_case(text))
+}
+
+/// Returns the reason to hold an update that changes the number of rules from `before` to `after`.
+pub fn excessive_loss(before: usize, after: usize, max_loss_percent: u32) -> Option<String> {
+    let lost = before.saturating_sub(after) as u64;
+    (lost * 100 > before as u64 * u64::from(max_loss_percent))
+        .then(|| format!("the number of rules would drop from {before} to {after}, by more than {max_loss_percent}%"))
+}
+
+/// The rules of an update that the current version lacks or has in another form.
+///
+/// Only these can hold an update, so a match that a user has accepted does not hold every later update.
+pub struct ChangedRules(BTreeSet<(String, String)>);
+
+/// A rule that matched files of the known-good corpus.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct RuleMatches {
+    pub namespace: String,
+    pub rule: String,
+    pub findings: u64,
+}
+
+impl ChangedRules {
+    /// Compares an update with the units of the current version.
+    pub fn new(update: &RulesetArtifact, current: &[Digest]) -> Self {
+        let current: BTreeSet<_> = current.iter().collect();
+        let mut changed = BTreeSet::new();
+        for unit in update.units.iter().filter(|unit| !current.contains(&unit.digest)) {
+            let Some(source) = update.sources.get(unit.source as usize) else { continue };
+            changed.extend(unit.rules.iter().map(|rule| (source.namespace.clone(), rule.clone())));
+        }
+        Self(changed)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns the reason to hold the update, given all of its matches in the known-good corpus.
+    pub fn false_positives(&self, corpus: &str, mut matches: Vec<RuleMatches>) -> Option<String> {
+        matches.retain(|it| self.0.contains(&(it.namespace.clone(), it.rule.clone())));
+        matches.sort_by_key(|it| std::cmp::Reverse(it.findings));
+        let describe = |RuleMatches { namespace, rule, findings }: &RuleMatches| {
+            format!("{namespace}:{rule} ({findings} {})", if *findings == 1 { "file" } else { "files" })
+        };
+        let mut listed: Vec<_> = matches.iter().take(LISTED_RULES).map(describe).collect();
+        if matches.len() > LISTED_RULES {
+            listed.push(format!("and {} more", matches.len() - LISTED_RULES));
+        }
+        let listed = listed.join(", ");
+        (!matches.is_empty()).then(|| format!("new or changed rules match the known-good corpus {corpus}: {listed}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::RulesetSource;
+
+    use super::*;
+
+    #[test]
+    fn retries_back_off_up_to_the_interval() {
+        let delays = [0, 1, 2, 6, 7, u32::MAX].map(|failures| delay_ms(300_000, failures));
+        assert_eq!(delays, [300_000, 5_000, 10_000, 160_000, 300_000, 300_000]);
+        assert_eq!(delay_ms(1_000, 1), 1_000);
+    }
+
+    #[test]
+    fn abbreviation_needs_seven_characters() {
+        let names =
+            ["3fa85f6", "3FA85F64", "3fa85f", "3fa85f7", "3fa85f640", ""].map(|it| names_revision(it, "3fa85f64"));
+        assert_eq!(names, [true, true, false, false, false, false]);
+    }
+
+    #[test]
+    fn only_a_loss_above_the_limit_holds_an_update() {
+        assert_eq!(excessive_loss(10, 4, 50).unwrap(), "the number of rules would drop from 10 to 4, by more than 50%");
+        assert!(excessive_loss(10_000, 9_999, 0).is_some());
+        for (before, after, limit) in [(10, 5, 50), (0, 1, 0), (10, 10, 0), (10, 30, 0), (1_000, 1, 100)] {
+            assert_eq!(excessive_loss(before, after, limit), None);
+        }
+    }
+
+    #[test]
+    fn only_matches_of_changed_rules_hold_an_update() {
+        let artifact = |text: &str| rules::split(vec![RulesetSource { namespace: "n".into(), text: text.into() }]);
+        let current = artifact("rule old { condition: true } rule edited { condition: false }").unit_digests();
+        let update = artifact("rule old { condition: true } rule edited { condition: true } rule b { condition: 1 }");
+        let changed = ChangedRules::new(&update, &current);
+        let matched = |rule: &str, findings| RuleMatches { namespace: "n".into(), rule: rule.into(), findings };
+        assert_eq!(changed.false_positives("clean", vec![matched("old", 9)]), None);
+        assert_eq!(
+            changed.false_positives("clean", vec![matched("b", 1), matched("edited", 2), matched("old", 9)]).unwrap(),
+            "new or changed rules match the known-good corpus clean: n:edited (2 files), n:b (1 file)"
+        );
+        assert!(ChangedRules::new(&update, &update.unit_digests()).is_empty());
+    }
+}

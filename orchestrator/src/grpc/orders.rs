@@ -21,7 +21,7 @@ use crate::{
 
 /// Runs an order on a worker that supports it, and returns the worker's name and its result, which is never `Missing`
 /// or `Hindered`. Dropping the future cancels the order.
-pub(super) async fn run(
+pub(crate) async fn run(
     node: &Node,
     tenant: &Tenant,
     kind: OrderKind,
@@ -69,7 +69,7 @@ pub(super) fn timed_out(worker: &str, time_limit: Duration) -> Status {
     client::failing_persistently(format!("worker {worker} did not respond within {time_limit:?}"))
 }
 
-pub(super) fn unexpected_result(worker: &str) -> Status {
+pub(crate) fn unexpected_result(worker: &str) -> Status {
     Status::internal(format!("worker {worker} sent a result that does not belong to the request"))
 }
 

@@ -42,25 +42,7 @@ impl rules_server::Rules for Service {
         let action = caller.audit_action("Rules/Test").about_cluster(selection.describe()).with_digest(digest);
         self.0.audit.record(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
 
-        let store = &self.0.storage.store;
-        let order = scan_order::Part::TestRules(v1::TestRulesOrder {
-            storage_url: store.url().to_owned(),
-            storage_marker: store.marker().unwrap_or_default().to_owned(),
-            tenant: tenant.to_string(),
-            artifact,
-            samples,
-            time_limit_ms: u64::from(seconds) * 1000,
-            max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
-            seed,
-        });
-        let timeout = Duration::from_secs(seconds.into()) + SETUP_TIMEOUT;
-        let (worker, result) = orders::run(&self.0, &tenant, v1::OrderKind::TestRules, order, timeout).await?;
-        let scan_done_report::Result::Tested(mut response) = result else {
-            return Err(orders::unexpected_result(&worker));
-        };
-        if !response.rules_error.is_empty() {
-            return Err(Status::invalid_argument(format!("worker {worker}: {}", response.rules_error)));
-        }
+        let mut response = run_test(&self.0, &tenant, artifact, samples, seconds, seed).await?;
         response.samples.extend(suspended);
         response.samples.sort_by(|a, b| a.corpus.cmp(&b.corpus));
         response.workers = self.0.on_demand.worker_count(&tenant);
@@ -72,6 +54,54 @@ impl rules_server::Rules for Service {
         let request = v1::PutRulesetRequest { key, artifact, corpora, priority };
         scan::Service(Arc::clone(&self.0)).put(&caller, request, Some(base_version)).await
     }
+}
+
+/// Tests rules on a sample of a known-good corpus alone.
+pub(crate) async fn test_known_good(
+    node: &Node,
+    tenant: &Tenant,
+    corpus: &Name,
+    artifact: Vec<u8>,
+    seconds: u32,
+) -> Result<v1::SampleResult, Status> {
+    const SEED: u32 = 0;
+    let (_, state) = node.replica.view.freeze();
+    let id = CorpusId(orders::corpus(&state, tenant, corpus.as_str())?.id);
+    let selection = Selection { hunted: Vec::new(), known_good: Some((id, corpus.clone())) };
+    let (samples, _) = selection.sample(&state, seconds, SEED);
+    drop(state);
+    let mut response = run_test(node, tenant, artifact, samples, seconds, SEED).await?;
+    response.samples.pop().ok_or_else(|| Status::internal("the worker sent no result for the corpus"))
+}
+
+async fn run_test(
+    node: &Node,
+    tenant: &Tenant,
+    artifact: Vec<u8>,
+    samples: Vec<v1::CorpusSample>,
+    seconds: u32,
+    seed: u32,
+) -> Result<v1::TestRulesResponse, Status> {
+    let store = &node.storage.store;
+    let order = scan_order::Part::TestRules(v1::TestRulesOrder {
+        storage_url: store.url().to_owned(),
+        storage_marker: store.marker().unwrap_or_default().to_owned(),
+        tenant: tenant.to_string(),
+        artifact,
+        samples,
+        time_limit_ms: u64::from(seconds) * 1000,
+        max_bytes: u64::from(seconds) * BYTES_PER_SECOND,
+        seed,
+    });
+    let timeout = Duration::from_secs(seconds.into()) + SETUP_TIMEOUT;
+    let (worker, result) = orders::run(node, tenant, v1::OrderKind::TestRules, order, timeout).await?;
+    let scan_done_report::Result::Tested(response) = result else {
+        return Err(orders::unexpected_result(&worker));
+    };
+    if !response.rules_error.is_empty() {
+        return Err(Status::invalid_argument(format!("worker {worker}: {}", response.rules_error)));
+    }
+    Ok(response)
 }
 
 fn parse_name(name: &str) -> Result<Name, Status> {

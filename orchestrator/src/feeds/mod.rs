@@ -1,0 +1,139 @@
+//! Polls rule feeds on the leader, and commits their updates.
+//!
+//! The leader only fetches. A worker compiles the rules in its sandbox, and tests them on the known-good corpus. The
+//! schedule and the errors of polls are soft state, so a new leader polls every feed at once.
+
+mod tracker;
+mod update;
+mod worker;
+
+use std::time::Duration;
+
+use ::feeds::{PollOutcome, PollStatus};
+use futures::{FutureExt as _, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
+use outbound::Keyring;
+use scheduling::{AuditAction, Feed, Rejection, State};
+use tokio::{
+    sync::Semaphore,
+    time::{MissedTickBehavior, interval, timeout},
+};
+use tonic::Status;
+use tracing::warn;
+use types::RulesetKey;
+
+use self::{
+    tracker::Tracker,
+    update::{Poll, Trigger},
+};
+use crate::{leader::rejection_status, node::Node};
+
+const TICK: Duration = Duration::from_millis(500);
+/// Timeout for a poll, including its wait for other polls.
+const POLL_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+/// Maximum number of scheduled polls at a time, and also of requested ones. Each holds up to about 100 MiB.
+const MAX_POLLS: usize = 4;
+/// Keeps one tenant's slow sources from delaying all other feeds.
+const MAX_POLLS_PER_TENANT: usize = 2;
+
+/// The leader's state of the feeds.
+pub(crate) struct Feeds {
+    keyring: Keyring,
+    tracker: Tracker,
+    requested_polls: Semaphore,
+}
+
+impl Feeds {
+    pub(crate) fn new(keyring: Keyring) -> Self {
+        Self { keyring, tracker: Tracker::default(), requested_polls: Semaphore::new(MAX_POLLS) }
+    }
+
+    /// Returns the progress of polling a feed. It is empty except on the leader.
+    pub(crate) fn status(&self, key: &RulesetKey) -> PollStatus {
+        self.tracker.status(key)
+    }
+}
+
+/// Polls each approved feed at its interval while this node is the leader. Never returns.
+pub(crate) async fn run(node: &Node) {
+    let mut tick = interval(TICK);
+    tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let (mut polls, mut running) = (FuturesUnordered::new(), Vec::<RulesetKey>::new());
+    loop {
+        tokio::select! {
+            _ = tick.tick() => {}
+            Some(key) = polls.next() => {
+                running.retain(|other| *other != key);
+                continue; // a poll that could not start is still due, and must wait for the next tick
+            }
+        }
+        if !node.replica.raft.is_leader() {
+            polls.clear();
+            running.clear();
+            node.feeds.tracker.retain(&[]);
+            continue;
+        }
+        let feeds = node.replica.view.read(pollable);
+        node.feeds.tracker.retain(&feeds);
+        for key in node.feeds.tracker.due(&feeds, node.replica.view.time()) {
+            let of_tenant = running.iter().filter(|other| other.tenant == key.tenant).count();
+            if running.len() < MAX_POLLS && of_tenant < MAX_POLLS_PER_TENANT && !running.contains(&key) {
+                running.push(key.clone());
+                polls.push(poll_once(node, key.clone(), Trigger::Schedule).map(move |_| key));
+            }
+        }
+    }
+}
+
+/// Polls a feed now. `accept` names a held revision to apply. `action` is the audit record of any change.
+pub(crate) async fn poll(
+    node: &Node,
+    key: &RulesetKey,
+    accept: Option<String>,
+    action: AuditAction,
+) -> Result<PollOutcome, Status> {
+    let trigger = Trigger::Request { accept, action: Box::new(action), at: node.replica.view.time() };
+    poll_once(node, key.clone(), trigger).await
+}
+
+fn poll_once(node: &Node, key: RulesetKey, trigger: Trigger) -> BoxFuture<'_, Result<PollOutcome, Status>> {
+    let timed_out = || Status::failed_precondition("the poll timed out behind other polls; try again later");
+    let poll = async move { timeout(POLL_TIMEOUT, poll_in_turn(node, &key, trigger)).await.map_err(|_| timed_out())? };
+    poll.boxed()
+}
+
+/// Waits until no other poll of the feed is running, polls it, and records the result.
+async fn poll_in_turn(node: &Node, key: &RulesetKey, trigger: Trigger) -> Result<PollOutcome, Status> {
+    let Feeds { keyring, tracker, requested_polls } = &node.feeds;
+    let _permit = match trigger {
+        Trigger::Schedule => None,
+        Trigger::Request { .. } => requested_polls.acquire().await.ok(),
+    };
+    let turn = tracker.turn(key).await;
+    node.replica.ensure_leader().await?;
+    let feed = node.replica.view.read(|state| find(state, key).cloned())?;
+    let poll = Poll::new(node, key, &feed, trigger)?;
+    let mut cached = turn.start(feed.generation);
+    let outcome = poll.run(keyring, &mut cached).boxed().await;
+    let error = outcome.as_ref().err().map(|status| status.message().to_owned());
+    if let Some(error) = error.as_deref().filter(|error| tracker.status(key).error.as_deref() != Some(*error)) {
+        warn!(ruleset = %key, error, "feed poll failed");
+    }
+    turn.finish(node.replica.view.time(), feed.spec.interval_ms, error, cached);
+    outcome
+}
+
+/// Returns a feed if its source may be contacted.
+fn find<'s>(state: &'s State, key: &RulesetKey) -> Result<&'s Feed, Status> {
+    state.check_write(&key.tenant).map_err(|rejection| rejection_status(&rejection))?;
+    let feed = state.feed(key).ok_or_else(|| rejection_status(&Rejection::UnknownFeed))?;
+    if feed.is_approved() {
+        return Ok(feed);
+    }
+    Err(Status::failed_precondition("the feed is not approved; ask an administrator to run `dragnet feeds approve`"))
+}
+
+/// Returns the key and generation of each feed whose source may be contacted, sorted by key.
+fn pollable(state: &State) -> Vec<(RulesetKey, u64)> {
+    let feeds = state.feeds().filter(|(key, feed)| feed.is_approved() && state.check_write(&key.tenant).is_ok());
+    feeds.map(|(key, feed)| (key, feed.generation)).collect()
+}

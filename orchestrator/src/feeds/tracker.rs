@@ -1,0 +1,121 @@
+//! Tracks the status of each feed in memory, and lets one poll of it run at a time.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use ::feeds::{CachedDownload, PollStatus};
+use tokio::sync::OwnedMutexGuard;
+use types::{RulesetKey, Timestamp};
+
+#[derive(Default)]
+pub(super) struct Tracker(Mutex<BTreeMap<RulesetKey, Entry>>);
+
+#[derive(Default)]
+struct Entry {
+    /// The generation of the feed that `status` and `cached` belong to.
+    generation: u64,
+    status: PollStatus,
+    cached: Option<CachedDownload>,
+    /// Each running or waiting poll holds a reference.
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// The exclusive right to poll a feed.
+pub(super) struct Turn<'t> {
+    tracker: &'t Tracker,
+    key: &'t RulesetKey,
+    _guard: OwnedMutexGuard<()>,
+}
+
+impl Entry {
+    fn is_in_use(&self) -> bool {
+        Arc::strong_count(&self.turn) > 1
+    }
+}
+
+impl Tracker {
+    pub(super) fn status(&self, key: &RulesetKey) -> PollStatus {
+        let status = |entry: &Entry| PollStatus { is_polling: entry.is_in_use(), ..entry.status.clone() };
+        self.lock().get(key).map(status).unwrap_or_default()
+    }
+
+    /// Forgets all feeds except those with the given keys and generations, which must be sorted.
+    pub(super) fn retain(&self, feeds: &[(RulesetKey, u64)]) {
+        self.lock().retain(|key, entry| {
+            entry.is_in_use() || feeds.binary_search_by_key(&(key, entry.generation), |it| (&it.0, it.1)).is_ok()
+        });
+    }
+
+    /// Returns the feeds that should be polled, the most overdue first.
+    pub(super) fn due(&self, feeds: &[(RulesetKey, u64)], now: Timestamp) -> Vec<RulesetKey> {
+        let statuses = feeds.iter().map(|(key, _)| (key, self.status(key)));
+        let due = statuses.filter(|(_, status)| status.is_due(now)).map(|(key, status)| (status.next_poll_at, key));
+        let mut due: Vec<_> = due.collect();
+        due.sort();
+        due.into_iter().map(|(_, key)| key.clone()).collect()
+    }
+
+    /// Waits until no other poll of the feed is running.
+    pub(super) async fn turn<'t>(&'t self, key: &'t RulesetKey) -> Turn<'t> {
+        let turn = Arc::clone(&self.lock().entry(key.clone()).or_default().turn);
+        Turn { tracker: self, key, _guard: turn.lock_owned().await }
+    }
+
+    /// Ignores poisoning, because the entries are only informative.
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<RulesetKey, Entry>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Turn<'_> {
+    /// Starts a poll of this generation of the feed, and returns the result of its previous download.
+    pub(super) fn start(&self, generation: u64) -> Option<CachedDownload> {
+        let mut entries = self.tracker.lock();
+        let entry = entries.get_mut(self.key)?;
+        if entry.generation != generation {
+            *entry = Entry { generation, turn: Arc::clone(&entry.turn), ..Entry::default() };
+        }
+        entry.cached.clone()
+    }
+
+    pub(super) fn finish(
+        self,
+        now: Timestamp,
+        interval_ms: u64,
+        error: Option<String>,
+        cached: Option<CachedDownload>,
+    ) {
+        if let Some(entry) = self.tracker.lock().get_mut(self.key) {
+            entry.status.record(now, interval_ms, error);
+            entry.cached = cached;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::slice;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn feed_is_due_after_its_interval_or_a_change_but_not_during_a_poll() {
+        let (tracker, key) =
+            (Tracker::default(), RulesetKey { tenant: Default::default(), name: "a".parse().unwrap() });
+        let is_due = |generation, now| {
+            let feeds = [(key.clone(), generation)];
+            tracker.retain(&feeds);
+            tracker.due(&feeds, Timestamp(now)) == slice::from_ref(&key)
+        };
+        assert!(is_due(1, 0));
+        let turn = tracker.turn(&key).await;
+        turn.start(1);
+        assert!(tracker.status(&key).is_polling && !is_due(1, 0) && !is_due(2, 0));
+        turn.finish(Timestamp(10), 1_000, Some("down".to_owned()), None);
+        assert!(!is_due(1, 1_009) && is_due(1, 1_010));
+        assert!(is_due(2, 11));
+        assert_eq!(tracker.status(&key), PollStatus::default());
+    }
+}

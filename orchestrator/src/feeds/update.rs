@@ -1,0 +1,219 @@
+//! The steps of one poll: fetch, compile, check and commit.
+
+use ::feeds::{
+    CachedDownload, Content, Fetched, Limits, PollOutcome, Request,
+    policy::{self, ChangedRules},
+};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use outbound::{FeedCredentials, Keyring};
+use protocol::v1::{self, compiled_feed};
+use scheduling::{
+    AuditAction, BlockKind, BlockedRevision, Command, Event, Feed, FeedCommand, FeedUpdate, MAX_FEED_REASON_CHARS,
+    RulesetState,
+};
+use tonic::Status;
+use tracing::{info, warn};
+use types::{Digest, RulesetArtifact, RulesetKey, Timestamp};
+
+use super::worker;
+use crate::{node::Node, storage::artifacts};
+
+/// The cause of a poll.
+pub(super) enum Trigger {
+    Schedule,
+    /// A user's request, which arrived at `at`. `accept` names a held revision to apply.
+    Request {
+        accept: Option<String>,
+        action: Box<AuditAction>,
+        at: Timestamp,
+    },
+}
+
+/// One poll of an approved feed.
+pub(super) struct Poll<'a> {
+    node: &'a Node,
+    key: &'a RulesetKey,
+    feed: &'a Feed,
+    /// The applied revision, unless it must be compiled again.
+    applied: Option<&'a str>,
+    /// The blocked revision, unless it must be checked again.
+    blocked: Option<&'a BlockedRevision>,
+    /// The held revision that a user has accepted.
+    accepted: Option<&'a str>,
+    action: AuditAction,
+}
+
+impl<'a> Poll<'a> {
+    /// Prepares a poll. Fails if the request accepts a revision that is not held.
+    ///
+    /// A request checks a blocked revision again, and replaces a version that a user has pushed since the last update.
+    pub(super) fn new(node: &'a Node, key: &'a RulesetKey, feed: &'a Feed, trigger: Trigger) -> Result<Self, Status> {
+        // New settings may change the rules of the same revision.
+        let mut applied = feed.applied.as_ref().filter(|applied| feed.has_applied(&applied.revision));
+        let (mut blocked, mut accepted) = (feed.blocked.as_ref(), None);
+        let action = match trigger {
+            Trigger::Schedule => AuditAction::automatic("Feeds/PollFeed").about(&key.tenant, &key.name),
+            Trigger::Request { accept, action, at } => {
+                let current =
+                    node.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
+                applied = applied.filter(|applied| Some(applied.version) == current);
+                accepted = accept.map(|text| held_revision(feed, &text)).transpose()?.flatten();
+                blocked = blocked.filter(|blocked| accepted.is_none() && blocked.at > at);
+                *action
+            }
+        };
+        let applied = applied.map(|applied| applied.revision.as_str());
+        Ok(Self { node, key, feed, applied, blocked, accepted, action })
+    }
+
+    pub(super) async fn run(
+        &self,
+        keyring: &Keyring,
+        cached: &mut Option<CachedDownload>,
+    ) -> Result<PollOutcome, Status> {
+        let Fetched { revision, content, cached: validator } = self.fetch(keyring, cached.as_ref()).boxed().await?;
+        *cached = validator;
+        let order = match content {
+            Content::Known => return self.keep(revision).await,
+            Content::Unusable(reason) => return self.block(revision, BlockKind::Rejected, &reason).await,
+            Content::Files { rules, includes } => worker::files_order(rules, includes),
+            Content::Zip(zip) => v1::CompileFeedOrder { zip, ..v1::CompileFeedOrder::default() },
+        };
+        let json = match worker::compile(self.node, &self.key.tenant, &self.feed.spec, order).boxed().await? {
+            compiled_feed::Result::Artifact(json) => Bytes::from(json),
+            compiled_feed::Result::Error(reason) => return self.block(revision, BlockKind::Rejected, &reason).await,
+        };
+        let artifact = artifacts::parse_and_recompute(json.clone()).await?;
+        if self.accepted != Some(revision.as_str())
+            && let Some(reason) = self.reason_to_hold(&artifact, json).boxed().await?
+        {
+            return self.block(revision, BlockKind::Held, &reason).await;
+        }
+        self.apply(revision, artifact).boxed().await
+    }
+
+    async fn fetch(&self, keyring: &Keyring, cached: Option<&CachedDownload>) -> Result<Fetched, Status> {
+        let spec = &self.feed.spec;
+        let open = |sealed| keyring.open::<FeedCredentials>(&self.key.tenant, sealed);
+        let credentials = spec.sealed.as_ref().map(open).transpose();
+        let credentials = credentials.map_err(|error| Status::failed_precondition(error.to_string()))?;
+        let known = self.applied.into_iter().chain(self.blocked.map(|blocked| blocked.revision.as_str()));
+        let known: Vec<_> = known.map(str::to_owned).collect();
+        let request = Request {
+            source: &spec.source,
+            credentials: credentials.as_ref(),
+            ca_pem: spec.ca_pem.as_deref(),
+            known: &known,
+            cached,
+            limits: Limits::DEFAULT,
+        };
+        ::feeds::fetch(request).await.map_err(|error| Status::failed_precondition(error.to_string()))
+    }
+
+    /// Handles a revision that was blocked or applied before.
+    async fn keep(&self, revision: String) -> Result<PollOutcome, Status> {
+        if let Some(blocked) = self.blocked.filter(|blocked| blocked.revision == revision) {
+            return Ok(blocked_outcome(revision, blocked.kind, blocked.reason.clone()));
+        }
+        if self.feed.blocked.is_some() {
+            let unblock = FeedCommand::Unblock { key: self.key.clone(), generation: self.feed.generation };
+            self.propose(unblock, self.action.clone()).await?;
+        }
+        Ok(PollOutcome::Unchanged { revision })
+    }
+
+    async fn reason_to_hold(&self, update: &RulesetArtifact, json: Bytes) -> Result<Option<String>, Status> {
+        let (rules, units) = self.current_rules();
+        if let Some(reason) = policy::excessive_loss(rules, rule_count(update), self.feed.spec.max_loss_percent) {
+            return Ok(Some(reason));
+        }
+        let changed = ChangedRules::new(update, &units);
+        let Some(corpus) = self.feed.spec.known_good.as_ref().filter(|_| !changed.is_empty()) else { return Ok(None) };
+        let matches = worker::matches(self.node, &self.key.tenant, corpus, json.into()).await?;
+        Ok(changed.false_positives(corpus.as_str(), matches))
+    }
+
+    /// Returns the number of rules and the units of the version that an update would replace.
+    fn current_rules(&self) -> (usize, Vec<Digest>) {
+        let applied = self.feed.applied.as_ref();
+        let current = self.node.replica.view.read(|state| {
+            let ruleset = state.ruleset(state.ruleset_id(self.key)?)?;
+            // For a pushed version, the state has only the units. Nearly every unit is one rule.
+            let own = applied.filter(|applied| applied.version == ruleset.current().number);
+            let rules = own.map_or(ruleset.units().len(), |applied| applied.rules as usize);
+            (ruleset.state != RulesetState::Retired || applied.is_some()).then(|| (rules, ruleset.units().to_vec()))
+        });
+        current.unwrap_or_default()
+    }
+
+    async fn block(&self, revision: String, kind: BlockKind, reason: &str) -> Result<PollOutcome, Status> {
+        let reason: String = reason.chars().take(MAX_FEED_REASON_CHARS).collect();
+        let is_same = |old: &BlockedRevision| (&old.revision, old.kind, &old.reason) == (&revision, kind, &reason);
+        if !self.feed.blocked.as_ref().is_some_and(is_same) {
+            let (key, generation) = (self.key.clone(), self.feed.generation);
+            let block =
+                FeedCommand::Block { key, generation, revision: revision.clone(), kind, reason: reason.clone() };
+            self.propose(block, self.action.clone()).await?;
+            warn!(ruleset = %self.key, revision, ?kind, "feed update not applied");
+        }
+        Ok(blocked_outcome(revision, kind, reason))
+    }
+
+    async fn apply(&self, revision: String, artifact: RulesetArtifact) -> Result<PollOutcome, Status> {
+        // Store the sources before the log references them.
+        let artifact = self.node.artifacts.store(artifact).await?;
+        let update = FeedUpdate {
+            key: self.key.clone(),
+            generation: self.feed.generation,
+            revision: revision.clone(),
+            digest: artifact.digest(),
+            units: artifact.unit_digests(),
+            source_bytes: artifact.source_bytes() as u64,
+            rules: rule_count(&artifact).try_into().unwrap_or(u32::MAX),
+        };
+        let action = self.action.clone().with_digest(update.digest);
+        let _push = self.node.ruleset_saves.read().await;
+        let created =
+            self.propose(FeedCommand::Update(update), action).await?.into_iter().find_map(|event| match event {
+                Event::RulesetPut { version, created: true, .. } => Some(version.0),
+                _ => None,
+            });
+        let Some(version) = created else { return Ok(PollOutcome::Unchanged { revision }) };
+        info!(ruleset = %self.key, revision, version, "feed update applied");
+        Ok(PollOutcome::Updated { revision, version })
+    }
+
+    async fn propose(&self, command: FeedCommand, action: AuditAction) -> Result<Vec<Event>, Status> {
+        self.node.proposer.propose(Command::Feeds(command), Some(action)).boxed().await
+    }
+}
+
+/// Returns the held revision that `text` names, or `None` if that is already applied, as after a retry.
+fn held_revision<'f>(feed: &'f Feed, text: &str) -> Result<Option<&'f str>, Status> {
+    let is_named = |revision: &str| policy::names_revision(text, revision);
+    Err(Status::failed_precondition(match &feed.blocked {
+        Some(BlockedRevision { revision, kind: BlockKind::Held, .. }) if is_named(revision) => {
+            return Ok(Some(revision));
+        }
+        Some(BlockedRevision { revision, kind: BlockKind::Rejected, .. }) if is_named(revision) => {
+            format!("revision {revision} was rejected, so it cannot be accepted; fix the rules at the source")
+        }
+        _ if feed.applied.as_ref().is_some_and(|applied| is_named(&applied.revision)) => return Ok(None),
+        Some(BlockedRevision { revision, kind: BlockKind::Held, .. }) => {
+            format!("the held revision is {revision}; review it, and name at least its first 7 digits")
+        }
+        Some(_) | None => "no revision is held".to_owned(),
+    }))
+}
+
+fn blocked_outcome(revision: String, kind: BlockKind, reason: String) -> PollOutcome {
+    match kind {
+        BlockKind::Held => PollOutcome::Held { revision, reason },
+        BlockKind::Rejected => PollOutcome::Rejected { revision, reason },
+    }
+}
+
+fn rule_count(artifact: &RulesetArtifact) -> usize {
+    artifact.units.iter().map(|unit| unit.rules.len()).sum()
+}

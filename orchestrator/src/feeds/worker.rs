@@ -1,0 +1,71 @@
+//! Has a worker compile an update, and test it on the known-good corpus.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use ::feeds::policy::RuleMatches;
+use protocol::v1::{self, compiled_feed, scan_done_report, scan_order};
+use tonic::Status;
+use types::{FeedSpec, Name, Tenant};
+
+use crate::{
+    grpc::{orders, rules::test_known_good},
+    node::Node,
+};
+
+const COMPILE_TIME_LIMIT: Duration = Duration::from_secs(120);
+/// Allows the worker to finish a cancelled compilation first.
+const COMPILE_TIMEOUT: Duration = Duration::from_secs(250);
+/// The time limit of the test, which also limits its sample to 150,000 files.
+const TEST_SECONDS: u32 = 30;
+
+/// Returns an order for rule files and the files that they include.
+pub(super) fn files_order(
+    rules: BTreeMap<String, Vec<u8>>,
+    includes: BTreeMap<String, Vec<u8>>,
+) -> v1::CompileFeedOrder {
+    let list =
+        |files: BTreeMap<_, _>| files.into_iter().map(|(path, content)| v1::FeedFile { path, content }).collect();
+    v1::CompileFeedOrder { files: list(rules), includes: list(includes), ..v1::CompileFeedOrder::default() }
+}
+
+/// Compiles the files of `order` with the feed's options.
+pub(super) async fn compile(
+    node: &Node,
+    tenant: &Tenant,
+    spec: &FeedSpec,
+    order: v1::CompileFeedOrder,
+) -> Result<compiled_feed::Result, Status> {
+    let order = scan_order::Part::CompileFeed(v1::CompileFeedOrder {
+        definitions: spec.definitions.clone(),
+        skip_invalid: spec.skip_invalid,
+        time_limit_ms: COMPILE_TIME_LIMIT.as_secs() * 1000,
+        ..order
+    });
+    let failed = |status: Status| Status::failed_precondition(format!("failed to compile: {}", status.message()));
+    match orders::run(node, tenant, v1::OrderKind::CompileFeed, order, COMPILE_TIMEOUT).await.map_err(failed)? {
+        (_, scan_done_report::Result::Compiled(v1::CompiledFeed { result: Some(result) })) => Ok(result),
+        (worker, _) => Err(orders::unexpected_result(&worker)),
+    }
+}
+
+/// Returns the rules that match a sample of the known-good corpus. Fails if the sample cannot be scanned.
+pub(super) async fn matches(
+    node: &Node,
+    tenant: &Tenant,
+    corpus: &Name,
+    artifact: Vec<u8>,
+) -> Result<Vec<RuleMatches>, Status> {
+    let failed = |reason: &str| {
+        Status::failed_precondition(format!("failed to test the rules on the known-good corpus {corpus}: {reason}"))
+    };
+    let result = test_known_good(node, tenant, corpus, artifact, TEST_SECONDS).await;
+    let result = result.map_err(|status| failed(status.message()))?;
+    if !result.error.is_empty() {
+        return Err(failed(&result.error));
+    }
+    if result.sampled_files <= result.unscanned_files {
+        return Err(failed(if result.files == 0 { "it has no files yet" } else { "no file could be scanned" }));
+    }
+    let convert = |v1::RuleFindings { namespace, rule, findings }| RuleMatches { namespace, rule, findings };
+    Ok(result.findings.into_iter().map(convert).collect())
+}

@@ -40,9 +40,28 @@ pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, Stri
     let result = match compiled.await.map_err(|error| chain(&error))? {
         Ok(Ok(artifact)) => compiled_feed::Result::Artifact(artifact.into_bytes()),
         Ok(Err(reason)) => compiled_feed::Result::Error(reason),
-        Err(error @ (Error::Crashed { .. } | Error::TimedOut { .. })) => compiled_feed::Result::Error(chain(&error)),
+        Err(error) if is_caused_by_rules(&error) => compiled_feed::Result::Error(chain(&error)),
         Err(error) => return Err(chain(&error)),
     };
     info!(elapsed = ?started.elapsed(), "feed compilation finished");
     Ok(Outcome::Compiled(v1::CompiledFeed { result: Some(result) }))
+}
+
+/// Returns whether another attempt would fail too. A timeout or a kill may be due to the worker's load or shutdown.
+fn is_caused_by_rules(error: &Error) -> bool {
+    matches!(error, Error::Crashed { status } if !status.contains("SIGKILL") && !status.contains("SIGTERM"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{os::unix::process::ExitStatusExt as _, process::ExitStatus};
+
+    use super::*;
+
+    #[test]
+    fn timeouts_and_kills_are_retried() {
+        let crashed = |signal| Error::Crashed { status: ExitStatus::from_raw(signal).to_string() };
+        let errors = [crashed(11), crashed(9), crashed(15), Error::TimedOut { limit: Duration::ZERO }];
+        assert_eq!(errors.each_ref().map(is_caused_by_rules), [true, false, false, false]);
+    }
 }

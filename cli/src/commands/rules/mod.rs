@@ -17,13 +17,13 @@ use clap::{Subcommand, ValueEnum};
 use client::{Cluster, names};
 use protocol::v1;
 use serde::Serialize;
-use types::{Digest, Name, RulesetArtifact, SkippedSource};
+use types::{Digest, FeedRevision, Name, RulesetArtifact, SkippedSource};
 
 pub use self::compile::Options;
-use super::Context;
+use super::{Context, feeds::short_revision};
 use crate::{
     examples,
-    render::{Align, Out, Table, bytes, count, plural, shell_quote, utc},
+    render::{Align, Out, Table, bytes, count, one_line, plural, shell_quote, utc},
     report::{UsageError, notify},
 };
 
@@ -158,6 +158,9 @@ struct VersionRow {
     units_new: u32,
     units_carried: u32,
     source_bytes: u64,
+    /// The source and revision, if a feed added the version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    feed: Option<FeedRevision>,
 }
 
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
@@ -438,27 +441,39 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     }
     let corpora = format_corpora(row.corpora);
     ctx.out.line(format!("ruleset  {}/{}, {}, hunts in {corpora}\n", row.tenant, row.name, row.state))?;
+    ctx.out.line(version_table(&row.versions))?;
+    describe_skipped(&skipped).into_iter().try_for_each(|line| ctx.out.line(line))
+}
+
+/// Lists versions, with their revisions if a feed added any of them.
+fn version_table(versions: &[VersionRow]) -> Table {
     let right = Align::Right;
-    let mut table = Table::new(&[
+    let mut columns = vec![
         ("version", right),
         ("pushed", Align::Left),
         ("new units", right),
         ("reused", right),
         ("sources", right),
         ("digest", Align::Left),
-    ]);
-    for version in &row.versions {
-        table.row([
+    ];
+    if versions.iter().any(|version| version.feed.is_some()) {
+        columns.extend([("revision", Align::Left), ("feed", Align::Left)]);
+    }
+    let mut table = Table::new(&columns);
+    for version in versions {
+        let cells = [
             version.version.to_string(),
             utc(version.pushed_at_ms),
             count(version.units_new.into()),
             count(version.units_carried.into()),
             bytes(version.source_bytes),
             version.digest.to_string(),
-        ]);
+            version.feed.as_ref().map_or_else(|| "-".to_owned(), |feed| short_revision(&feed.revision)),
+            version.feed.as_ref().map_or_else(|| "-".to_owned(), |feed| one_line(&feed.source)),
+        ];
+        table.cells(&cells[..columns.len()]);
     }
-    ctx.out.line(table)?;
-    describe_skipped(&skipped).into_iter().try_for_each(|line| ctx.out.line(line))
+    table
 }
 
 async fn set_state(name: &Name, state: v1::RulesetState, ctx: &mut Context) -> Result<()> {
@@ -493,6 +508,7 @@ fn version_row(version: &v1::RulesetVersion) -> Result<VersionRow> {
         units_new: version.units_new,
         units_carried: version.units_carried,
         source_bytes: version.source_bytes,
+        feed: version.feed.clone().map(|v1::FeedRevision { source, revision }| FeedRevision { source, revision }),
     })
 }
 

@@ -1,0 +1,197 @@
+//! `dragnet feeds add`: saves a feed, and waits for its first poll.
+
+use std::{path::PathBuf, time::Duration};
+
+use anyhow::{Context as _, Result};
+use authoring::push::missing_corpora;
+use client::{
+    Cluster,
+    feeds::{Credentials, Feed, FeedSettings, PutFeed, SavedFeed},
+    names,
+};
+use rules::Definition;
+use types::{FeedSource, Name};
+
+use super::{approve_command, poll, show};
+use crate::{
+    commands::{
+        Context,
+        alerts::secrets::{read_ca, read_source},
+    },
+    parse,
+    render::one_line,
+    report::{UsageError, notify},
+};
+
+#[derive(Debug, clap::Args)]
+#[command(
+    group(clap::ArgGroup::new("location").required(true)),
+    after_help = "\
+Each change at the source becomes a version of the ruleset. An update that does not compile, or that loses most of its \
+rules, leaves the last good version running. Nothing is fetched until an admin adds or approves the feed.
+
+Running the command again replaces all settings. It keeps the credentials unless the URL changes.
+
+Examples:
+  dragnet feeds add public --git https://github.com/Neo23x0/signature-base.git --path yara --skip-invalid
+  dragnet feeds add team --git https://git.example.com/rules.git --ref stable --token-file token.txt
+  dragnet feeds add vendor --url https://example.com/rules.zip --interval 6h --known-good clean"
+)]
+pub struct Args {
+    /// Name of the ruleset, which need not exist yet
+    name: Name,
+    /// Follow the git repository at this HTTPS or HTTP URL
+    #[arg(long, value_name = "URL", group = "location")]
+    git: Option<String>,
+    /// The branch or tag to follow [default: the repository's default branch]
+    #[arg(long = "ref", aliases = ["branch", "tag"], value_name = "NAME", conflicts_with = "url")]
+    reference: Option<String>,
+    /// The directory or file with the rules [default: the whole repository]
+    #[arg(long, conflicts_with = "url")]
+    path: Option<String>,
+    /// Follow the rule file or ZIP archive at this HTTPS or HTTP URL
+    #[arg(long, group = "location")]
+    url: Option<String>,
+    /// Time between polls, from 1s to 30d [default: 15m]
+    #[arg(long, value_name = "DURATION", value_parser = parse::positive_duration)]
+    interval: Option<Duration>,
+    /// Hunt only in this corpus. May be repeated [default: all current and future corpora]
+    #[arg(long = "corpus", value_name = "NAME")]
+    corpora: Vec<Name>,
+    /// Define an external variable, like `yara -d`. May be repeated
+    #[arg(long = "define", value_name = "NAME=VALUE", value_parser = parse_definition)]
+    definitions: Vec<String>,
+    /// Skip rules that do not compile, instead of rejecting the update
+    #[arg(long)]
+    skip_invalid: bool,
+    /// Hold an update whose new or changed rules match a file in this corpus
+    #[arg(long, value_name = "CORPUS")]
+    known_good: Option<Name>,
+    /// Hold an update that loses more than this percentage of the rules [default: 50]
+    #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
+    max_loss: Option<u32>,
+    /// Trust the CAs in this PEM file instead of the system's
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// Read the token or password from a file, or from standard input with -
+    #[arg(long, value_name = "FILE", group = "token")]
+    token_file: Option<PathBuf>,
+    /// Read the token or password from this environment variable
+    #[arg(long, value_name = "VARIABLE", group = "token")]
+    token_env: Option<String>,
+    /// The user name for a password. A token needs none
+    #[arg(long, value_name = "NAME", requires = "token")]
+    username: Option<String>,
+    /// Delete the feed's stored credentials
+    #[arg(long, conflicts_with = "token")]
+    no_credentials: bool,
+    /// Leave the approval to another admin, even if you are one
+    #[arg(long)]
+    request_approval: bool,
+    /// Do not wait for the first poll
+    #[arg(long)]
+    no_wait: bool,
+}
+
+fn parse_definition(text: &str) -> Result<String, rules::DefinitionError> {
+    text.parse::<Definition>().map(|_| text.to_owned())
+}
+
+impl Args {
+    fn source(&self) -> Result<FeedSource> {
+        let text = |value: &Option<String>| value.clone().unwrap_or_default();
+        let path = text(&self.path);
+        let path = if path == "." { "" } else { path.trim_start_matches("./") }.to_owned();
+        let source = match self.git.clone() {
+            Some(url) => FeedSource::Git { url, reference: text(&self.reference), path },
+            None => FeedSource::Url { url: text(&self.url) },
+        };
+        source.validate().map_err(UsageError)?;
+        Ok(source)
+    }
+
+    fn settings(&self) -> Result<FeedSettings> {
+        let definitions: Vec<_> = self.definitions.iter().map(|text| text.parse()).collect::<Result<_, _>>()?;
+        engine::check_definitions(&definitions).map_err(|error| UsageError(format!("--define: {error}")))?;
+        Ok(FeedSettings {
+            source: self.source()?,
+            ca_pem: self.ca_file.as_deref().map(read_ca).transpose()?,
+            interval: self.interval,
+            corpora: self.corpora.clone(),
+            known_good: self.known_good.clone(),
+            max_loss_percent: self.max_loss,
+            skip_invalid: self.skip_invalid,
+            definitions: self.definitions.clone(),
+        })
+    }
+
+    fn credentials(&self) -> Result<Credentials> {
+        Ok(match read_source("--token", self.token_file.as_deref(), self.token_env.as_deref())? {
+            Some(password) => Credentials::Set { username: self.username.clone(), password },
+            None if self.no_credentials => Credentials::Clear,
+            None => Credentials::Keep,
+        })
+    }
+}
+
+pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
+    let name = &args.name;
+    let (mut settings, credentials) = (args.settings()?, args.credentials()?);
+    let before = ctx.cluster.feeds().await?.into_iter().find(|feed| feed.ruleset == *name);
+    if before.is_none() && settings.corpora.is_empty() {
+        settings.corpora = corpora_of(&ctx.cluster, name).await?;
+    }
+    let put = PutFeed { credentials, request_approval: args.request_approval, ..PutFeed::new(settings) };
+    let SavedFeed { feed, created, changed } = ctx.cluster.put_feed(name, put).await?;
+    if feed.settings.source.url().starts_with("http://") {
+        notify("warning: over HTTP, anyone on the network path can change the rules and read credentials; use HTTPS");
+    }
+    for corpus in missing_corpora(&ctx.cluster, &args.corpora).await? {
+        notify(format!("warning: there is no corpus {corpus} yet; the hunt starts when it is added"));
+    }
+    for corpus in missing_corpora(&ctx.cluster, args.known_good.as_slice()).await? {
+        notify(format!("warning: there is no corpus {corpus} for --known-good; updates fail until it is added"));
+    }
+    if feed.approval.is_none() {
+        notify(format!("note: nothing is fetched until an admin runs: {}", approve_command(name, &feed.source)));
+    }
+    if let Some(removed) = before.map(|before| removed_settings(&before, &feed)).filter(|it| !it.is_empty()) {
+        notify(format!("note: `feeds add` replaces all settings; the feed no longer has {}", removed.join(", ")));
+    }
+    if !ctx.out.is_json() {
+        let source = one_line(&feed.source);
+        ctx.out.line(match (created, changed) {
+            (true, _) => format!("{name} now follows {source}"),
+            (false, true) => format!("changed the feed of {name}, which follows {source}"),
+            (false, false) => format!("{name} already follows {source} with these settings"),
+        })?;
+        ctx.out.flush()?;
+    }
+    if feed.approval.is_some() && !args.no_wait {
+        return poll::run(name, None, ctx).await.context("the feed was saved, but the ruleset was not updated");
+    }
+    if ctx.out.is_json() { ctx.out.object(&show::to_json(&feed)) } else { Ok(()) }
+}
+
+/// Returns the corpora that an existing ruleset is limited to, so that a new feed does not widen its hunts.
+async fn corpora_of(cluster: &Cluster, name: &Name) -> Result<Vec<Name>> {
+    let rulesets = cluster.rulesets().await?;
+    let ruleset = rulesets.into_iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
+    Ok(protocol::names("corpora", ruleset.map(|ruleset| ruleset.corpora).unwrap_or_default())?)
+}
+
+/// Names the settings that a feed had before, and no longer has.
+fn removed_settings(before: &Feed, after: &Feed) -> Vec<&'static str> {
+    let present = |feed: &Feed| {
+        [
+            ("credentials", feed.has_credentials),
+            ("--ca-file", feed.settings.ca_pem.is_some()),
+            ("--corpus", !feed.settings.corpora.is_empty()),
+            ("--known-good", feed.settings.known_good.is_some()),
+            ("--skip-invalid", feed.settings.skip_invalid),
+            ("--define", !feed.settings.definitions.is_empty()),
+        ]
+    };
+    let settings = present(before).into_iter().zip(present(after));
+    settings.filter_map(|((name, had), (_, has))| (had && !has).then_some(name)).collect()
+}

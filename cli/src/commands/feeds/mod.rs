@@ -1,0 +1,114 @@
+//! `dragnet feeds`: keeps rulesets up to date with git repositories and URLs.
+
+mod add;
+mod poll;
+mod show;
+
+use anyhow::Result;
+use clap::Subcommand;
+use serde_json::json;
+use types::Name;
+
+use super::Context;
+use crate::render::{one_line, shell_quote};
+
+/// Number of digits of a revision that tables and messages show.
+const SHORT_REVISION_CHARS: usize = 12;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Make a ruleset follow a git repository or a URL, or replace a feed's settings
+    Add(Box<add::Args>),
+    /// List feeds and their states
+    #[command(after_help = "Examples:\n  dragnet feeds list\n  dragnet feeds list --json | jq -r .state")]
+    List,
+    /// Show a feed's settings, its revision, and why an update was not applied
+    #[command(after_help = "Example:\n  dragnet feeds show public")]
+    Show {
+        /// Name of the ruleset
+        name: Name,
+    },
+    /// Check a feed for an update now
+    #[command(after_help = "\
+Also checks a held or rejected revision again. Exits with 1 unless the ruleset then has the newest revision.
+
+Example:
+  dragnet feeds poll public")]
+    Poll {
+        /// Name of the ruleset
+        name: Name,
+    },
+    /// Apply an update that is held
+    #[command(after_help = "Example:\n  dragnet feeds accept public 3fa85f645717")]
+    Accept {
+        /// Name of the ruleset
+        name: Name,
+        /// The held revision that `dragnet feeds show` prints, or at least its first 7 digits
+        #[arg(value_parser = parse_revision)]
+        revision: String,
+    },
+    /// Allow the cluster to contact a feed's source (admins only)
+    #[command(after_help = "\
+A feed can reach internal addresses, so review it with `dragnet feeds show` first. The command fails if the feed has \
+another source by now.
+
+Example:
+  dragnet feeds approve public 'https://git.example.com/rules.git#main:yara'")]
+    Approve {
+        /// Name of the ruleset
+        name: Name,
+        /// The source that `dragnet feeds show` prints
+        source: String,
+    },
+    /// Stop updating a ruleset; its current version keeps running
+    #[command(after_help = "Example:\n  dragnet feeds remove public")]
+    Remove {
+        /// Name of the ruleset
+        name: Name,
+    },
+}
+
+pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
+    match command {
+        Command::Add(args) => Box::pin(add::run(*args, ctx)).await,
+        Command::List => show::list(ctx).await,
+        Command::Show { name } => show::one(&name, ctx).await,
+        Command::Poll { name } => poll::run(&name, None, ctx).await,
+        Command::Accept { name, revision } => poll::run(&name, Some(&revision), ctx).await,
+        Command::Approve { name, source } => approve(&name, &source, ctx).await,
+        Command::Remove { name } => remove(&name, ctx).await,
+    }
+}
+
+/// Abbreviates a commit ID or a SHA-256.
+pub(super) fn short_revision(revision: &str) -> String {
+    one_line(revision.get(..SHORT_REVISION_CHARS).unwrap_or(revision))
+}
+
+fn parse_revision(text: &str) -> Result<String, &'static str> {
+    let is_valid = (7..=64).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if is_valid { Ok(text.to_owned()) } else { Err("expected 7 to 64 hexadecimal digits") }
+}
+
+async fn approve(name: &Name, source: &str, ctx: &mut Context) -> Result<()> {
+    let feed = ctx.cluster.approve_feed(name, source).await?;
+    if ctx.out.is_json() {
+        return ctx.out.object(&show::to_json(&feed));
+    }
+    ctx.out.line(format!("approved {} for ruleset {name}", one_line(&feed.source)))
+}
+
+fn approve_command(name: &Name, source: &str) -> String {
+    format!("dragnet feeds approve {name} {}", shell_quote(source).unwrap_or_else(|| "SOURCE".to_owned()))
+}
+
+async fn remove(name: &Name, ctx: &mut Context) -> Result<()> {
+    let removed = ctx.cluster.delete_feed(name).await?;
+    if ctx.out.is_json() {
+        return ctx.out.object(&json!({ "ruleset": name, "removed": removed }));
+    }
+    ctx.out.line(match removed {
+        true => format!("removed the feed of {name}; to end the ruleset's hunts too: dragnet rules retire {name}"),
+        false => format!("{name} has no feed; nothing changed"),
+    })
+}

@@ -1,0 +1,59 @@
+//! `dragnet feeds poll` and `accept`: polls a feed now, and reports the outcome.
+
+use anyhow::{Context as _, Result, bail};
+use client::feeds::{AppliedRevision, Feed, PollOutcome};
+use serde_json::json;
+use types::Name;
+
+use super::{short_revision, show};
+use crate::{
+    commands::Context,
+    render::{one_line, plural},
+    report::notify,
+};
+
+/// Polls a feed, and fails unless the ruleset then has the newest revision. `accept` names a held revision to apply.
+pub(super) async fn run(name: &Name, accept: Option<&str>, ctx: &mut Context) -> Result<()> {
+    let (outcome, feed) = ctx.cluster.poll_feed(name, accept).await?;
+    if ctx.out.is_json() {
+        let mut object = show::to_json(&feed);
+        object["outcome"] = json!(outcome);
+        ctx.out.object(&object)?;
+    }
+    if let Some(reason) = describe_blocked(&feed) {
+        bail!(reason);
+    }
+    if feed.settings.skip_invalid {
+        let skipped = ctx.cluster.ruleset(name).await?.map_or(0, |ruleset| ruleset.left_out.len());
+        if skipped > 0 {
+            let skipped = plural(skipped as u64, "invalid part");
+            notify(format!(
+                "note: skipped {skipped} of the source; `dragnet rules show {name}` lists the rules and files"
+            ));
+        }
+    }
+    if ctx.out.is_json() {
+        return Ok(());
+    }
+    let AppliedRevision { revision, version, .. } = feed.applied.context("the feed was changed during the poll")?;
+    let revision = short_revision(&revision);
+    ctx.out.line(match outcome {
+        PollOutcome::Updated => format!("updated {name} to version {version}, from revision {revision}"),
+        PollOutcome::Unchanged | PollOutcome::Held | PollOutcome::Rejected => {
+            format!("{name} is up to date: version {version}, from revision {revision}")
+        }
+    })
+}
+
+/// Says why the newest revision was not applied, and on a second line what to do. Returns `None` if it was applied.
+pub(super) fn describe_blocked(feed: &Feed) -> Option<String> {
+    let (name, blocked) = (&feed.ruleset, feed.blocked.as_ref()?);
+    let (revision, reason) = (short_revision(&blocked.revision), one_line(&blocked.reason));
+    Some(if blocked.is_held {
+        format!("revision {revision} is held: {reason}\nto apply it anyway: dragnet feeds accept {name} {revision}")
+    } else {
+        let can_skip = !feed.settings.skip_invalid && reason.starts_with("the rules do not compile");
+        let hint = if can_skip { ", such as --skip-invalid" } else { "" };
+        format!("revision {revision} was rejected: {reason}\nfix the source, or add the feed with other options{hint}")
+    })
+}

@@ -1,0 +1,123 @@
+//! `dragnet feeds list` and `show`.
+
+use anyhow::Result;
+use client::feeds::{Feed, FeedSettings, FeedState};
+use serde_json::{Value, json};
+use types::{FeedSource, Name, Timestamp};
+
+use super::{approve_command, poll::describe_blocked, short_revision};
+use crate::{
+    commands::Context,
+    render::{Align, Table, elapsed, one_line, utc},
+};
+
+pub(super) async fn list(ctx: &mut Context) -> Result<()> {
+    let feeds = ctx.cluster.feeds().await?;
+    if ctx.out.is_json() {
+        return feeds.iter().try_for_each(|feed| ctx.out.object(&to_json(feed)));
+    }
+    if feeds.is_empty() {
+        return ctx.out.line("no feeds yet; add one: dragnet feeds add NAME --git URL");
+    }
+    let (left, right) = (Align::Left, Align::Right);
+    let columns = [("ruleset", left), ("state", left), ("version", right), ("revision", left), ("polled", left)];
+    let mut table = Table::new(&[&columns[..], &[("source", left)]].concat());
+    for feed in &feeds {
+        let applied = feed.applied.as_ref();
+        table.row([
+            feed.ruleset.to_string(),
+            feed.status.state.to_string(),
+            applied.map_or_else(|| "-".to_owned(), |applied| applied.version.to_string()),
+            applied.map_or_else(|| "-".to_owned(), |applied| short_revision(&applied.revision)),
+            feed.status.last_polled_at.map_or_else(|| "-".to_owned(), |at| utc(at.0)),
+            one_line(&feed.source),
+        ]);
+    }
+    ctx.out.line(table)?;
+    match feeds.iter().find(|feed| !matches!(feed.status.state, FeedState::Current | FeedState::Pending)) {
+        Some(feed) => ctx.out.line(format!("for details: dragnet feeds show {}", feed.ruleset)),
+        None => Ok(()),
+    }
+}
+
+pub(super) async fn one(name: &Name, ctx: &mut Context) -> Result<()> {
+    let feed = ctx.cluster.feed(name).await?;
+    if ctx.out.is_json() {
+        return ctx.out.object(&to_json(&feed));
+    }
+    for (label, value) in status_rows(&feed).into_iter().chain(settings_rows(&feed)) {
+        value.map_or(Ok(()), |value| ctx.out.line(format!("{label:<12} {}", one_line(&value))))?;
+    }
+    let approval = feed.approval.is_none().then(|| format!("to approve it: {}", approve_command(name, &feed.source)));
+    let failure = feed.status.error.as_ref().map(|error| format!("the last poll failed: {}", one_line(error)));
+    let blocked = describe_blocked(&feed);
+    [approval, failure, blocked].into_iter().flatten().try_for_each(|note| ctx.out.line(format!("\n{note}")))
+}
+
+fn status_rows(feed: &Feed) -> [(&'static str, Option<String>); 7] {
+    let Feed { tenant, ruleset, source, approval, applied, status, .. } = feed;
+    let time = |at: Option<Timestamp>| at.map(|at| utc(at.0));
+    let applied = applied.as_ref().map(|it| format!("{}, as version {}, at {}", it.revision, it.version, utc(it.at.0)));
+    [
+        ("ruleset", Some(format!("{tenant}/{ruleset}"))),
+        ("source", Some(source.clone())),
+        ("state", Some(status.state.to_string())),
+        ("approved", approval.as_ref().map(|approval| format!("by {} at {}", approval.user, utc(approval.at.0)))),
+        ("applied", applied),
+        ("last poll", time(status.last_polled_at)),
+        ("next poll", if status.is_polling { Some("running".to_owned()) } else { time(status.next_poll_at) }),
+    ]
+}
+
+fn settings_rows(feed: &Feed) -> [(&'static str, Option<String>); 8] {
+    let FeedSettings { source: _, ca_pem, interval, corpora, known_good, max_loss_percent, skip_invalid, definitions } =
+        &feed.settings;
+    let corpora: Vec<_> = corpora.iter().map(Name::as_str).collect();
+    [
+        ("interval", interval.map(elapsed)),
+        ("hunts in", Some(if corpora.is_empty() { "all corpora".to_owned() } else { corpora.join(", ") })),
+        ("max loss", max_loss_percent.map(|percent| format!("{percent}% of the rules"))),
+        ("known good", known_good.as_ref().map(Name::to_string)),
+        ("skips", skip_invalid.then(|| "rules that do not compile".to_owned())),
+        ("variables", (!definitions.is_empty()).then(|| definitions.join(", "))),
+        ("credentials", feed.has_credentials.then(|| "stored".to_owned())),
+        ("CA", ca_pem.as_ref().map(|_| "custom".to_owned())),
+    ]
+}
+
+pub(super) fn to_json(feed: &Feed) -> Value {
+    let Feed { tenant, ruleset, settings, source, has_credentials, approval, applied, blocked, status } = feed;
+    let ms = |at: Option<Timestamp>| at.map(|at| at.0);
+    let git = match &settings.source {
+        FeedSource::Git { reference, path, .. } => json!({ "ref": reference, "path": path }),
+        FeedSource::Url { .. } => Value::Null,
+    };
+    let applied =
+        applied.as_ref().map(|it| json!({ "revision": it.revision, "version": it.version, "at_ms": it.at.0 }));
+    let blocked = blocked
+        .as_ref()
+        .map(|it| json!({ "revision": it.revision, "held": it.is_held, "reason": it.reason, "at_ms": it.at.0 }));
+    json!({
+        "tenant": tenant.to_string(),
+        "ruleset": ruleset,
+        "source": source,
+        "url": settings.source.url(),
+        "git": git,
+        "state": status.state,
+        "approval": approval.as_ref().map(|it| json!({ "user": it.user, "at_ms": it.at.0 })),
+        "applied": applied,
+        "blocked": blocked,
+        "error": status.error,
+        "last_polled_at_ms": ms(status.last_polled_at),
+        "last_success_at_ms": ms(status.last_success_at),
+        "next_poll_at_ms": ms(status.next_poll_at),
+        "interval_ms": settings.interval.and_then(|interval| u64::try_from(interval.as_millis()).ok()),
+        "corpora": settings.corpora,
+        "known_good": settings.known_good,
+        "max_loss_percent": settings.max_loss_percent,
+        "skip_invalid": settings.skip_invalid,
+        "definitions": settings.definitions,
+        "has_credentials": has_credentials,
+        "has_ca": settings.ca_pem.is_some(),
+    })
+}

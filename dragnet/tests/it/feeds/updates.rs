@@ -1,0 +1,191 @@
+//! Follows a repository and a ZIP archive with a real cluster, through good and bad updates.
+
+use std::{fs, process::Command};
+
+use serde_json::{Value, json};
+
+use super::server::{Server, TOKEN};
+use crate::cluster::{Cluster, stderr, stdout, wait_for};
+
+struct Fixture {
+    cluster: Cluster,
+    server: Server,
+}
+
+/// Returns one rule for each word, which matches that word.
+fn rules(words: &str) -> String {
+    let rule = |word| format!("rule {word} {{ strings: $a = \"{word}\" condition: $a }}\n");
+    words.split(' ').map(rule).collect()
+}
+
+impl Fixture {
+    fn start() -> Self {
+        let (cluster, server) = (Cluster::start(), Server::start());
+        cluster.write_dir("secrets", &[("token", &format!("{TOKEN}\n")), ("ca.pem", &server.ca_pem)]);
+        for (name, text) in [("files", "alpha delta"), ("clean", "a common word")] {
+            let dir = cluster.write_dir(name, &[("file", text)]);
+            cluster.ok(&["corpus", "add", name, dir.to_str().unwrap(), "--list-every", "1h"]);
+        }
+        let is_listed = |corpus: &Value| !corpus["last_listed_at_ms"].is_null();
+        wait_for("the corpora are listed", || cluster.objects(&["corpus", "list"]).iter().all(is_listed));
+        Self { cluster, server }
+    }
+
+    /// Runs `dragnet feeds`, checks its exit code, and returns all of its output.
+    #[track_caller]
+    fn feeds(&self, args: &str, exit_code: i32) -> String {
+        let args: Vec<_> = ["feeds"].into_iter().chain(args.split_whitespace()).collect();
+        let output = self.cluster.command(&args).current_dir(self.cluster.dir.path().join("secrets")).output().unwrap();
+        let text = stdout(&output) + &stderr(&output);
+        assert_eq!(output.status.code(), Some(exit_code), "{args:?}: {text}");
+        text
+    }
+
+    /// Saves the feed `team`, which follows the repository.
+    #[track_caller]
+    fn add_team(&self, flags: &str, exit_code: i32) -> String {
+        let url = self.server.url("rules.git");
+        let common = "--branch main --path ./yara --ca-file ca.pem --corpus files --known-good clean";
+        self.feeds(&format!("add team --git {url} {common} {flags}"), exit_code)
+    }
+
+    fn feed(&self, name: &str) -> Value {
+        self.cluster.objects(&["feeds", "show", name]).remove(0)
+    }
+
+    fn ruleset(&self, name: &str) -> Value {
+        self.cluster.objects(&["rules", "show", name]).remove(0)
+    }
+
+    fn current_version(&self, name: &str) -> Value {
+        self.ruleset(name)["versions"].as_array().unwrap().last().unwrap().clone()
+    }
+
+    fn commit(&self, text: &str) -> String {
+        self.server.commit(&[("yara/main.yar", text)])
+    }
+
+    fn wait_for_revision(&self, name: &str, revision: &str) {
+        wait_for("the revision is applied", || self.feed(name)["applied"]["revision"] == revision);
+    }
+}
+
+#[test]
+fn ruleset_follows_its_source_through_good_and_bad_updates() {
+    let fixture = Fixture::start();
+    nothing_is_fetched_before_approval(&fixture);
+    commits_become_versions(&fixture);
+    bad_updates_leave_the_last_good_version(&fixture);
+    known_good_matches_are_held_once(&fixture);
+    new_settings_apply_to_the_same_commit(&fixture);
+    zip_is_polled_at_its_interval(&fixture);
+
+    let Fixture { cluster, .. } = &fixture;
+    let audit = cluster.ok(&["audit", "--json"]);
+    assert!(audit.contains("Feeds/PollFeed") && !audit.contains(TOKEN), "{audit}");
+    let search = Command::new("grep").args(["-rlF", TOKEN]).arg(cluster.data()).output().unwrap();
+    assert_eq!(stdout(&search), "", "the token is in a log or in the state");
+}
+
+fn nothing_is_fetched_before_approval(fixture: &Fixture) {
+    let commit = fixture.commit(&rules("alpha beta gamma"));
+    let source = format!("{}#main:yara", fixture.server.url("rules.git"));
+    let added = fixture.add_team("--token-file token --request-approval", 0);
+    assert!(added.contains(&format!("dragnet feeds approve team '{source}'")), "{added}");
+    assert!(fixture.feeds("poll team", 1).contains("the feed is not approved"));
+    assert!(fixture.feeds("approve team https://localhost/other", 1).contains(&source));
+    assert_eq!(fixture.feed("team")["state"], "awaiting_approval");
+    assert_eq!(fixture.server.take_log(), [""; 0]);
+
+    fixture.feeds(&format!("approve team {source}"), 0);
+    fixture.wait_for_revision("team", &commit);
+    assert_eq!(fixture.current_version("team")["feed"], json!({ "source": source, "revision": commit }));
+    assert!(fixture.cluster.ok(&["rules", "show", "team"]).contains(&commit[..12]));
+}
+
+fn commits_become_versions(fixture: &Fixture) {
+    let commit = fixture.commit(&rules("alpha beta gamma delta"));
+    assert_eq!(fixture.feeds("poll team", 0), format!("updated team to version 2, from revision {}\n", &commit[..12]));
+    let version = fixture.current_version("team");
+    assert_eq!((&version["units_new"], &version["units_carried"]), (&json!(1), &json!(3)));
+    let has_finding = || fixture.cluster.ok(&["findings", "--json"]).contains(r#""identifier":"delta""#);
+    wait_for("the new rule has found its file", has_finding);
+
+    let commit = fixture.server.commit(&[("README", "no rule changes")]);
+    assert_eq!(
+        fixture.feeds("poll team", 0),
+        format!("team is up to date: version 2, from revision {}\n", &commit[..12])
+    );
+}
+
+fn bad_updates_leave_the_last_good_version(fixture: &Fixture) {
+    let broken = fixture.commit("rule broken { condition: unknown }");
+    let error = fixture.feeds("poll team", 1);
+    assert!(error.contains("was rejected: the rules do not compile: main.yar:1:"), "{error}");
+    assert!(fixture.feeds(&format!("accept team {broken}"), 1).contains("cannot be accepted"));
+    assert!(fixture.feeds("list", 0).contains("rejected"));
+    fixture.server.git(&["reset", "--quiet", "--hard", "HEAD~"]);
+    assert!(fixture.feeds("poll team", 0).contains("up to date: version 2"));
+
+    let outdated = fixture.commit(&rules("beta"));
+    assert!(fixture.feeds("poll team", 1).contains("is held: the number of rules would drop from 4 to 1"));
+    assert!(fixture.feeds("accept team 0000000", 1).contains(&format!("the held revision is {outdated}")));
+    let shrunk = fixture.commit(&rules("alpha"));
+    let error = fixture.feeds(&format!("accept team {outdated}"), 1);
+    assert!(error.contains(&format!("dragnet feeds accept team {}", &shrunk[..12])), "{error}");
+    assert_eq!(
+        (&fixture.feed("team")["state"], &fixture.current_version("team")["version"]),
+        (&json!("held"), &json!(2))
+    );
+
+    assert!(fixture.feeds(&format!("accept team {}", &shrunk[..7]), 0).contains("updated team to version 3"));
+    assert!(fixture.feeds(&format!("accept team {shrunk}"), 0).contains("up to date: version 3"));
+}
+
+fn known_good_matches_are_held_once(fixture: &Fixture) {
+    let noisy = fixture.commit(&rules("alpha common"));
+    fixture.feeds("poll team", 1);
+    let shown = fixture.feeds("show team", 0);
+    assert!(shown.contains("match the known-good corpus clean: main:common (1 file)"), "{shown}");
+    fixture.feeds(&format!("accept team {noisy}"), 0);
+
+    fixture.cluster.ok(&["rules", "pause", "team"]);
+    fixture.commit(&rules("alpha common epsilon"));
+    assert!(fixture.feeds("poll team", 0).contains("updated team to version 5"));
+    assert_eq!(fixture.ruleset("team")["state"], "paused");
+}
+
+fn new_settings_apply_to_the_same_commit(fixture: &Fixture) {
+    fixture.commit(&(rules("alpha common epsilon") + "rule sized { condition: filesize == size }"));
+    fixture.feeds("poll team", 1);
+    let added = fixture.add_team("--skip-invalid", 0);
+    assert!(added.contains("version 6") && added.contains("skipped 1 invalid part"), "{added}");
+    assert_eq!(fixture.ruleset("team")["left_out"][0]["rule"], "sized");
+    assert!(fixture.add_team("--skip-invalid --define size=1", 0).contains("version 7"));
+    assert_eq!(fixture.ruleset("team")["left_out"], json!([]));
+
+    let error = fixture.add_team("--no-credentials", 1);
+    assert!(error.contains("no longer has credentials, --skip-invalid, --define"), "{error}");
+    assert!(error.contains("the server requires valid credentials"), "{error}");
+    assert_eq!(fixture.feed("team")["state"], "failing");
+    fixture.feeds("remove team", 0);
+    assert_eq!(fixture.current_version("team")["version"], 7);
+}
+
+fn zip_is_polled_at_its_interval(fixture: &Fixture) {
+    let publish = |directory: &str, words: &str| {
+        let dir = fixture.cluster.write_dir(directory, &[("main.yar", &rules(words))]);
+        let zip =
+            Command::new("zip").args(["-qr", "-", directory]).current_dir(dir.parent().unwrap()).output().unwrap();
+        fs::remove_dir_all(dir).unwrap();
+        fixture.server.publish("rules.zip", &zip.stdout)
+    };
+    let (first, url) = (publish("rules-1.0", "alpha"), fixture.server.url("files/rules.zip"));
+    let flags = "--ca-file ca.pem --token-file token --interval 1s --json";
+    let added: Value = serde_json::from_str(&fixture.feeds(&format!("add vendor --url {url} {flags}"), 0)).unwrap();
+    assert_eq!((&added["state"], &added["applied"]["revision"]), (&json!("current"), &json!(first)));
+
+    fixture.wait_for_revision("vendor", &publish("rules-1.1", "alpha beta"));
+    let version = fixture.current_version("vendor");
+    assert_eq!((&version["version"], &version["units_carried"]), (&json!(2), &json!(1)));
+}

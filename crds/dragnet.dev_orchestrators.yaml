@@ -69,6 +69,19 @@ spec:
                 - strict
                 nullable: true
                 type: string
+              allowedFeeds:
+                description: |-
+                  URLs at or below which the feeds of YaraRulesets are approved, such as `https://github.com/acme`. Other
+                  feeds wait for `dragnet feeds approve`.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-validations:
+                - message: allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query
+                  rule: self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))
               backup:
                 description: 'Scheduled backups to object storage. Default: no backups.'
                 nullable: true
@@ -1270,6 +1283,12 @@ spec:
                 description: Number of voting members.
                 format: int32
                 type: integer
+              webUrl:
+                description: |-
+                  URL of the web UI to which the members' alerts link by default, from `web.publicUrl` or `web.ingress` of this
+                  resource or its Site.
+                nullable: true
+                type: string
             type: object
         required:
         - spec

@@ -52,6 +52,19 @@ spec:
           spec:
             description: Orchestrators (cells) behind a router. Each tenant lives in one cell, and can move to another without downtime.
             properties:
+              allowedFeeds:
+                description: |-
+                  URLs at or below which the feeds of all tenants are approved, such as `https://github.com/acme`. Other
+                  feeds wait for `dragnet feeds approve`.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-validations:
+                - message: allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query
+                  rule: self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))
               cells:
                 description: |-
                   The cells: Orchestrators in this namespace with `access: strict`, each with its own storage URL and
@@ -581,7 +594,7 @@ spec:
                 - message: 'storage.url cannot change: the site would lose the placement of its tenants'
                   rule: self.url == oldSelf.url
               tenants:
-                description: Namespaces whose Corpus and YaraRuleset resources may name this Site in `siteRef`. Each is one tenant.
+                description: Namespaces whose Corpora, YaraRulesets and AlertDestinations may name this Site in `siteRef`. Each is one tenant.
                 items:
                   description: A tenant of a site.
                   properties:

@@ -50,3 +50,8 @@ annotations:
       name: yararulesets.dragnet.dev
       displayName: YARA ruleset
       description: A versioned set of YARA rules
+    - kind: AlertDestination
+      version: v1alpha1
+      name: alertdestinations.dragnet.dev
+      displayName: Alert destination
+      description: A webhook, Splunk HEC endpoint or Slack channel that receives new findings

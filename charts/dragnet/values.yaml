@@ -102,6 +102,8 @@ rbac:
   login: true
   # -- RBAC subjects that may request a certificate, as a list of `{kind, name, namespace}`. `auto`: none in a new installation, and those of the existing binding in `helm upgrade`. On GKE, `system:authenticated` includes every Google account
   loginSubjects: auto
+  # -- Names of the Secrets that the operator may read in every watched namespace, for AlertDestinations and the feeds of YaraRulesets
+  userSecrets: [dragnet-alerts, dragnet-feeds]
 serviceAccount:
   # -- Create a ServiceAccount
   create: true
@@ -133,6 +135,8 @@ networkPolicy:
     ports: [443]
   # -- Additional egress rules for the operator and for pods that serve and scan, for example to a trace collector
   extraEgress: []
+  # -- Additional egress rules for orchestrators alone, to reach alert destinations and rule feeds that `objectStorage` does not cover
+  orchestratorEgress: []
 
 metrics:
   # -- Secret in the operator's namespace whose key `token` is the bearer token for the metrics of all Dragnet pods. Default: no authentication

@@ -8,7 +8,8 @@ use service::MetricsAuthArgs;
 
 use crate::{controllers::ruleset, fail_point, pki::CaLocation, runtime::network_policies::Peers, webhook};
 
-/// Kubernetes operator for Orchestrators, ScanWorkers, BatchDatasets, Corpora and YaraRulesets.
+/// Kubernetes operator for Orchestrators, ScanWorkers, BatchDatasets, Sites, Corpora, YaraRulesets and
+/// AlertDestinations.
 ///
 /// Several replicas may run: the leader reconciles, and the others stand by. The chart passes all settings as
 /// environment variables.

@@ -53,6 +53,10 @@ spec:
       name: DIGEST
       priority: 1
       type: string
+    - jsonPath: .status.feed.revision
+      name: REVISION
+      priority: 1
+      type: string
     - jsonPath: .status.conditions[?(@.type=='Ready')].message
       name: MESSAGE
       priority: 1
@@ -87,6 +91,94 @@ spec:
                 description: Time at which the ruleset is retired, as if it were deleted. Its findings are kept.
                 format: date-time
                 type: string
+              feed:
+                description: Git repository or URL that is polled for the rules, instead of `sources`. Each change becomes a version.
+                nullable: true
+                properties:
+                  caBundle:
+                    description: CA certificates of the server in PEM format. Not needed for a publicly trusted CA.
+                    maxLength: 65536
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  credentialsSecret:
+                    description: |-
+                      Secret with the keys `url`, `password` (or a token) and optionally `username`. The credentials are used only if
+                      the feed's URL is at or below that `url`. The operator needs permission to read the Secret; see the chart's
+                      value `rbac.userSecrets`.
+                    nullable: true
+                    properties:
+                      name:
+                        description: Name of the object.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - name
+                    type: object
+                  git:
+                    description: Git repository that holds the rules.
+                    nullable: true
+                    properties:
+                      path:
+                        description: 'Rule file or directory in the repository. Default: the whole repository.'
+                        maxLength: 1024
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      ref:
+                        description: 'Branch or tag. Default: the repository''s default branch.'
+                        maxLength: 255
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      url:
+                        description: URL of the repository.
+                        maxLength: 1024
+                        type: string
+                        x-kubernetes-validations:
+                        - message: feed.git.url must be https://host/path, without credentials or a query; put credentials in feed.credentialsSecret
+                          rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
+                    required:
+                    - url
+                    type: object
+                  interval:
+                    default: 15m
+                    description: Time between polls.
+                    maxLength: 16
+                    minLength: 2
+                    type: string
+                    x-kubernetes-validations:
+                    - message: must be a duration such as 30s, 5m or 1h30m
+                      rule: self.matches('^([0-9]{1,6}h)?([0-9]{1,6}m)?([0-9]{1,6}s)?$')
+                    - message: feed.interval must be between 10s and 720h
+                      rule: duration(self) >= duration('10s') && duration(self) <= duration('720h')
+                  knownGood:
+                    description: Corpus of harmless files. An update is held if its new rules match any of them.
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  maxLossPercent:
+                    default: 50
+                    description: Percentage of the rules that an update may remove. An update that removes more is held.
+                    format: int32
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: feed.maxLossPercent must be between 0 and 100
+                      rule: self >= 0 && self <= 100
+                  url:
+                    description: URL of a rule file, or of a ZIP archive of rule files.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: feed.url must be https://host/path, without credentials or a query; put credentials in feed.credentialsSecret
+                      rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
+                type: object
+                x-kubernetes-validations:
+                - message: a feed has either git or url
+                  rule: has(self.git) != has(self.url)
               orchestratorRef:
                 description: 'Orchestrator that manages this ruleset. Default: the only Orchestrator in the namespace.'
                 nullable: true
@@ -137,7 +229,7 @@ spec:
                 description: Skips rules that do not compile and lists them in the status. By default, one error rejects the whole version.
                 type: boolean
               sources:
-                description: Rule files.
+                description: Rule files. Required unless `feed` is set.
                 items:
                   description: One rule file, given inline or in a ConfigMap.
                   properties:
@@ -219,12 +311,16 @@ spec:
                 x-kubernetes-list-map-keys:
                 - name
                 x-kubernetes-list-type: map
-            required:
-            - sources
             type: object
             x-kubernetes-validations:
             - message: set either orchestratorRef or siteRef, not both
               rule: '!has(self.orchestratorRef) || !has(self.siteRef)'
+            - message: sources must have at least one entry, unless feed is set
+              rule: has(self.sources) || has(self.feed)
+            - message: set either sources or feed, not both
+              rule: '!has(self.sources) || !has(self.feed)'
+            - message: a ruleset with a feed always has the priorityClass sweep
+              rule: '!has(self.feed) || !has(self.priorityClass) || self.priorityClass == ''sweep'''
           status:
             nullable: true
             properties:
@@ -396,6 +492,29 @@ spec:
                 description: Number of files that could not be scanned. The receipt gives the reason for each.
                 format: int64
                 type: integer
+              feed:
+                description: State of `spec.feed`.
+                nullable: true
+                properties:
+                  allowed:
+                    default: false
+                    description: |-
+                      Whether `spec.allowedFeeds` of the Orchestrator or Site covers the feed. If it stops doing so, the approval is
+                      withdrawn.
+                    type: boolean
+                  approved:
+                    default: false
+                    description: Whether the feed is approved. Until then, its source is not contacted.
+                    type: boolean
+                  blockedRevision:
+                    description: Newer revision that was held or rejected. The condition `Degraded` gives the reason.
+                    nullable: true
+                    type: string
+                  revision:
+                    description: Commit, or SHA-256 of the download, that was last applied.
+                    nullable: true
+                    type: string
+                type: object
               filesDone:
                 default: 0
                 description: Number of files that are done.

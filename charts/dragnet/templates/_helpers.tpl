@@ -166,11 +166,11 @@ Without `image.architectures`, amd64 is only preferred, because the image may ha
 
 {{/* Plural resource names of the CRDs, for RBAC rules. */}}
 {{- define "dragnet.platformResources" -}}
-[orchestrators, scanworkers, batchdatasets, sites]
+[orchestrators, scanworkers, batchdatasets, sites, alertdestinations]
 {{- end -}}
 {{- define "dragnet.analystResources" -}}
 [corpora, yararulesets]
 {{- end -}}
 {{- define "dragnet.allResources" -}}
-[orchestrators, scanworkers, batchdatasets, sites, corpora, yararulesets]
+[orchestrators, scanworkers, batchdatasets, sites, corpora, yararulesets, alertdestinations]
 {{- end -}}

@@ -48,6 +48,9 @@ spec:
     {{- with $root.Values.networkPolicy.extraEgress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
+    {{- with $root.Values.networkPolicy.orchestratorEgress }}
+    {{- toYaml . | nindent 4 }}
+    {{- end }}
     - ports:
         - port: 7601
           protocol: TCP

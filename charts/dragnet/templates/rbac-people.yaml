@@ -31,7 +31,8 @@ rules:
   {{- nindent 2 . }}
   {{- end }}
 ---
-# Users with the `admin` role manage the infrastructure. These kinds refer to images, Secrets and volumes.
+# Users with the `admin` role manage the infrastructure. These kinds refer to images, Secrets, volumes and
+# network addresses.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

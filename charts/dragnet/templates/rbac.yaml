@@ -149,10 +149,10 @@ subjects:
   resources: {{ include "dragnet.allResources" . }}
   verbs: [get, list, watch, patch]
 - apiGroups: [dragnet.dev]
-  resources: [orchestrators/status, scanworkers/status, batchdatasets/status, sites/status, corpora/status, yararulesets/status]
+  resources: [orchestrators/status, scanworkers/status, batchdatasets/status, sites/status, corpora/status, yararulesets/status, alertdestinations/status]
   verbs: [get, patch]
 - apiGroups: [dragnet.dev]
-  resources: [orchestrators/finalizers, scanworkers/finalizers, batchdatasets/finalizers, sites/finalizers, corpora/finalizers, yararulesets/finalizers]
+  resources: [orchestrators/finalizers, scanworkers/finalizers, batchdatasets/finalizers, sites/finalizers, corpora/finalizers, yararulesets/finalizers, alertdestinations/finalizers]
   verbs: [update]
 # The objects that the operator creates for them.
 - apiGroups: [apps]
@@ -180,11 +180,18 @@ subjects:
 - apiGroups: [""]
   resources: [persistentvolumeclaims]
   verbs: [get, list, watch, patch, delete]
-# One Secret per namespace holds the certificates and tokens of managed pods. The operator cannot read users' Secrets.
+# In each namespace, one Secret holds the certificates and tokens of managed pods, and one the orchestrators' keyring.
 - apiGroups: [""]
   resources: [secrets]
-  resourceNames: [dragnet-identities]
+  resourceNames: [dragnet-identities, dragnet-keyring]
   verbs: [get, create, patch]
+{{- with .Values.rbac.userSecrets }}
+# The secrets of alert destinations and rule feeds. The operator cannot read users' other Secrets.
+- apiGroups: [""]
+  resources: [secrets]
+  resourceNames: {{ toJson . }}
+  verbs: [get]
+{{- end }}
 {{- if .Values.watchNamespaces }}
 # One user certificate per role. CertificateSigningRequests are cluster-scoped, so a namespaced operator cannot sign them.
 - apiGroups: [""]

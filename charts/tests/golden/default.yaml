@@ -367,6 +367,7 @@ rules:
   - sites
   - corpora
   - yararulesets
+  - alertdestinations
   verbs:
   - get
   - list
@@ -419,6 +420,7 @@ rules:
   - scanworkers
   - batchdatasets
   - sites
+  - alertdestinations
   verbs:
   - create
   - update
@@ -455,6 +457,7 @@ rules:
   - sites
   - corpora
   - yararulesets
+  - alertdestinations
   verbs:
   - get
   - list
@@ -469,6 +472,7 @@ rules:
   - sites/status
   - corpora/status
   - yararulesets/status
+  - alertdestinations/status
   verbs:
   - get
   - patch
@@ -481,6 +485,7 @@ rules:
   - sites/finalizers
   - corpora/finalizers
   - yararulesets/finalizers
+  - alertdestinations/finalizers
   verbs:
   - update
 - apiGroups:
@@ -574,12 +579,22 @@ rules:
   - ''
   resourceNames:
   - dragnet-identities
+  - dragnet-keyring
   resources:
   - secrets
   verbs:
   - get
   - create
   - patch
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-alerts
+  - dragnet-feeds
+  resources:
+  - secrets
+  verbs:
+  - get
 - apiGroups:
   - events.k8s.io
   resources:

@@ -614,6 +614,9 @@ spec:
     - port: 4317
       protocol: TCP
   - ports:
+    - port: 8088
+      protocol: TCP
+  - ports:
     - port: 7601
       protocol: TCP
     to:
@@ -1083,6 +1086,7 @@ rules:
   - sites
   - corpora
   - yararulesets
+  - alertdestinations
   verbs:
   - get
   - list
@@ -1141,6 +1145,7 @@ rules:
   - scanworkers
   - batchdatasets
   - sites
+  - alertdestinations
   verbs:
   - create
   - update
@@ -1180,6 +1185,7 @@ rules:
   - sites
   - corpora
   - yararulesets
+  - alertdestinations
   verbs:
   - get
   - list
@@ -1194,6 +1200,7 @@ rules:
   - sites/status
   - corpora/status
   - yararulesets/status
+  - alertdestinations/status
   verbs:
   - get
   - patch
@@ -1206,6 +1213,7 @@ rules:
   - sites/finalizers
   - corpora/finalizers
   - yararulesets/finalizers
+  - alertdestinations/finalizers
   verbs:
   - update
 - apiGroups:
@@ -1299,12 +1307,22 @@ rules:
   - ''
   resourceNames:
   - dragnet-identities
+  - dragnet-keyring
   resources:
   - secrets
   verbs:
   - get
   - create
   - patch
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-alerts
+  - dragnet-feeds
+  resources:
+  - secrets
+  verbs:
+  - get
 - apiGroups:
   - events.k8s.io
   resources:

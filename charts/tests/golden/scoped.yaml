@@ -1488,6 +1488,7 @@ rules:
   - sites
   - corpora
   - yararulesets
+  - alertdestinations
   verbs:
   - get
   - list
@@ -1557,6 +1558,7 @@ rules:
   - scanworkers
   - batchdatasets
   - sites
+  - alertdestinations
   verbs:
   - create
   - update
@@ -1636,6 +1638,7 @@ rules:
   - sites
   - corpora
   - yararulesets
+  - alertdestinations
   verbs:
   - get
   - list
@@ -1650,6 +1653,7 @@ rules:
   - sites/status
   - corpora/status
   - yararulesets/status
+  - alertdestinations/status
   verbs:
   - get
   - patch
@@ -1662,6 +1666,7 @@ rules:
   - sites/finalizers
   - corpora/finalizers
   - yararulesets/finalizers
+  - alertdestinations/finalizers
   verbs:
   - update
 - apiGroups:
@@ -1755,12 +1760,22 @@ rules:
   - ''
   resourceNames:
   - dragnet-identities
+  - dragnet-keyring
   resources:
   - secrets
   verbs:
   - get
   - create
   - patch
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-alerts
+  - dragnet-feeds
+  resources:
+  - secrets
+  verbs:
+  - get
 - apiGroups:
   - ''
   resourceNames:
@@ -1805,6 +1820,7 @@ rules:
   - sites
   - corpora
   - yararulesets
+  - alertdestinations
   verbs:
   - get
   - list
@@ -1819,6 +1835,7 @@ rules:
   - sites/status
   - corpora/status
   - yararulesets/status
+  - alertdestinations/status
   verbs:
   - get
   - patch
@@ -1831,6 +1848,7 @@ rules:
   - sites/finalizers
   - corpora/finalizers
   - yararulesets/finalizers
+  - alertdestinations/finalizers
   verbs:
   - update
 - apiGroups:
@@ -1924,12 +1942,22 @@ rules:
   - ''
   resourceNames:
   - dragnet-identities
+  - dragnet-keyring
   resources:
   - secrets
   verbs:
   - get
   - create
   - patch
+- apiGroups:
+  - ''
+  resourceNames:
+  - dragnet-alerts
+  - dragnet-feeds
+  resources:
+  - secrets
+  verbs:
+  - get
 - apiGroups:
   - ''
   resourceNames:

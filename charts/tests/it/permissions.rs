@@ -129,10 +129,27 @@ fn edit_role_covers_hunts_and_admin_role_covers_infrastructure() {
         let role = objects.iter().find(|object| object.kind() == "ClusterRole" && object.name() == name).unwrap();
         rules(role).flat_map(|rule| texts(&rule["resources"])).map(str::to_owned).collect()
     };
-    assert_eq!(resources("dragnet-operator-view").len(), 6);
+    assert_eq!(resources("dragnet-operator-view").len(), crd::KINDS.len());
     assert_eq!(resources("dragnet-operator-edit"), ["corpora", "yararulesets"]);
     assert_eq!(
         resources("dragnet-operator-admin"),
-        ["orchestrators", "scanworkers", "batchdatasets", "sites", "scanworkers/scale"]
+        ["orchestrators", "scanworkers", "batchdatasets", "sites", "alertdestinations", "scanworkers/scale"]
     );
+}
+
+#[test]
+#[ignore = "needs helm; run by `make e2e`"]
+fn operator_reads_only_the_listed_secrets_of_users() {
+    let Some(helm) = Helm::or_skip("operator_reads_only_the_listed_secrets_of_users") else { return };
+    let readable = |values: &[&str]| {
+        let objects = helm.template("dragnet", values).unwrap();
+        let cluster_wide = roles(&objects).filter(|role| role.kind() == "ClusterRole").flat_map(rules);
+        let names = cluster_wide.filter(|rule| texts(&rule["resources"]) == ["secrets"]).flat_map(|rule| {
+            assert!(!texts(&rule["resourceNames"]).is_empty(), "a rule without names covers every Secret: {rule}");
+            texts(&rule["resourceNames"])
+        });
+        names.collect::<Vec<_>>().join(" ")
+    };
+    assert_eq!(readable(&[]), "dragnet-identities dragnet-keyring dragnet-alerts dragnet-feeds");
+    assert_eq!(readable(&[r#"rbac={"userSecrets":[]}"#]), "dragnet-identities dragnet-keyring");
 }

@@ -61,7 +61,7 @@ fn every_resource_passes_validation() {
         checked.unwrap_or_else(|error| panic!("{} {}: {error}", object.kind(), object.name()));
         kinds.insert(object.kind().to_owned());
     }
-    assert_eq!(kinds.len(), 5, "the quickstart shows every kind but Site");
+    assert_eq!(kinds.len(), 5, "the quickstart shows every kind but Site and AlertDestination");
     ruleset("edited/ruleset.yaml").validate_cel().unwrap();
 }
 

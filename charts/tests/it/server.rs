@@ -12,7 +12,7 @@ use testcluster::{ApiServer, Deadline, Kubectl, eventually};
 /// Timeout for changes that the API server applies asynchronously, such as new CRDs and RBAC rules.
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of custom resource definitions in the charts.
-const CRDS: usize = 6;
+const CRDS: usize = crd::KINDS.len();
 const OPERATOR: &str = "system:serviceaccount:dragnet-system:dragnet-operator";
 const CORPUS: &str = "{apiVersion: dragnet.dev/v1alpha1, kind: Corpus, metadata: {name: kept, namespace: default}, spec: {url: 's3://bucket/files'}}";
 
@@ -173,6 +173,8 @@ fn operator_account_has_only_the_required_permissions() {
         &["patch", "deployments.apps", "-n", "default"],
         &["patch", "orchestrators.dragnet.dev", "--subresource=status", "-n", "default"],
         &["get", "secrets/dragnet-identities", "-n", "default"],
+        &["patch", "secrets/dragnet-keyring", "-n", "default"],
+        &["get", "secrets/dragnet-alerts", "-n", "default"],
         &["create", "events.events.k8s.io", "-n", "default"],
         &["update", "leases.coordination.k8s.io/dragnet-operator", "-n", "dragnet-system"],
     ] {
@@ -184,6 +186,7 @@ fn operator_account_has_only_the_required_permissions() {
     for rejected in [
         &["get", "secrets", "-n", "default"][..],
         &["patch", "secrets/other", "-n", "default"],
+        &["patch", "secrets/dragnet-alerts", "-n", "default"],
         &["list", "secrets", "-n", "default"],
         &["delete", "secrets", "-n", "default"],
         &["create", "statefulsets.apps", "-n", "dragnet-system"],

@@ -88,6 +88,19 @@ const YARA_RULESET: &[Column] = &[
     wide("OWED", ".status.filesOwed"),
     wide("EXCEPTED", ".status.excepted"),
     wide("DIGEST", ".status.digest"),
+    wide("REVISION", ".status.feed.revision"),
+    MESSAGE,
+    AGE,
+];
+const ALERT_DESTINATION: &[Column] = &[
+    text("FORMAT", ".spec.format"),
+    text("ORIGIN", ".status.origin"),
+    number("DELIVERED", ".status.receipt.delivered"),
+    number("PENDING", ".status.receipt.pending"),
+    READY,
+    REASON,
+    wide("HELD BACK", ".status.receipt.heldBack"),
+    wide("FAILED", ".status.receipt.failed"),
     MESSAGE,
     AGE,
 ];
@@ -101,6 +114,7 @@ pub fn columns(kind: Kind) -> &'static [Column] {
         Kind::Site => SITE,
         Kind::Corpus => CORPUS,
         Kind::YaraRuleset => YARA_RULESET,
+        Kind::AlertDestination => ALERT_DESTINATION,
     }
 }
 

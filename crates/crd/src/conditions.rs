@@ -21,11 +21,19 @@ pub enum Kind {
     Site,
     Corpus,
     YaraRuleset,
+    AlertDestination,
 }
 
 /// All kinds, in the order in which a user creates them.
-pub const KINDS: [Kind; 6] =
-    [Kind::Orchestrator, Kind::ScanWorker, Kind::BatchDataset, Kind::Site, Kind::Corpus, Kind::YaraRuleset];
+pub const KINDS: [Kind; 7] = [
+    Kind::Orchestrator,
+    Kind::ScanWorker,
+    Kind::BatchDataset,
+    Kind::Site,
+    Kind::Corpus,
+    Kind::YaraRuleset,
+    Kind::AlertDestination,
+];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ConditionType {
@@ -113,6 +121,7 @@ impl Kind {
             Self::Site => &[Ready, Progressing, Degraded, Paused, CellsHealthy, WebReady],
             Self::Corpus => &[Ready, Progressing, Degraded, Paused, Listed],
             Self::YaraRuleset => &[Ready, Progressing, Degraded, Paused, RulesValid, Complete],
+            Self::AlertDestination => &[Ready, Progressing, Degraded, Paused],
         }
     }
 
@@ -124,6 +133,7 @@ impl Kind {
             Self::Site => "Site",
             Self::Corpus => "Corpus",
             Self::YaraRuleset => "YaraRuleset",
+            Self::AlertDestination => "AlertDestination",
         }
     }
 }
@@ -246,6 +256,22 @@ pub mod reason {
     pub const SCANNING: &str = "Scanning";
     /// `spec.expires` has passed.
     pub const EXPIRED: &str = "Expired";
+    /// The operator may not read a Secret. The chart's value `rbac.userSecrets` lists those that it may read.
+    pub const SECRET_FORBIDDEN: &str = "SecretForbidden";
+    /// The Orchestrator cannot accept a destination or feed yet, for example during an upgrade or without a keyring.
+    pub const ORCHESTRATOR_NOT_READY: &str = "OrchestratorNotReady";
+    /// A destination or feed is not contacted until an administrator approves it.
+    pub const NOT_APPROVED: &str = "NotApproved";
+    /// Alerts cannot be delivered. They stay pending and are retried.
+    pub const DELIVERY_FAILING: &str = "DeliveryFailing";
+    /// The first revision of a feed is being fetched.
+    pub const FETCHING: &str = "Fetching";
+    /// The last poll of a feed failed. It is retried.
+    pub const FEED_FAILING: &str = "FeedFailing";
+    /// The newest revision of a feed loses too many rules or matches known-good files, and waits to be accepted.
+    pub const UPDATE_HELD: &str = "UpdateHeld";
+    /// The newest revision of a feed cannot be used, for example because it does not compile.
+    pub const UPDATE_REJECTED: &str = "UpdateRejected";
 }
 
 #[cfg(test)]

@@ -3,7 +3,9 @@
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::CustomResourceExt;
 
-use crate::{BatchDataset, Corpus, KINDS, Kind, Orchestrator, ScanWorker, Site, YaraRuleset, columns};
+use crate::{
+    AlertDestination, BatchDataset, Corpus, KINDS, Kind, Orchestrator, ScanWorker, Site, YaraRuleset, columns,
+};
 
 /// Returns all CRDs, in the order of [`KINDS`].
 pub fn crds() -> Vec<CustomResourceDefinition> {
@@ -26,6 +28,7 @@ fn definition(kind: Kind) -> CustomResourceDefinition {
         Kind::Site => Site::crd(),
         Kind::Corpus => Corpus::crd(),
         Kind::YaraRuleset => YaraRuleset::crd(),
+        Kind::AlertDestination => AlertDestination::crd(),
     };
     for version in &mut crd.spec.versions {
         version.additional_printer_columns = Some(columns(kind).iter().map(Into::into).collect());

@@ -10,10 +10,12 @@
 
 #![expect(unreachable_pub, reason = "the derive generates a public copy of each struct inside a function")]
 
+mod alert_destination;
 mod batch_dataset;
 mod columns;
 mod conditions;
 mod corpus;
+mod feed;
 mod generate;
 pub mod manifest;
 mod orchestrator;
@@ -24,6 +26,10 @@ mod site;
 mod web;
 mod yara_ruleset;
 
+pub use alert_destination::{
+    AlertDestination, AlertDestinationSpec, AlertDestinationStatus, AlertFilter, AlertFormat, AlertReceipt, AlertTest,
+    SecretKey, Severity,
+};
 pub use batch_dataset::{
     BadVersion, Baseline, BatchDataset, BatchDatasetSpec, BatchDatasetStatus, Build, BuildStatus, DatasetAccess,
     DatasetSource, Format, OnDuplicate, Phase, Rollout, RolloutStatus, Scratch, ServerStatus,
@@ -31,6 +37,7 @@ pub use batch_dataset::{
 pub use columns::{Column, columns};
 pub use conditions::{Condition, ConditionType, KINDS, Kind, reason};
 pub use corpus::{Archives, Corpus, CorpusSpec, CorpusStatus};
+pub use feed::{Feed, FeedStatus, GitSource};
 pub use generate::{crds, yaml};
 pub use k8s_openapi::ByteString;
 pub use orchestrator::{

@@ -9,7 +9,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::Value;
 
-use crate::{BatchDataset, Corpus, GROUP, Orchestrator, ScanWorker, Site, VERSION, YaraRuleset};
+use crate::{AlertDestination, BatchDataset, Corpus, GROUP, Orchestrator, ScanWorker, Site, VERSION, YaraRuleset};
 
 /// A validation error in a manifest.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,6 +49,7 @@ pub fn check(object: &Value) -> Option<Vec<ValidationError>> {
         "Site" => validate_as::<Site>(object),
         "Corpus" => validate_as::<Corpus>(object),
         "YaraRuleset" => validate_as::<YaraRuleset>(object),
+        "AlertDestination" => validate_as::<AlertDestination>(object),
         other => return error("kind", format!("there is no kind {other:?} in {GROUP}")),
     })
 }

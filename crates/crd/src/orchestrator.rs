@@ -76,6 +76,12 @@ pub struct OrchestratorSpec {
     /// A server for the web UI and the HTTP API, in front of this cluster. `{}` enables it with the defaults. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
+    /// URLs at or below which the feeds of YaraRulesets are approved, such as `https://github.com/acme`. Other
+    /// feeds wait for `dragnet feeds approve`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
+    #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query"))]
+    pub allowed_feeds: Vec<String>,
     /// Additional settings for the pods.
     #[serde(default)]
     pub pods: PodOverrides,
@@ -250,6 +256,10 @@ pub struct OrchestratorStatus {
     /// spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
+    /// URL of the web UI to which the members' alerts link by default, from `web.publicUrl` or `web.ingress` of this
+    /// resource or its Site.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub web_url: Option<String>,
     /// Rolling update that is in progress or queued.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub roll: Option<RollStatus>,

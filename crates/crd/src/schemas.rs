@@ -7,6 +7,12 @@ use schemars::{Schema, SchemaGenerator, json_schema};
 pub(crate) const IS_BUCKET: &str = "self.matches('^(s3://[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]|gs://[a-z0-9][a-z0-9._-]{1,61}[a-z0-9]\
     |az://[a-z0-9][a-z0-9-]{1,61}[a-z0-9]@[a-z0-9]{3,24}[.]blob[.]core[.]windows[.]net)(/[^?#]*)?$')";
 
+/// CEL rule that accepts an HTTP or HTTPS URL without user info, a query or a fragment.
+pub(crate) const IS_PLAIN_URL: &str = "self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')";
+
+/// CEL rule that accepts a list of such URLs.
+pub(crate) const ARE_PLAIN_URLS: &str = "self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))";
+
 pub(crate) fn conditions(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "type": "array",

@@ -34,7 +34,7 @@ pub struct SiteSpec {
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     #[x_kube(validation = ("self.exists(c, !has(c.spare) || !c.spare)", "cells must list at least one cell that is not a spare"))]
     pub cells: Vec<SiteCell>,
-    /// Namespaces whose Corpus and YaraRuleset resources may name this Site in `siteRef`. Each is one tenant.
+    /// Namespaces whose Corpora, YaraRulesets and AlertDestinations may name this Site in `siteRef`. Each is one tenant.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 500), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
     pub tenants: Vec<SiteTenant>,
@@ -58,6 +58,12 @@ pub struct SiteSpec {
     /// A server for the web UI and the HTTP API, in front of the router. `{}` enables it with the defaults. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
+    /// URLs at or below which the feeds of all tenants are approved, such as `https://github.com/acme`. Other
+    /// feeds wait for `dragnet feeds approve`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
+    #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query"))]
+    pub allowed_feeds: Vec<String>,
     /// Suspends reconciliation. Pods keep running, and moves continue.
     #[serde(default)]
     pub paused: bool,

@@ -7,7 +7,7 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::{Engine, OrchestratorRef, SiteRef, schemas};
+use crate::{Engine, Feed, FeedStatus, OrchestratorRef, SiteRef, schemas};
 
 /// A named set of YARA rules. Changing the rules creates a new version, for which only new and changed rules run.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -31,6 +31,9 @@ use crate::{Engine, OrchestratorRef, SiteRef, schemas};
 )]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]
+#[x_kube(validation = ("has(self.sources) || has(self.feed)", "sources must have at least one entry, unless feed is set"))]
+#[x_kube(validation = ("!has(self.sources) || !has(self.feed)", "set either sources or feed, not both"))]
+#[x_kube(validation = ("!has(self.feed) || !has(self.priorityClass) || self.priorityClass == 'sweep'", "a ruleset with a feed always has the priorityClass sweep"))]
 pub struct YaraRulesetSpec {
     /// Orchestrator that manages this ruleset. Default: the only Orchestrator in the namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -39,12 +42,16 @@ pub struct YaraRulesetSpec {
     /// Site that manages this ruleset, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site_ref: Option<SiteRef>,
-    /// Rule files.
+    /// Rule files. Required unless `feed` is set.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     #[x_kube(validation = ("self.size() >= 1", "sources must have at least one entry: a ruleset without rules finds nothing"))]
     #[x_kube(validation = ("self.map(source, has(source.inline) ? source.inline.size() : 0).sum() <= 1000000", "sources may have at most 1,000,000 inline characters in total; split larger rules across ConfigMaps, and \
          list each as a source (configMap)"))]
     pub sources: Vec<RuleSource>,
+    /// Git repository or URL that is polled for the rules, instead of `sources`. Each change becomes a version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feed: Option<Feed>,
     /// External variables for the rules, in addition to the built-in ones.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
@@ -175,6 +182,9 @@ pub struct YaraRulesetStatus {
     /// Number of rules that are new or changed since the previous version. Only these run again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rules_new: Option<i64>,
+    /// State of `spec.feed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub feed: Option<FeedStatus>,
     /// Summary state.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub state: Option<RulesetState>,

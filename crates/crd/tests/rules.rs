@@ -3,7 +3,7 @@
 
 use std::{cell::RefCell, collections::BTreeSet};
 
-use crd::{BatchDataset, Corpus, Orchestrator, ScanWorker, Site, YaraRuleset};
+use crd::{AlertDestination, BatchDataset, Corpus, Orchestrator, ScanWorker, Site, YaraRuleset};
 use kube::{CustomResourceExt, core::cel::Validator};
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Kubectl};
@@ -407,6 +407,64 @@ fn site_reference_is_exclusive_and_fixed_once_used() {
     }
     check::<Corpus>(&json!({ "url": "s3://bucket/files" }));
     check::<YaraRuleset>(&json!({ "sources": [{ "name": "a.yar", "inline": "x" }] }));
+    check::<AlertDestination>(&slack());
+}
+
+fn slack() -> Value {
+    json!({ "format": "slack", "urlFrom": { "key": "url" } })
+}
+
+#[test]
+fn invalid_alert_destination_is_rejected() {
+    let webhook = json!({ "format": "ocsf", "url": "https://siem.example/in", "secretFrom": { "key": "secret" } });
+    for (base, change, words) in [
+        (&webhook, json!({ "urlFrom": { "key": "url" } }), "either url or urlFrom"),
+        (&webhook, json!({ "url": "https://siem.example/in?token=x" }), "use urlFrom for a URL with a query"),
+        (&webhook, json!({ "url": "https://me:word@siem.example/in" }), "url must be http://host/path"),
+        (&webhook, json!({ "format": "slack" }), "takes only urlFrom"),
+        (&webhook, json!({ "maxPerRulePerHour": -1 }), "0 means no limit"),
+        (&webhook, json!({ "batchSize": 0 }), "batchSize must be between"),
+        (&webhook, json!({ "webUrl": "https://dragnet.example/ui" }), "without a path"),
+        (&slack(), json!({ "format": "splunk-hec" }), "secretFrom is required"),
+    ] {
+        assert_rejects::<AlertDestination>(base, &change, words);
+    }
+    assert_ne!(rejections::<AlertDestination>(&"d".repeat(64), &webhook, None), [""; 0]);
+    let named = |name: &str| merged(&webhook, &json!({ "orchestratorRef": { "name": name } }));
+    assert_rejects_change::<AlertDestination>(&named("a"), &named("b"), "orchestratorRef cannot change");
+    let status = json!({ "orchestrator": "a" });
+    assert_ne!(rejections_with_status::<AlertDestination>("x", &named("b"), Some(&webhook), Some(&status)), [""; 0]);
+}
+
+#[test]
+fn invalid_feed_is_rejected() {
+    let git = json!({ "git": { "url": "https://git.example/acme/rules.git", "ref": "main", "path": "yara" } });
+    let ruleset = json!({ "feed": git });
+    for (feed, words) in [
+        (json!({}), "either git or url"),
+        (merged(&git, &json!({ "url": "https://rules.example/all.zip" })), "either git or url"),
+        (json!({ "git": { "url": "git@git.example:acme/rules.git" } }), "feed.git.url must be https://host/path"),
+        (json!({ "url": "https://rules.example/all.zip?key=x" }), "put credentials in feed.credentialsSecret"),
+        (merged(&git, &json!({ "interval": "1s" })), "feed.interval must be between"),
+        (merged(&git, &json!({ "interval": "often" })), "must be a duration"),
+        (merged(&git, &json!({ "maxLossPercent": 101 })), "feed.maxLossPercent must be between"),
+    ] {
+        assert_rejects::<YaraRuleset>(&ruleset, &json!({ "feed": feed }), words);
+    }
+    let sources = json!({ "sources": [{ "name": "a.yar", "inline": "x" }] });
+    assert_rejects::<YaraRuleset>(&ruleset, &sources, "either sources or feed");
+    assert_rejects::<YaraRuleset>(
+        &ruleset,
+        &json!({ "priorityClass": "urgent" }),
+        "always has the priorityClass sweep",
+    );
+    let neither = rejections::<YaraRuleset>("x", &json!({ "paused": true }), None);
+    assert_eq!(neither, ["sources must have at least one entry, unless feed is set"]);
+
+    let site = json!({ "storage": { "url": "s3://bucket/site" }, "cells": [{ "name": "a" }] });
+    let (valid, invalid) = (json!({ "allowedFeeds": ["https://git.example/acme"] }), json!({ "allowedFeeds": ["*"] }));
+    assert_rejects::<Orchestrator>(&merged(&orchestrator(), &valid), &invalid, "allowedFeeds must be URLs");
+    assert_rejects::<Site>(&merged(&site, &valid), &invalid, "allowedFeeds must be URLs");
 }
 
 #[test]
@@ -472,6 +530,8 @@ fn all_cases() -> Vec<Case> {
     immutable_fields_cannot_change();
     only_the_current_orchestrator_can_be_referenced_later();
     site_reference_is_exclusive_and_fixed_once_used();
+    invalid_alert_destination_is_rejected();
+    invalid_feed_is_rejected();
     shared_fields_are_validated_in_every_kind();
     CASES.take()
 }

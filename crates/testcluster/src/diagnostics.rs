@@ -16,7 +16,7 @@ impl Kubectl {
     pub fn diagnostics(&self) -> String {
         let mut report = String::new();
         let queries: [&[&str]; 4] = [
-            &["get", "orchestrators,scanworkers,batchdatasets,sites,corpora,yararulesets", "--output", "yaml"],
+            &["get", "dragnet", "--output", "yaml"],
             &[
                 "get",
                 "statefulsets,deployments,jobs,pods,services,persistentvolumeclaims,poddisruptionbudgets",

@@ -1,4 +1,4 @@
-//! Runs the Corpus and YaraRuleset controllers with the Orchestrator watches that they share.
+//! Runs the Corpus, YaraRuleset and AlertDestination controllers with the Orchestrator clients that they share.
 
 use std::sync::Arc;
 
@@ -8,20 +8,22 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     controllers::{
-        corpus,
-        ruleset::{self, CompileCache, Compiler, Shared, WebhookProbe},
+        corpus, destination,
+        ruleset::{self, CompileCache, Compiler, SentFeeds, Shared, WebhookProbe},
     },
     runtime::Context,
     tenant_watch::{ReconcileTriggers, tenant_clients},
 };
 
-/// Runs both controllers until `stop` is cancelled.
+/// Runs the controllers until `stop` is cancelled.
 pub(super) async fn run(ctx: Arc<Context>, compiler: Arc<Compiler>, stop: CancellationToken) {
     let (clients, watchers, ReconcileTriggers { rulesets, corpora }) = tenant_clients();
     let (cache, webhook_probe) = (CompileCache::default(), WebhookProbe::default());
-    let shared = Arc::new(Shared { clients: Arc::clone(&clients), compiler, cache, webhook_probe });
+    let feeds = SentFeeds::new();
+    let shared = Arc::new(Shared { clients: Arc::clone(&clients), compiler, cache, webhook_probe, feeds });
     let controllers = async {
         tokio::join!(
+            destination::run(Arc::clone(&ctx), Arc::clone(&clients), stop.clone()),
             corpus::run(Arc::clone(&ctx), clients, received(corpora), stop.clone()),
             ruleset::run(Arc::clone(&ctx), shared, received(rulesets), stop.clone()),
         );

@@ -2,12 +2,14 @@
 
 mod corpus;
 mod dataset;
+mod destination;
 mod hunting;
 pub(crate) mod orchestrator;
+mod outbound;
 pub mod ruleset;
 mod scan_worker;
 mod site;
-mod web;
+pub(crate) mod web;
 
 use std::sync::Arc;
 

@@ -9,6 +9,7 @@
 //! that Secret. Certificates are renewed long before they expire, and programs reload them without a restart.
 
 mod ca;
+pub(crate) mod keyring;
 pub(crate) mod metrics_tls;
 pub(crate) mod site;
 pub(crate) mod user_certs;
@@ -55,6 +56,7 @@ pub struct Pki {
     /// The operator's certificates, by identity.
     own: Mutex<BTreeMap<String, OwnCredentials>>,
     verified: workload_certs::VerifiedEntries,
+    keyring_checks: keyring::LastChecks,
 }
 
 struct OwnCredentials {
@@ -66,8 +68,8 @@ struct OwnCredentials {
 
 impl Pki {
     pub fn new(client: Client, metrics: Metrics, location: CaLocation) -> Self {
-        let (authority, own, verified) = Default::default();
-        Self { client, metrics, location, authority, own, verified }
+        let (authority, own, verified, keyring_checks) = Default::default();
+        Self { client, metrics, location, authority, own, verified, keyring_checks }
     }
 
     /// Returns a dialer for the members of an Orchestrator with the authentication mode `access`.

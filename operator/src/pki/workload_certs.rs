@@ -382,7 +382,7 @@ fn field_manager<K: Resource<DynamicType = ()>>(namespace: &str, owner: &K, grou
     }
 }
 
-fn labels() -> BTreeMap<String, String> {
+pub(super) fn labels() -> BTreeMap<String, String> {
     [(labels::NAME, "dragnet"), (labels::PART_OF, "dragnet")]
         .map(|(key, value)| (key.to_owned(), value.to_owned()))
         .into()

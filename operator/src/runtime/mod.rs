@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A reconcile that changes nothing makes no API requests: reads come from watch caches, and unchanged objects are not
-//! written.
+//! written. The exception is a resource that refers to a user's Secret, which the operator may read but not watch.
 
 pub(crate) mod affinity;
 pub mod apply;

@@ -72,6 +72,7 @@ pub(super) fn cleanup_stub<K: Resource<DynamicType = ()> + DeserializeOwned>(
     let mut spec = match kind {
         Kind::Corpus => json!({ "url": "" }),
         Kind::YaraRuleset => json!({ "sources": [] }),
+        Kind::AlertDestination => json!({ "format": "json" }),
         Kind::Orchestrator | Kind::ScanWorker | Kind::BatchDataset | Kind::Site => return None,
     };
     let at = |path: &str| stored.data.pointer(path);
@@ -84,9 +85,10 @@ pub(super) fn cleanup_stub<K: Resource<DynamicType = ()> + DeserializeOwned>(
     let site = at("/status/site").and_then(Value::as_str);
     let orchestrator = at("/status/orchestrator").and_then(Value::as_str);
     let version = at("/status/version").and_then(Value::as_i64);
+    let feed = at("/spec/feed").or(at("/status/feed")).map(|_| json!({}));
     let object = json!({
         "apiVersion": K::api_version(&()), "kind": K::kind(&()), "metadata": stored.metadata, "spec": spec,
-        "status": { "orchestrator": orchestrator, "site": site, "version": version },
+        "status": { "orchestrator": orchestrator, "site": site, "version": version, "feed": feed },
     });
     serde_json::from_value(object).ok()
 }
@@ -122,6 +124,11 @@ mod tests {
         assert_eq!(stub.spec.orchestrator_ref.unwrap().name, "main");
         let status = stub.status.unwrap();
         assert_eq!((status.orchestrator.as_deref(), status.version), (Some("main"), Some(3)));
+        let fed = cleanup_stub::<crd::YaraRuleset>(Kind::YaraRuleset, &stored(json!({ "feed": 7 }), at)).unwrap();
+        assert_eq!((status.feed, fed.status.unwrap().feed), (None, Some(crd::FeedStatus::default())));
+        let unknown = stored(json!({ "format": "pigeon" }), at);
+        let destination = cleanup_stub::<crd::AlertDestination>(Kind::AlertDestination, &unknown).unwrap();
+        assert_eq!(destination.status.unwrap().orchestrator.as_deref(), Some("main"));
         let corpus = super::cleanup_stub::<crd::Corpus>(Kind::Corpus, &stored(json!({ "url": 7 }), at)).unwrap();
         assert_eq!(corpus.status.unwrap().orchestrator.as_deref(), Some("main"));
         assert!(

@@ -213,7 +213,7 @@ impl TenantClient {
         self.status.send_replace(status.map(Arc::new));
     }
 
-    fn wire_key(&self, name: &str) -> v1::Key {
+    pub(super) fn wire_key(&self, name: &str) -> v1::Key {
         v1::Key { tenant: self.key.namespace.clone(), name: name.to_owned() }
     }
 
@@ -323,18 +323,39 @@ impl TenantClient {
         Message: Clone,
         Fut: Future<Output = Result<Response<Reply>, Status>>,
     {
-        let unreachable_at = *self.unreachable_at.lock().unwrap_or_else(PoisonError::into_inner);
-        let failed_recently = unreachable_at.is_some_and(|at| at.elapsed() < RECENT_FAILURE_WINDOW);
-        let deadline = if failed_recently { SHORT_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT };
-        let response = self.leader.call(deadline, |channel| {
+        let call = |channel, request| {
             let client = ScanClient::new(channel)
                 .max_decoding_message_size(MAX_MESSAGE_BYTES)
                 .max_encoding_message_size(MAX_MESSAGE_BYTES);
+            call(client, request)
+        };
+        self.send(self.timeout(), request, call).await
+    }
+
+    /// Returns the timeout of an ordinary request.
+    pub(super) fn timeout(&self) -> Duration {
+        let unreachable_at = *self.unreachable_at.lock().unwrap_or_else(PoisonError::into_inner);
+        let failed_recently = unreachable_at.is_some_and(|at| at.elapsed() < RECENT_FAILURE_WINDOW);
+        if failed_recently { SHORT_REQUEST_TIMEOUT } else { REQUEST_TIMEOUT }
+    }
+
+    /// Sends a request to any service of the leader.
+    pub(super) async fn send<Message, Reply, Fut>(
+        &self,
+        timeout: Duration,
+        request: Message,
+        call: impl Fn(Channel, tonic::Request<Message>) -> Fut,
+    ) -> Result<Reply, Error>
+    where
+        Message: Clone,
+        Fut: Future<Output = Result<Response<Reply>, Status>>,
+    {
+        let response = self.leader.call(timeout, |channel| {
             let mut request = tonic::Request::new(request.clone());
             if let Some(addressee) = &self.addressee {
                 request.metadata_mut().insert(ADDRESSEE_METADATA, addressee.clone());
             }
-            let response = call(client, request);
+            let response = call(channel, request);
             async move { response.await.map(Response::into_inner) }
         });
         let response = response.await;

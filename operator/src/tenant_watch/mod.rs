@@ -11,6 +11,7 @@
 mod client;
 mod eta;
 pub(crate) mod finalizer;
+mod outbound;
 mod resolve;
 mod site_users;
 mod target;

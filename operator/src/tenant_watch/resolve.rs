@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::{Endpoints, SiteKey, Target, TenantClient, TenantClients, TenantKey};
 use crate::{
-    controllers::orchestrator::access,
+    controllers::{orchestrator::access, web},
     pki::site::router_address,
     runtime::{
         Context, Error, Watched,
@@ -38,6 +38,10 @@ pub(crate) struct Resolved {
     pub(crate) is_restored: bool,
     /// URLs below which the tenant's corpora must be, in a Site.
     pub(crate) allowed_prefixes: Option<Vec<String>>,
+    /// URLs at or below which feeds are approved.
+    pub(crate) allowed_feeds: Vec<String>,
+    /// URL of the target's web UI, if it has one.
+    pub(crate) web_url: Option<String>,
     pub(crate) client: Arc<TenantClient>,
 }
 
@@ -83,8 +87,16 @@ async fn resolve_orchestrator(
     let client =
         clients.get_or_create(&key(&name), Endpoints { addresses: stable_addresses(namespace, &name), access, dialer });
     let is_terminating = entry.meta().deletion_timestamp.is_some();
-    let is_restored = entry.0.as_ref().is_ok_and(|orchestrator| orchestrator.spec.bootstrap.is_some());
-    Ok(Resolved { target: Target::Orchestrator(name), is_terminating, is_restored, allowed_prefixes: None, client })
+    let spec = entry.0.as_ref().ok().map(|orchestrator| &orchestrator.spec);
+    Ok(Resolved {
+        target: Target::Orchestrator(name),
+        is_terminating,
+        is_restored: spec.is_some_and(|spec| spec.bootstrap.is_some()),
+        allowed_prefixes: None,
+        allowed_feeds: spec.map(|spec| spec.allowed_feeds.clone()).unwrap_or_default(),
+        web_url: spec.and_then(|spec| spec.web.as_ref()).map(web::public_url),
+        client,
+    })
 }
 
 async fn resolve_site(
@@ -106,8 +118,16 @@ async fn resolve_site(
     let dialer = ctx.pki.site_dialer(&site.namespace, &site.name, Some(reference.namespace)).await?;
     let addresses = vec![router_address(&site.namespace, &site.name)];
     let client = clients.get_or_create(&key, Endpoints { addresses, access: Access::Strict, dialer });
-    let is_terminating = entry.is_some_and(|entry| entry.meta().deletion_timestamp.is_some());
-    Ok(Ok(Resolved { target: key.target, is_terminating, is_restored: false, allowed_prefixes, client }))
+    let spec = entry.as_ref().and_then(|entry| entry.0.as_ref().ok()).map(|site| &site.spec);
+    Ok(Ok(Resolved {
+        target: key.target,
+        is_terminating: entry.as_ref().is_some_and(|entry| entry.meta().deletion_timestamp.is_some()),
+        is_restored: false,
+        allowed_prefixes,
+        allowed_feeds: spec.map(|spec| spec.allowed_feeds.clone()).unwrap_or_default(),
+        web_url: spec.and_then(|spec| spec.web.as_ref()).map(web::public_url),
+        client,
+    }))
 }
 
 /// Checks that the Site serves the resource's namespace, and returns the tenant's allowed prefixes.

@@ -36,6 +36,7 @@ fn waits_for_missing_crds() {
     });
     assert_eq!(status, 503);
     assert!(reason.contains("Orchestrator, ScanWorker, BatchDataset, Site, Corpus, YaraRuleset"), "{reason}");
+    assert!(reason.contains("AlertDestination"), "{reason}");
     assert_eq!(operator.get("/healthz").unwrap().0, 200, "a waiting operator is live");
     let other = Operator::start(&server, "two", &[]);
     other.eventually("the second replica waits too", || {
@@ -241,22 +242,35 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
-fn recreated_cluster_gets_certificates_at_once() {
-    let test = "recreated_cluster_gets_certificates_at_once";
+fn recreated_cluster_gets_new_certificates_and_keeps_its_keyring() {
+    let test = "recreated_cluster_gets_new_certificates_and_keeps_its_keyring";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
     let operator = Operator::start(&server, "one", &[]);
+    let mut keyrings = Vec::new();
     for _ in 0..2 {
         kubectl.apply(ORCHESTRATOR).unwrap();
         operator.eventually("its members have certificates", || {
             let secret = kubectl.try_get("secret", "dragnet-identities").ok()??;
             secret["data"]["main.member.crt"].is_string().then_some(())
         });
+        keyrings.push(operator.eventually("there is a keyring", || kubectl.try_get("secret", "dragnet-keyring").ok()?));
         kubectl.run(&["delete", "orchestrator", "main"]).unwrap();
         // Simulate Kubernetes' garbage collector.
         kubectl.run(&["delete", "secret", "dragnet-identities"]).unwrap();
     }
+    assert!(keyrings[0]["metadata"]["ownerReferences"].is_null(), "the keyring outlives its Orchestrators");
+    assert_eq!(keyrings[0]["data"], keyrings[1]["data"]);
+
+    // Rotate the key, as the guide describes.
+    let old = &keyrings[0]["data"]["current.key"];
+    kubectl.patch("secret", "dragnet-keyring", &json!({ "data": { "old.key": old, "current.key": null } })).unwrap();
+    kubectl.apply(ORCHESTRATOR).unwrap();
+    let rotated = operator.eventually("there is a new key", || {
+        Some(kubectl.get("secret", "dragnet-keyring").ok()?["data"].take()).filter(|it| it["current.key"].is_string())
+    });
+    assert!(rotated["old.key"] == *old && rotated["current.key"] != *old, "{rotated}");
 }
 
 /// Restoring a backup removes all owner references, as does `kubectl delete --cascade=orphan` followed by a new

@@ -1,4 +1,4 @@
-//! Tests of corpora, rulesets and datasets against a real API server, without a running Dragnet cluster.
+//! Tests of corpora, rulesets, destinations and datasets against a real API server, without a running Dragnet cluster.
 
 use serde_json::{Value, json};
 use testcluster::{ApiServer, Kubectl};
@@ -33,6 +33,18 @@ apiVersion: dragnet.dev/v1alpha1
 kind: Corpus
 metadata: {name: incoming, namespace: default}
 spec: {url: 's3://samples/incoming', datasets: [known]}
+"#;
+
+const OUTBOUND: &str = r#"
+apiVersion: dragnet.dev/v1alpha1
+kind: AlertDestination
+metadata: {name: chat, namespace: default}
+spec: {format: slack, urlFrom: {key: chat}}
+---
+apiVersion: dragnet.dev/v1alpha1
+kind: YaraRuleset
+metadata: {name: fed, namespace: default}
+spec: {feed: {git: {url: 'https://git.example/rules.git'}}}
 "#;
 
 const DATASET: &str = r#"
@@ -127,8 +139,8 @@ fn config_map_changes_are_noticed() {
 
 #[test]
 #[ignore = "needs an API server; run by `make e2e`"]
-fn corpus_with_a_missing_reference_is_reported_and_deletable() {
-    let test = "corpus_with_a_missing_reference_is_reported_and_deletable";
+fn resources_with_a_missing_reference_are_reported_and_deletable() {
+    let test = "resources_with_a_missing_reference_are_reported_and_deletable";
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
@@ -138,6 +150,14 @@ fn corpus_with_a_missing_reference_is_reported_and_deletable() {
         wait_for_condition(&operator, &kubectl, ("corpus", "incoming"), ("Ready", "False", "ReferenceNotFound"));
     assert!(message(&corpus, "Ready").contains("create one"), "{corpus}");
     kubectl.run(&["delete", "corpus", "incoming", "--timeout=30s"]).unwrap();
+
+    kubectl.apply(OUTBOUND).unwrap();
+    let missing = ("Ready", "False", "ReferenceNotFound");
+    let destination = wait_for_condition(&operator, &kubectl, ("alertdestination", "chat"), missing);
+    assert_eq!(destination["spec"]["urlFrom"]["name"], "dragnet-alerts");
+    let ruleset = wait_for_condition(&operator, &kubectl, ("yararuleset", "fed"), missing);
+    assert_eq!(condition(&ruleset, "RulesValid").unwrap().0, "Unknown", "only the cluster compiles a feed");
+    kubectl.run(&["delete", "alertdestination/chat", "yararuleset/fed", "--timeout=30s"]).unwrap();
 }
 
 #[test]

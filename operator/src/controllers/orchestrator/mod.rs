@@ -109,6 +109,9 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
     if let Some(value) = pods::restart_value(orchestrator, restarted) {
         resource.status.get_or_insert_default().restarted = Some(value);
     }
+    let sites = ctx.sites.in_namespace(&key.0);
+    let sites = sites.iter().filter_map(|site| site.0.as_ref().ok());
+    resource.status.get_or_insert_default().web_url = web::link_url(orchestrator, sites);
     let stage = access::stage(ctx, orchestrator);
     resource.status.get_or_insert_default().access = Some(stage.access.clone());
     let web = web::Server::of_orchestrator(&resource, stage.certified_workers);
@@ -116,6 +119,11 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
         Ok(dialer) => (dialer, None),
         Err(error) => (Dialer::default(), Some(error)),
     };
+    // Scanning works without a keyring, so a failure does not stop the reconcile.
+    if let Err(error) = Box::pin(ctx.pki.ensure_keyring(orchestrator)).await {
+        let note = format!("alert destinations and feed credentials need a keyring: {}", error.message());
+        ctx.warning(orchestrator, "KeyringUnavailable", note).await;
+    }
     let mut observed = observe::observe(ctx, &resource, stage, &dialer, false).await;
     track_missing_pods(state, &key, &mut observed);
     track_quorum(state, &key, &mut observed);

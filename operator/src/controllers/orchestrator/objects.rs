@@ -185,8 +185,10 @@ pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodT
     // An environment variable, which an older image ignores.
     let forget_after = spec.forget_after.as_ref().map(|after| seconds(after, 0).to_string());
     env.extend(forget_after.map(|after| pods::variable("DRAGNET_FORGET_AFTER_S", &after)));
+    env.extend(web_url(orchestrator).map(|url| pods::variable("DRAGNET_WEB_URL", url)));
     env.extend(pods::tracing_env(settings));
     container.env = Some(env);
+    let keyring = pki::keyring::mount(&mut container);
     let storage_volume = storage::configure(&mut container, &spec.storage.credentials(), "storage", "");
     let backup_volume = backup_credentials(orchestrator).and_then(|own| configure_backup_storage(&mut container, own));
     container.ports = Some(vec![pods::port("grpc", GRPC_PORT), pods::port("http", HTTP_PORT)]);
@@ -204,7 +206,9 @@ pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodT
         containers: vec![container],
         service_account_name: Some(set_name(orchestrator)),
         termination_grace_period_seconds: Some(GRACE_SECONDS),
-        volumes: Some(storage_volume.into_iter().chain(backup_volume).chain(metrics).chain(identity).collect()),
+        volumes: Some(
+            [storage_volume, backup_volume, metrics, identity, Some(keyring)].into_iter().flatten().collect(),
+        ),
         ..PodSpec::default()
     };
     let restarted = orchestrator.status.as_ref().and_then(|status| status.restarted.as_ref());
@@ -213,6 +217,10 @@ pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodT
     let settings = &affinity::settings_for(settings, &spec.pods, architecture);
     let template = pods::template(settings, &overrides, Component::Orchestrator, &orchestrator.name_any(), pod);
     if access == Access::Open { template } else { pods::with_annotation(template, ACCESS, access.as_str()) }
+}
+
+fn web_url(orchestrator: &Orchestrator) -> Option<&str> {
+    orchestrator.status.as_ref()?.web_url.as_deref()
 }
 
 /// Returns the backup credentials, if they are separate from those of the storage.
@@ -240,7 +248,8 @@ pub(crate) fn requested(orchestrator: &Orchestrator) -> String {
     // Leaving out unset fields keeps the digest that older operators computed, so that no pods are replaced.
     let backup = spec.backup.as_ref().map(|backup| serde_json::json!([backup.url, backup.credentials]).to_string());
     let forget_after = spec.forget_after.as_ref().map(|after| serde_json::json!({ "forgetAfter": after }).to_string());
-    pods::digest_of(&format!("{inputs}{}{}", backup.unwrap_or_default(), forget_after.unwrap_or_default()))
+    let optional = [backup.as_deref(), forget_after.as_deref(), web_url(orchestrator)].map(Option::unwrap_or_default);
+    pods::digest_of(&format!("{inputs}{}", optional.concat()))
 }
 
 /// Returns the StatefulSet. New PVCs are labelled with `recovery`, if set.

@@ -21,9 +21,10 @@ use tracing::{info, warn};
 use types::RulesetSource;
 
 use super::{
-    CompileOptions, Compiler, WebhookProbe,
+    CompileOptions, Compiler, SentFeeds, WebhookProbe,
     compile_cache::{Checked, CompileCache, CompiledEntry},
     compiler::{CompileReport, remove_dropped},
+    feed,
     plan::{Desired, Intent, Step, plan},
     rescan,
     sources::{Rejection, config_maps, gather},
@@ -31,6 +32,7 @@ use super::{
     webhook_probe,
 };
 use crate::{
+    controllers::outbound,
     runtime::{self, Context, Error, Outcome, conditions},
     tenant_watch::{
         self, HuntStatus, Reference, Resolved, SiteUsers, TenantClient, TenantClients,
@@ -53,6 +55,7 @@ pub(crate) struct Shared {
     pub(crate) compiler: Arc<Compiler>,
     pub(crate) cache: CompileCache,
     pub(crate) webhook_probe: WebhookProbe,
+    pub(crate) feeds: SentFeeds,
 }
 
 pub(crate) async fn run(
@@ -68,6 +71,7 @@ pub(crate) async fn run(
         let (shared, site_users) = (Arc::clone(&shared), Arc::clone(&site_users));
         Arc::new(move |deleted: &runtime::Key| {
             shared.cache.remove(deleted);
+            shared.feeds.remove(deleted);
             site_users.remove(deleted);
         })
     };
@@ -130,7 +134,10 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
     };
     let now = Timestamp::now();
     let report = checked.rules.as_ref().map(|entry| Arc::clone(&entry.report)).unwrap_or_default();
-    let desired = Desired::new(&ruleset.spec, report.digest, now);
+    let mut desired = Desired::new(&ruleset.spec, report.digest, now);
+    let feed = Box::pin(feed::sync(ruleset, &key, desired.intent, resolved.as_ref().ok(), ctx, &shared.feeds)).await;
+    // A feed that is not deleted yet would replace the pushed rules.
+    desired.digest = desired.digest.filter(|_| feed.status.is_none());
     let mut requeue_after = None;
     let (mut existing, mut unreachable) = (None, None);
     match &resolved {
@@ -175,6 +182,7 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
         generation: ruleset.metadata.generation,
         target: resolved.as_ref().ok().map(|resolved| &resolved.target),
         rules: match &checked.rules {
+            Ok(_) if ruleset.spec.feed.is_some() => Rules::Feed,
             Ok(entry) => Rules::Checked { report: &entry.report, locations: &entry.locations },
             Err(rejection) => Rules::Rejected(rejection),
         },
@@ -187,6 +195,7 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
         before: &before,
     };
     let (mut status, mut updates) = status(&inputs);
+    feed::amend(&feed, &key.1, &mut status, &mut updates);
     if shared.webhook_probe.is_bypassed() {
         let valid = updates.iter_mut().filter(|it| it.condition == crd::ConditionType::RulesValid);
         valid.for_each(|update| update.message.push_str(webhook_probe::NOT_CALLED_HINT));
@@ -196,11 +205,13 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
     runtime::status::write(ctx, Kind::YaraRuleset, ruleset, ruleset.status.as_ref(), &status).await?;
     let waits = unreachable.is_some() || status.state == Some(crd::RulesetState::NoCorpus);
     let is_unreported = unreachable.is_none() && hunts.is_none();
-    let pending = is_unreported || status.state == Some(crd::RulesetState::Pending);
+    let pending = is_unreported || status.state == Some(crd::RulesetState::Pending) && !feed.is_stalled();
+    let has_feed = ruleset.spec.feed.is_some() || status.feed.is_some();
     let probe_changed = shared.webhook_probe.probe(ruleset, ctx).await;
     let then = [
         shared.webhook_probe.is_bypassed().then_some(webhook_probe::PROBE_INTERVAL),
         probe_changed.then_some(Duration::ZERO),
+        has_feed.then_some(outbound::POLL_INTERVAL),
     ];
     let soonest = [requeue_after, waits.then_some(MISSING_REQUEUE_DELAY), pending.then_some(PENDING_REQUEUE_DELAY)];
     let soonest = soonest.into_iter().chain(then).flatten().min();
@@ -252,6 +263,7 @@ async fn check(
     };
     let cache_key = options.cache_key(&sources);
     let report = match shared.cache.report(key, cache_key) {
+        _ if ruleset.spec.feed.is_some() => Ok(Arc::default()),
         Some(report) => Ok(report),
         None => {
             let Some(_slot) = shared.compiler.acquire_slot(&key.0).await else { return Ok(None) };
@@ -325,6 +337,9 @@ async fn sync(
 ) -> Result<Synced, Failure> {
     let existing = client.ruleset(&key.1).await?;
     let plan = plan(desired, existing.as_ref());
+    if plan.deletes_feed {
+        client.delete_feed(&key.1).await?;
+    }
     let existing = match plan.step {
         None => existing,
         Some(Step::SetState(state)) => {
@@ -386,10 +401,17 @@ async fn retire(
     let resolved = resolved.filter(|resolved| resolved.may_hold(before.orchestrator.as_deref()));
     finalizer::warn_if_orphaned(ctx, ruleset, before.site.as_deref(), resolved.as_ref()).await;
     if let Some(Resolved { target, is_terminating: false, client, .. }) = resolved {
-        let (failure, was_registered) = ("the ruleset cannot be retired", before.version.is_some());
+        let failure = "the ruleset cannot be retired";
+        let was_registered = before.version.is_some() || before.feed.is_some();
         let cleanup = Cleanup { failure, target: &target, finalizer: FINALIZER, was_registered };
-        let retired = client.set_ruleset_state(&ruleset.name_any(), v1::RulesetState::Retired).await;
-        if let Some(blocked) = finalizer::check_cleanup(retired, &cleanup) {
+        let name = ruleset.name_any();
+        let retired = async {
+            if ruleset.spec.feed.is_some() || before.feed.is_some() {
+                client.delete_feed(&name).await?;
+            }
+            client.set_ruleset_state(&name, v1::RulesetState::Retired).await
+        };
+        if let Some(blocked) = finalizer::check_cleanup(Box::pin(retired).await, &cleanup) {
             ctx.warning(ruleset, blocked.reason, blocked.message).await;
             return Ok(Outcome::After(blocked.retry_after));
         }

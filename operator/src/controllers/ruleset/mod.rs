@@ -3,6 +3,7 @@
 //! ```text
 //! spec, ConfigMaps ──sources──► rule files ──compiler (child process)──► report
 //! report, cluster's ruleset ──plan──► push · pause · resume · retire
+//! spec.feed ──feed──► PutFeed; the cluster fetches and compiles the rules itself
 //! cached hunts ──status──► counts, conditions
 //! ```
 
@@ -10,6 +11,7 @@ mod compile_cache;
 mod compile_queue;
 mod compiler;
 mod controller;
+mod feed;
 mod options;
 mod plan;
 mod rescan;
@@ -20,6 +22,7 @@ pub(crate) mod webhook_probe;
 pub(crate) use compile_cache::CompileCache;
 pub use compiler::{CHILD_ARGUMENT, Compiler, Task, child};
 pub(crate) use controller::{Shared, run};
+pub(crate) use feed::SentFeeds;
 pub(crate) use options::CompileOptions;
 pub(crate) use sources::{Gathered, Rejection, gather_inline};
 pub(crate) use webhook_probe::WebhookProbe;

@@ -42,6 +42,8 @@ pub(crate) enum Step {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) step: Option<Step>,
+    /// Whether to delete the ruleset's feed before the step. It would replace the pushed rules again.
+    pub(crate) deletes_feed: bool,
     /// Requeue delay.
     pub(crate) requeue_after: Option<Duration>,
 }
@@ -87,7 +89,8 @@ pub(crate) fn plan(desired: &Desired, existing: Option<&v1::Ruleset>) -> Plan {
     let requeue_after = expires_in
         .filter(|remaining| !remaining.is_zero())
         .map(|remaining| (remaining + Duration::from_secs(1)).min(MAX_REQUEUE_DELAY));
-    Plan { step, requeue_after }
+    let is_from_feed = existing.and_then(current).is_some_and(|version| version.feed.is_some());
+    Plan { step, deletes_feed: is_from_feed && step == Some(Step::Push), requeue_after }
 }
 
 /// Returns whether the cluster has these sources, corpora and priority.
@@ -145,6 +148,15 @@ mod tests {
         assert_eq!(step(&elsewhere, Some(&cluster_ruleset(A, active))), Some(Step::Push), "the corpora changed");
         let urgent = Desired { priority: PriorityClass::Urgent, ..wanted };
         assert_eq!(step(&urgent, Some(&cluster_ruleset(A, active))), Some(Step::Push), "the priority changed");
+    }
+
+    #[test]
+    fn sources_replace_a_feed_that_was_added_with_the_cli() {
+        let mut existing = cluster_ruleset(B, v1::RulesetState::Active);
+        assert!(!plan(&desired(Some(A), Intent::Hunt), Some(&existing)).deletes_feed);
+        existing.versions[0].feed = Some(v1::FeedRevision::default());
+        assert!(plan(&desired(Some(A), Intent::Hunt), Some(&existing)).deletes_feed);
+        assert!(!plan(&desired(None, Intent::Hunt), Some(&existing)).deletes_feed, "the spec has no sources");
     }
 
     #[test]

@@ -74,7 +74,7 @@ impl WebhookProbe {
 /// using the compiler, which may be busy.
 pub(crate) fn invalid_spec() -> Value {
     let source = |name: &str| json!({ "name": name, "inline": "rule a { condition: true }" });
-    json!({ "skipInvalid": false, "sources": [source("asked.yar"), source("asked.yara")] })
+    json!({ "feed": null, "skipInvalid": false, "sources": [source("asked.yar"), source("asked.yara")] })
 }
 
 async fn is_webhook_called(ruleset: &YaraRuleset, ctx: &Context) -> Option<bool> {

@@ -29,6 +29,18 @@ use crate::{
     },
 };
 
+pub(crate) use objects::public_url;
+
+/// Returns the URL to which an Orchestrator's members link by default: that of its Site's web server, or else its own.
+///
+/// A change replaces the members' pods, so a server that is reachable only through a forwarded port does not count.
+pub(super) fn link_url<'a>(orchestrator: &'a Orchestrator, sites: impl Iterator<Item = &'a Site>) -> Option<String> {
+    let name = orchestrator.name_any();
+    let own_sites = sites.filter(|site| site.spec.cells.iter().any(|cell| cell.name == name));
+    let mut servers = own_sites.filter_map(|site| site.spec.web.as_ref()).chain(&orchestrator.spec.web);
+    servers.find(|web| web.public_url.is_some() || web.ingress.is_some()).map(public_url)
+}
+
 /// The web server of a resource, whether or not the resource's spec asks for one.
 pub(super) struct Server<'a, K> {
     owner: &'a K,

@@ -36,7 +36,8 @@ const CA_BUNDLE: &str = "ca.crt";
 /// Pod annotation with a digest of the OpenID Connect file, which the server reads only when it starts.
 const OIDC_DIGEST: &str = "dragnet.dev/oidc";
 
-pub(super) fn public_url(web: &Web) -> String {
+/// Returns the URL at which users reach the server.
+pub(crate) fn public_url(web: &Web) -> String {
     match (&web.public_url, &web.ingress) {
         (Some(url), _) => url.clone(),
         (None, Some(WebIngress { host, tls_secret: Some(_), .. })) => format!("https://{host}"),

@@ -37,7 +37,10 @@ impl Orchestrator {
             dir.path().join(name).display().to_string()
         };
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
+        let keyring = at("keyring");
+        std::fs::write(format!("{keyring}/current.key"), crate::pki::random_token().unwrap()).unwrap();
         let process = Command::new(program)
+            .env("DRAGNET_KEYRING", keyring)
             .args(["--bootstrap", "--listen", &address, "--dir", &at("node")])
             .args(["--advertise", &member_address("team", "main", 0)])
             .arg(format!("--storage=file://{}", at("objects")))
@@ -134,4 +137,40 @@ async fn orchestrator_rejects_calls_addressed_to_another() {
     let theirs = clients.get_or_create(&theirs, endpoints_at(orchestrator.address.clone()));
     let error = theirs.put_corpus(orchestrator.corpus()).await.unwrap_err();
     assert!(matches!(error, crate::tenant_watch::Error::Unreachable(_)), "{error}");
+    let error = theirs.destination("siem").await.unwrap_err();
+    assert!(matches!(error, crate::tenant_watch::Error::Unreachable(_)), "{error}");
+    let error = theirs.feed("web").await.unwrap_err();
+    assert!(matches!(error, crate::tenant_watch::Error::Unreachable(_)), "{error}");
+}
+
+#[tokio::test]
+async fn destinations_and_feeds_are_approved_only_on_request() {
+    let orchestrator = Orchestrator::start();
+    let (clients, _watchers, _triggers) = tenant_clients();
+    let client = clients.get_or_create(&tenant_key(), endpoints_at(orchestrator.address.clone()));
+    put_corpus(&client, &orchestrator).await;
+    let server = TcpListener::bind("127.0.0.1:0").unwrap();
+    let origin = format!("https://{}", server.local_addr().unwrap());
+
+    let settings = v1::DestinationSettings { format: v1::AlertFormat::Slack.into(), ..Default::default() };
+    let url = Some(v1::Secret::new(format!("{origin}/hook")));
+    let request = v1::PutDestinationRequest { settings: Some(settings), url, ..Default::default() };
+    let created = client.put_destination("chat", request.clone()).await.unwrap().destination.unwrap();
+    assert_eq!((&created.origin, created.approval.is_some()), (&origin, true));
+    assert!(!client.put_destination("chat", request).await.unwrap().changed, "a restarted operator changes nothing");
+    assert_eq!(client.destination("chat").await.unwrap().unwrap().settings, created.settings);
+
+    let source = Some(v1::feed_settings::Source::Url(format!("{origin}/rules.yar")));
+    let put_feed = async |request_approval| {
+        let settings = Some(v1::FeedSettings { source: source.clone(), ..Default::default() });
+        let request = v1::PutFeedRequest { settings, clear_credentials: true, request_approval, ..Default::default() };
+        client.put_feed("web", request).await.unwrap().feed.unwrap().approval.is_some()
+    };
+    assert_eq!([put_feed(true).await, put_feed(false).await, put_feed(true).await], [false, true, true]);
+
+    for _ in 0..2 {
+        assert!(may_remove_finalizer(client.delete_destination("chat").await));
+        assert!(may_remove_finalizer(client.delete_feed("web").await));
+    }
+    assert_eq!((client.destination("chat").await.unwrap(), client.feed("web").await.unwrap()), (None, None));
 }

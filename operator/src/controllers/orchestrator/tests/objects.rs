@@ -98,6 +98,29 @@ fn orchestrator(more: serde_json::Value) -> Orchestrator {
 }
 
 #[test]
+fn members_link_to_a_published_web_server() {
+    let link = |own: serde_json::Value, cell: &str| {
+        let mut site = crate::testing::site::with_tenant_red();
+        site.spec.cells[0].name = cell.to_owned();
+        site.spec.web = serde_json::from_value(serde_json::json!({ "publicUrl": "https://site.example" })).unwrap();
+        let mut orchestrator = orchestrator(serde_json::json!({ "web": own }));
+        let web_url = crate::controllers::web::link_url(&orchestrator, [&site].into_iter());
+        orchestrator.status.get_or_insert_default().web_url = web_url;
+        let env = objects::template(&settings(), &orchestrator).spec.unwrap().containers.remove(0).env.unwrap();
+        let found = env.into_iter().find(|variable| variable.name == "DRAGNET_WEB_URL");
+        (found.and_then(|variable| variable.value), objects::requested(&orchestrator))
+    };
+    let without = link(serde_json::Value::Null, "other");
+    assert_eq!(without.0, None);
+    assert_eq!(link(serde_json::json!({}), "other"), without, "enabling the server alone replaces no member");
+    let ingress = serde_json::json!({ "ingress": { "host": "own.example" } });
+    let (url, requested) = link(ingress.clone(), "other");
+    assert_eq!(url.as_deref(), Some("http://own.example"));
+    assert_ne!(requested, without.1, "a spec change replaces the pods");
+    assert_eq!(link(ingress, "x").0.as_deref(), Some("https://site.example"), "a cell links to its Site");
+}
+
+#[test]
 fn nodes_can_be_drained_before_bootstrap() {
     let mut orchestrator = orchestrator(serde_json::json!({}));
     let policy = |orchestrator: &Orchestrator| {

@@ -59,8 +59,13 @@ pub(crate) struct Unreachable {
 
 /// The result of collecting and compiling the rules.
 pub(crate) enum Rules<'a> {
-    Checked { report: &'a CompileReport, locations: &'a BTreeMap<String, String> },
+    Checked {
+        report: &'a CompileReport,
+        locations: &'a BTreeMap<String, String>,
+    },
     Rejected(&'a Rejection),
+    /// The rules come from a feed, so only the cluster compiles them.
+    Feed,
 }
 
 /// Returns the status without conditions, and the condition updates.
@@ -75,7 +80,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (YaraRulesetStatus, Vec<Condi
             let format_all = |problems: &[Problem]| format_problems(problems, locations);
             (format_all(&report.warnings), format_all(&report.problems), format_all(&report.skipped))
         }
-        Rules::Rejected(_) => (Vec::new(), Vec::new(), Vec::new()),
+        Rules::Rejected(_) | Rules::Feed => (Vec::new(), Vec::new(), Vec::new()),
     };
     if let Rules::Checked { report, .. } = &inputs.rules {
         warnings.extend(report.unused.iter().map(|name| format!("spec.variables: no rule uses {name}")));
@@ -228,7 +233,7 @@ fn state(inputs: &StatusInputs<'_>, hunts: &[&HuntStatus]) -> RulesetState {
         (Intent::Hunt, None) => match &inputs.rules {
             Rules::Rejected(_) => RulesetState::Refused,
             Rules::Checked { report, .. } if !report.problems.is_empty() => RulesetState::Refused,
-            Rules::Checked { .. } => RulesetState::Pending,
+            Rules::Checked { .. } | Rules::Feed => RulesetState::Pending,
         },
         (Intent::Hunt, Some(_)) if hunts.is_empty() && has_no_corpus(inputs) => RulesetState::NoCorpus,
         (Intent::Hunt, Some(_)) if hunts.is_empty() => RulesetState::Pending,
@@ -321,6 +326,12 @@ fn condition_updates(
 fn rules_condition(inputs: &StatusInputs<'_>, status: &YaraRulesetStatus) -> ConditionUpdate {
     match &inputs.rules {
         Rules::Rejected(Rejection { reason, message }) => ConditionUpdate::no(RulesValid, reason, message.clone()),
+        Rules::Feed => ConditionUpdate {
+            condition: RulesValid,
+            status: None,
+            reason: reason::UNKNOWN,
+            message: "the Orchestrator has not reported a revision of the feed".to_owned(),
+        },
         Rules::Checked { report, .. } => match (status.problems.first(), status.warnings.len()) {
             (Some(first), _) => {
                 let others = report.problems.len() - 1;

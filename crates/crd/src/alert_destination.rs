@@ -1,0 +1,208 @@
+//! The `AlertDestination` resource: a webhook, Splunk HEC endpoint or Slack channel that receives findings.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{OrchestratorRef, SiteRef, schemas};
+
+/// A receiver of alerts for new findings.
+#[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[kube(
+    group = "dragnet.dev",
+    version = "v1alpha1",
+    kind = "AlertDestination",
+    plural = "alertdestinations",
+    shortname = "dest",
+    category = "dragnet",
+    namespaced,
+    status = "AlertDestinationStatus",
+    derive = "PartialEq",
+    doc = "A webhook, Splunk HEC endpoint or Slack channel that receives an alert for each new finding. Deleting the \
+         resource discards its pending alerts.",
+    cel,
+    validation = Rule::new("self.metadata.name.size() <= 63").message("metadata.name must have at most 63 characters"),
+    validation = Rule::new("has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name").message("orchestratorRef cannot change to a value other than status.orchestrator, which manages this destination: create \
+         another AlertDestination for another Orchestrator"),
+    validation = Rule::new("!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))").message("siteRef cannot change once a Site or an Orchestrator manages this destination: create another AlertDestination")
+)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("!has(self.orchestratorRef) || !has(self.siteRef)", "set either orchestratorRef or siteRef, not both"))]
+#[x_kube(validation = ("has(self.url) != has(self.urlFrom)", "set either url or urlFrom"))]
+#[x_kube(validation = ("self.format == 'slack' || has(self.secretFrom)", "secretFrom is required: it holds a webhook's signing secret, or the token for splunk-hec"))]
+#[x_kube(validation = ("self.format != 'slack' || (!has(self.url) && !has(self.secretFrom))", "the format slack takes only urlFrom, because the URL of a Slack webhook is its secret"))]
+pub struct AlertDestinationSpec {
+    /// Orchestrator that sends the alerts. Default: the only Orchestrator in the namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another AlertDestination for another Orchestrator"))]
+    pub orchestrator_ref: Option<OrchestratorRef>,
+    /// Site that sends the alerts, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site_ref: Option<SiteRef>,
+    /// Format of the alerts. `json`, `ocsf` and `ecs` are webhooks that are signed as Standard Webhooks specifies.
+    pub format: AlertFormat,
+    /// URL of the receiver. Everyone who can view this resource can read it, so use `urlFrom` if it contains a secret.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 2048))]
+    #[x_kube(validation = (schemas::IS_PLAIN_URL, "url must be http://host/path or https://host/path; use urlFrom for a URL with a query"))]
+    pub url: Option<String>,
+    /// Key of a Secret that holds the URL of the receiver.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub url_from: Option<SecretKey>,
+    /// Key of a Secret that holds a webhook's signing secret (`whsec_` followed by base64) or the Splunk HEC token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub secret_from: Option<SecretKey>,
+    /// CA certificates of the receiver in PEM format. Not needed for a publicly trusted CA.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 65536))]
+    pub ca_bundle: Option<String>,
+    /// Findings that cause an alert. A finding must match every field that is set. Default: all findings.
+    #[serde(default)]
+    pub filter: AlertFilter,
+    /// Also sends an alert for each file that could not be scanned.
+    #[serde(default)]
+    pub unscanned: bool,
+    /// Includes the matched bytes in alerts.
+    #[serde(default)]
+    pub include_matches: bool,
+    /// Maximum number of alerts per rule and hour, or 0 for no limit. A later notice reports how many were held back.
+    /// Default: 10 for Slack, and otherwise 0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = ("self >= 0", "maxPerRulePerHour must not be negative; 0 means no limit"))]
+    pub max_per_rule_per_hour: Option<i32>,
+    /// Maximum number of alerts in one request. The default depends on the format.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = ("self >= 1 && self <= 1000", "batchSize must be between 1 and 1000"))]
+    pub batch_size: Option<i32>,
+    /// URL of the web UI to which alerts link. Default: that of `spec.web` of the Orchestrator or Site.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 300))]
+    #[x_kube(validation = ("self.matches('^https?://[-a-zA-Z0-9.]+(:[0-9]{1,5})?/?$')", "webUrl must be https://host or https://host:port, without a path"))]
+    pub web_url: Option<String>,
+    /// Pauses delivery. Alerts stay pending until it resumes.
+    #[serde(default)]
+    pub paused: bool,
+}
+
+// A doc comment here would replace the descriptions of fields of this type.
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum AlertFormat {
+    Json,
+    Ocsf,
+    Ecs,
+    SplunkHec,
+    Slack,
+}
+
+// A doc comment here would replace the descriptions of fields of this type.
+#[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Severity {
+    Informational,
+    Low,
+    Medium,
+    High,
+    Critical,
+}
+
+/// A key of a Secret in this namespace.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SecretKey {
+    /// Name of the Secret. The operator needs permission to read it; see the chart's value `rbac.userSecrets`.
+    #[serde(default = "default_secret")]
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// Key in the Secret.
+    #[schemars(length(min = 1, max = 253))]
+    pub key: String,
+}
+
+/// Findings that cause an alert.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AlertFilter {
+    /// Names of rulesets, any of which may match.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
+    pub rulesets: Vec<String>,
+    /// Names of corpora, any of which may match.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
+    pub corpora: Vec<String>,
+    /// Glob patterns of rule names, such as `ransom_*`, any of which may match.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "set"))]
+    pub rules: Vec<String>,
+    /// Rule tags, any of which may match.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "set"))]
+    pub tags: Vec<String>,
+    /// Lowest severity, which is read from the rule's metadata.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_severity: Option<Severity>,
+}
+
+/// Observed state of an AlertDestination.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AlertDestinationStatus {
+    /// Generation of the spec that this status describes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// Orchestrator that manages this destination.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub orchestrator: Option<String>,
+    /// Site that manages this destination, as `NAMESPACE/NAME`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub site: Option<String>,
+    /// Scheme, host and port of the receiver. The rest of its URL is never shown.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<String>,
+    /// Numbers of alerts: `due = delivered + pending + heldBack + failed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub receipt: Option<AlertReceipt>,
+    /// Result of the last test that the annotation `dragnet.dev/test` requested.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub test: Option<AlertTest>,
+    /// Last value of the annotation `dragnet.dev/replay` for which all current findings were queued.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub replayed: Option<String>,
+    #[serde(default)]
+    #[schemars(schema_with = "schemas::conditions")]
+    pub conditions: Vec<Condition>,
+}
+
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AlertReceipt {
+    /// Number of alerts that passed the filter.
+    pub due: i64,
+    /// Number of alerts that the receiver accepted.
+    pub delivered: i64,
+    /// Number of alerts that wait for delivery.
+    pub pending: i64,
+    /// Number of alerts that were not sent because they are false positives, exceed `maxPerRulePerHour` or were
+    /// summarized.
+    pub held_back: i64,
+    /// Number of alerts that were rejected permanently or lost.
+    pub failed: i64,
+    /// Number of scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
+    #[serde(default)]
+    pub uncounted_results: i64,
+}
+
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AlertTest {
+    /// Value of the annotation.
+    pub request: String,
+    /// Whether the receiver accepted the test alert.
+    pub delivered: bool,
+    /// The receiver's response, or the error.
+    pub message: String,
+}
+
+fn default_secret() -> String {
+    "dragnet-alerts".to_owned()
+}

@@ -1,0 +1,93 @@
+//! The feed that a YaraRuleset can follow instead of listing its rules.
+
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{LocalRef, Span, schemas};
+
+/// A git repository or URL that is polled for rules.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("has(self.git) != has(self.url)", "a feed has either git or url"))]
+pub struct Feed {
+    /// Git repository that holds the rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub git: Option<GitSource>,
+    /// URL of a rule file, or of a ZIP archive of rule files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    #[x_kube(validation = (schemas::IS_PLAIN_URL, "feed.url must be https://host/path, without credentials or a query; put credentials in feed.credentialsSecret"))]
+    pub url: Option<String>,
+    /// Secret with the keys `url`, `password` (or a token) and optionally `username`. The credentials are used only if
+    /// the feed's URL is at or below that `url`. The operator needs permission to read the Secret; see the chart's
+    /// value `rbac.userSecrets`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub credentials_secret: Option<LocalRef>,
+    /// CA certificates of the server in PEM format. Not needed for a publicly trusted CA.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 65536))]
+    pub ca_bundle: Option<String>,
+    /// Time between polls.
+    #[serde(default = "default_interval")]
+    #[x_kube(validation = ("duration(self) >= duration('10s') && duration(self) <= duration('720h')", "feed.interval must be between 10s and 720h"))]
+    pub interval: Span,
+    /// Corpus of harmless files. An update is held if its new rules match any of them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    pub known_good: Option<String>,
+    /// Percentage of the rules that an update may remove. An update that removes more is held.
+    #[serde(default = "default_max_loss_percent")]
+    #[x_kube(validation = ("self >= 0 && self <= 100", "feed.maxLossPercent must be between 0 and 100"))]
+    pub max_loss_percent: i32,
+}
+
+impl Feed {
+    /// Returns the URL of the repository or the download.
+    pub fn source_url(&self) -> &str {
+        self.git.as_ref().map(|git| &git.url).or(self.url.as_ref()).map_or("", String::as_str)
+    }
+}
+
+/// Rules in a git repository.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GitSource {
+    /// URL of the repository.
+    #[schemars(length(max = 1024))]
+    #[x_kube(validation = (schemas::IS_PLAIN_URL, "feed.git.url must be https://host/path, without credentials or a query; put credentials in feed.credentialsSecret"))]
+    pub url: String,
+    /// Branch or tag. Default: the repository's default branch.
+    #[serde(rename = "ref", skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255))]
+    pub reference: Option<String>,
+    /// Rule file or directory in the repository. Default: the whole repository.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 1024))]
+    pub path: Option<String>,
+}
+
+/// Observed state of a feed.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct FeedStatus {
+    /// Whether the feed is approved. Until then, its source is not contacted.
+    #[serde(default)]
+    pub approved: bool,
+    /// Whether `spec.allowedFeeds` of the Orchestrator or Site covers the feed. If it stops doing so, the approval is
+    /// withdrawn.
+    #[serde(default)]
+    pub allowed: bool,
+    /// Commit, or SHA-256 of the download, that was last applied.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub revision: Option<String>,
+    /// Newer revision that was held or rejected. The condition `Degraded` gives the reason.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub blocked_revision: Option<String>,
+}
+
+fn default_interval() -> Span {
+    Span("15m".to_owned())
+}
+
+fn default_max_loss_percent() -> i32 {
+    50
+}

@@ -1,0 +1,389 @@
+# Generated from crates/crd by `cargo xtask fix`; not to be edited.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: alertdestinations.dragnet.dev
+spec:
+  group: dragnet.dev
+  names:
+    categories:
+    - dragnet
+    kind: AlertDestination
+    plural: alertdestinations
+    shortNames:
+    - dest
+    singular: alertdestination
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .spec.format
+      name: FORMAT
+      type: string
+    - jsonPath: .status.origin
+      name: ORIGIN
+      type: string
+    - jsonPath: .status.receipt.delivered
+      name: DELIVERED
+      type: integer
+    - jsonPath: .status.receipt.pending
+      name: PENDING
+      type: integer
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: READY
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].reason
+      name: STATUS
+      type: string
+    - jsonPath: .status.receipt.heldBack
+      name: HELD BACK
+      priority: 1
+      type: string
+    - jsonPath: .status.receipt.failed
+      name: FAILED
+      priority: 1
+      type: string
+    - jsonPath: .status.conditions[?(@.type=='Ready')].message
+      name: MESSAGE
+      priority: 1
+      type: string
+    - jsonPath: .metadata.creationTimestamp
+      name: AGE
+      type: date
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: A webhook, Splunk HEC endpoint or Slack channel that receives an alert for each new finding. Deleting the resource discards its pending alerts.
+        properties:
+          spec:
+            description: A receiver of alerts for new findings.
+            properties:
+              batchSize:
+                description: Maximum number of alerts in one request. The default depends on the format.
+                format: int32
+                nullable: true
+                type: integer
+                x-kubernetes-validations:
+                - message: batchSize must be between 1 and 1000
+                  rule: self >= 1 && self <= 1000
+              caBundle:
+                description: CA certificates of the receiver in PEM format. Not needed for a publicly trusted CA.
+                maxLength: 65536
+                minLength: 1
+                nullable: true
+                type: string
+              filter:
+                default: {}
+                description: 'Findings that cause an alert. A finding must match every field that is set. Default: all findings.'
+                properties:
+                  corpora:
+                    description: Names of corpora, any of which may match.
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  minSeverity:
+                    description: Lowest severity, which is read from the rule's metadata.
+                    enum:
+                    - informational
+                    - low
+                    - medium
+                    - high
+                    - critical
+                    - null
+                    nullable: true
+                    type: string
+                  rules:
+                    description: Glob patterns of rule names, such as `ransom_*`, any of which may match.
+                    items:
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  rulesets:
+                    description: Names of rulesets, any of which may match.
+                    items:
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                  tags:
+                    description: Rule tags, any of which may match.
+                    items:
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                    maxItems: 64
+                    type: array
+                    x-kubernetes-list-type: set
+                type: object
+              format:
+                description: Format of the alerts. `json`, `ocsf` and `ecs` are webhooks that are signed as Standard Webhooks specifies.
+                enum:
+                - json
+                - ocsf
+                - ecs
+                - splunk-hec
+                - slack
+                type: string
+              includeMatches:
+                default: false
+                description: Includes the matched bytes in alerts.
+                type: boolean
+              maxPerRulePerHour:
+                description: |-
+                  Maximum number of alerts per rule and hour, or 0 for no limit. A later notice reports how many were held back.
+                  Default: 10 for Slack, and otherwise 0.
+                format: int32
+                nullable: true
+                type: integer
+                x-kubernetes-validations:
+                - message: maxPerRulePerHour must not be negative; 0 means no limit
+                  rule: self >= 0
+              orchestratorRef:
+                description: 'Orchestrator that sends the alerts. Default: the only Orchestrator in the namespace.'
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the Orchestrator.
+                    maxLength: 39
+                    minLength: 1
+                    type: string
+                required:
+                - name
+                type: object
+                x-kubernetes-validations:
+                - message: 'orchestratorRef cannot change: create another AlertDestination for another Orchestrator'
+                  rule: self == oldSelf
+              paused:
+                default: false
+                description: Pauses delivery. Alerts stay pending until it resumes.
+                type: boolean
+              secretFrom:
+                description: Key of a Secret that holds a webhook's signing secret (`whsec_` followed by base64) or the Splunk HEC token.
+                nullable: true
+                properties:
+                  key:
+                    description: Key in the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    default: dragnet-alerts
+                    description: Name of the Secret. The operator needs permission to read it; see the chart's value `rbac.userSecrets`.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - key
+                type: object
+              siteRef:
+                description: Site that sends the alerts, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+                nullable: true
+                properties:
+                  name:
+                    description: Name of the Site.
+                    maxLength: 39
+                    minLength: 1
+                    type: string
+                  namespace:
+                    description: 'Namespace of the Site. Default: the namespace of this resource.'
+                    maxLength: 63
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - name
+                type: object
+              unscanned:
+                default: false
+                description: Also sends an alert for each file that could not be scanned.
+                type: boolean
+              url:
+                description: URL of the receiver. Everyone who can view this resource can read it, so use `urlFrom` if it contains a secret.
+                maxLength: 2048
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: url must be http://host/path or https://host/path; use urlFrom for a URL with a query
+                  rule: self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')
+              urlFrom:
+                description: Key of a Secret that holds the URL of the receiver.
+                nullable: true
+                properties:
+                  key:
+                    description: Key in the Secret.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                  name:
+                    default: dragnet-alerts
+                    description: Name of the Secret. The operator needs permission to read it; see the chart's value `rbac.userSecrets`.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
+                required:
+                - key
+                type: object
+              webUrl:
+                description: 'URL of the web UI to which alerts link. Default: that of `spec.web` of the Orchestrator or Site.'
+                maxLength: 300
+                nullable: true
+                type: string
+                x-kubernetes-validations:
+                - message: webUrl must be https://host or https://host:port, without a path
+                  rule: self.matches('^https?://[-a-zA-Z0-9.]+(:[0-9]{1,5})?/?$')
+            required:
+            - format
+            type: object
+            x-kubernetes-validations:
+            - message: set either orchestratorRef or siteRef, not both
+              rule: '!has(self.orchestratorRef) || !has(self.siteRef)'
+            - message: set either url or urlFrom
+              rule: has(self.url) != has(self.urlFrom)
+            - message: 'secretFrom is required: it holds a webhook''s signing secret, or the token for splunk-hec'
+              rule: self.format == 'slack' || has(self.secretFrom)
+            - message: the format slack takes only urlFrom, because the URL of a Slack webhook is its secret
+              rule: self.format != 'slack' || (!has(self.url) && !has(self.secretFrom))
+          status:
+            description: Observed state of an AlertDestination.
+            nullable: true
+            properties:
+              conditions:
+                default: []
+                description: Current conditions, each with a machine-readable reason and a human-readable message.
+                items:
+                  properties:
+                    lastTransitionTime:
+                      format: date-time
+                      type: string
+                    message:
+                      maxLength: 32768
+                      type: string
+                    observedGeneration:
+                      format: int64
+                      minimum: 0.0
+                      type: integer
+                    reason:
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    status:
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                      type: string
+                    type:
+                      maxLength: 316
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              orchestrator:
+                description: Orchestrator that manages this destination.
+                nullable: true
+                type: string
+              origin:
+                description: Scheme, host and port of the receiver. The rest of its URL is never shown.
+                nullable: true
+                type: string
+              receipt:
+                description: 'Numbers of alerts: `due = delivered + pending + heldBack + failed`.'
+                nullable: true
+                properties:
+                  delivered:
+                    description: Number of alerts that the receiver accepted.
+                    format: int64
+                    type: integer
+                  due:
+                    description: Number of alerts that passed the filter.
+                    format: int64
+                    type: integer
+                  failed:
+                    description: Number of alerts that were rejected permanently or lost.
+                    format: int64
+                    type: integer
+                  heldBack:
+                    description: |-
+                      Number of alerts that were not sent because they are false positives, exceed `maxPerRulePerHour` or were
+                      summarized.
+                    format: int64
+                    type: integer
+                  pending:
+                    description: Number of alerts that wait for delivery.
+                    format: int64
+                    type: integer
+                  uncountedResults:
+                    default: 0
+                    description: Number of scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
+                    format: int64
+                    type: integer
+                required:
+                - delivered
+                - due
+                - failed
+                - heldBack
+                - pending
+                type: object
+              replayed:
+                description: Last value of the annotation `dragnet.dev/replay` for which all current findings were queued.
+                nullable: true
+                type: string
+              site:
+                description: Site that manages this destination, as `NAMESPACE/NAME`.
+                nullable: true
+                type: string
+              test:
+                description: Result of the last test that the annotation `dragnet.dev/test` requested.
+                nullable: true
+                properties:
+                  delivered:
+                    description: Whether the receiver accepted the test alert.
+                    type: boolean
+                  message:
+                    description: The receiver's response, or the error.
+                    type: string
+                  request:
+                    description: Value of the annotation.
+                    type: string
+                required:
+                - delivered
+                - message
+                - request
+                type: object
+            type: object
+        required:
+        - spec
+        title: AlertDestination
+        type: object
+        x-kubernetes-validations:
+        - message: metadata.name must have at most 63 characters
+          rule: self.metadata.name.size() <= 63
+        - message: 'orchestratorRef cannot change to a value other than status.orchestrator, which manages this destination: create another AlertDestination for another Orchestrator'
+          rule: has(oldSelf.spec.orchestratorRef) || !has(self.spec.orchestratorRef) || !has(oldSelf.status) || !has(oldSelf.status.orchestrator) || oldSelf.status.orchestrator == self.spec.orchestratorRef.name
+        - message: 'siteRef cannot change once a Site or an Orchestrator manages this destination: create another AlertDestination'
+          rule: '!has(oldSelf.status) || (!has(oldSelf.status.site) && !has(oldSelf.status.orchestrator)) || (has(self.spec.siteRef) ? has(oldSelf.spec.siteRef) && self.spec.siteRef == oldSelf.spec.siteRef : !has(oldSelf.spec.siteRef))'
+    served: true
+    storage: true
+    subresources:
+      status: {}

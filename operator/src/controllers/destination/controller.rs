@@ -1,0 +1,179 @@
+//! Reconciles AlertDestination resources with their Orchestrator or Site, and writes their status.
+
+use std::{sync::Arc, time::Duration};
+
+use crd::{AlertDestination, AlertDestinationSpec, AlertDestinationStatus, Kind, SecretKey};
+use futures::{StreamExt as _, stream};
+use jiff::Timestamp;
+use kube::ResourceExt as _;
+use protocol::v1;
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    actions,
+    request::{Secrets, pause_request, request},
+    status::{self, Synced},
+};
+use crate::{
+    controllers::outbound::{POLL_INTERVAL, Problem, SentRequests, UserSecret},
+    runtime::{self, Context, Error, Key, Outcome, conditions},
+    tenant_watch::{
+        self, Reference, Resolved, TenantClients,
+        finalizer::{self, Cleanup},
+    },
+};
+
+/// Finalizer that ensures that a deleted destination is removed from the Orchestrator, which would otherwise keep
+/// sending alerts to it.
+const FINALIZER: &str = "dragnet.dev/stop-alerts";
+/// Requeue delay while waiting for the Orchestrator.
+const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
+
+/// The settings and the origin of the cluster's copy, and whether it is approved.
+type Visible = (Option<v1::DestinationSettings>, String, bool);
+type Sent = SentRequests<v1::PutDestinationRequest, Visible>;
+
+pub(crate) async fn run(ctx: Arc<Context>, clients: Arc<TenantClients>, stop: CancellationToken) {
+    let sent = Arc::new(Sent::new());
+    let on_delete = {
+        let sent = Arc::clone(&sent);
+        Arc::new(move |deleted: &Key| sent.remove(deleted))
+    };
+    let reconcile = move |resource: Arc<AlertDestination>, ctx: Arc<Context>| {
+        let (clients, sent) = (Arc::clone(&clients), Arc::clone(&sent));
+        async move { Box::pin(reconcile(&resource, &ctx, &clients, &sent)).await }
+    };
+    runtime::run(ctx, Kind::AlertDestination, stop, stream::pending().boxed(), reconcile, on_delete).await;
+}
+
+async fn reconcile(
+    resource: &AlertDestination,
+    ctx: &Context,
+    clients: &TenantClients,
+    sent: &Sent,
+) -> Result<Outcome, Error> {
+    let key = (resource.namespace().unwrap_or_default(), resource.name_any());
+    let mut status = resource.status.clone().unwrap_or_default();
+    let is_deleted = resource.metadata.deletion_timestamp.is_some();
+    let reference = Reference {
+        namespace: &key.0,
+        orchestrator: resource.spec.orchestrator_ref.as_ref(),
+        site: resource.spec.site_ref.as_ref(),
+        previous: status.orchestrator.as_deref(),
+        is_leaving_site: is_deleted && status.site.is_some(),
+    };
+    let resolved = tenant_watch::resolve(ctx, clients, &reference).await?;
+    if is_deleted {
+        return finalize(resource, &status, resolved.ok(), ctx).await;
+    }
+    finalizer::add(ctx, resource, FINALIZER).await?;
+    // The status keeps its last counts while the cluster is unreachable.
+    let mut synced = Synced::default();
+    match resolved {
+        Err(unresolved) => synced.problem = Some(Problem::new(unresolved.reason, unresolved.message)),
+        Ok(resolved) => {
+            synced.problem = sync(resource, &key, &resolved, ctx, sent, &mut synced.destination).await.err();
+            if let Some(destination) = &synced.destination {
+                status::record(&mut status, destination, &resolved.target);
+            }
+            if synced.problem.is_none() {
+                actions::run(resource, &resolved.client, ctx, &mut status).await;
+            }
+        }
+    }
+    let generation = resource.metadata.generation;
+    let updates = status::condition_updates(&synced, &key.1, resource.spec.paused);
+    status.conditions =
+        conditions::merge(Kind::AlertDestination, &status.conditions, &updates, generation, Timestamp::now());
+    status.observed_generation = generation;
+    runtime::status::write(ctx, Kind::AlertDestination, resource, resource.status.as_ref(), &status).await?;
+    Ok(Outcome::After(if status::is_transient(&synced) { PENDING_REQUEUE_DELAY } else { POLL_INTERVAL }))
+}
+
+/// Applies the spec unless it is already in effect. Stores the cluster's copy in `existing`, even after a failure.
+async fn sync(
+    resource: &AlertDestination,
+    key: &Key,
+    resolved: &Resolved,
+    ctx: &Context,
+    sent: &Sent,
+    existing: &mut Option<v1::Destination>,
+) -> Result<(), Problem> {
+    let (Resolved { client, target, web_url, .. }, spec) = (resolved, &resource.spec);
+    let failed = |error| Problem::of_call(&error, target, "alerts");
+    let secrets = read_secrets(spec, &key.0, ctx).await;
+    // A missing Secret is reported first, because the cluster may still be starting.
+    *existing = client.destination(&key.1).await.map_err(|error| match &secrets {
+        Ok(_) => failed(error),
+        Err(problem) => problem.clone(),
+    })?;
+    let wanted = match secrets {
+        Ok(secrets) => request(spec, secrets, web_url.as_deref()),
+        Err(problem) => {
+            // Delivery continues with the stored secrets, so it must still be possible to pause it.
+            if let Some(request) = existing.as_ref().and_then(|existing| pause_request(existing, spec.paused)) {
+                *existing = client.put_destination(&key.1, request).await.map_err(failed)?.destination;
+            }
+            return Err(problem);
+        }
+    };
+    if existing.as_ref().is_some_and(|existing| sent.is_applied(key, &wanted, &visible(existing))) {
+        return Ok(());
+    }
+    let response = client.put_destination(&key.1, wanted.clone()).await.map_err(failed)?;
+    let destination = existing.insert(response.destination.unwrap_or_default());
+    sent.record(key, wanted, visible(destination));
+    if response.created {
+        ctx.event(resource, "Created", format!("the destination was added to {target}")).await;
+    } else if response.changed {
+        ctx.event(resource, "Changed", format!("the destination was updated in {target}")).await;
+    }
+    Ok(())
+}
+
+fn visible(destination: &v1::Destination) -> Visible {
+    (destination.settings.clone(), destination.origin.clone(), destination.approval.is_some())
+}
+
+async fn read_secrets(spec: &AlertDestinationSpec, namespace: &str, ctx: &Context) -> Result<Secrets, Problem> {
+    let mut secrets = Secrets { url: None, secret: None };
+    // Both values come from one read if they share a Secret, so that a new URL is never paired with an old token.
+    let mut last: Option<UserSecret> = None;
+    let parts = [
+        ("spec.urlFrom", &spec.url_from, &mut secrets.url),
+        ("spec.secretFrom", &spec.secret_from, &mut secrets.secret),
+    ];
+    for (field, reference, value) in parts {
+        let Some(SecretKey { name, key }) = reference else { continue };
+        let secret = match last.take().filter(|last| last.name == *name) {
+            Some(last) => UserSecret { field, ..last },
+            None => UserSecret::read(ctx, namespace, field, name).await?,
+        };
+        *value = Some(last.insert(secret).get(key)?);
+    }
+    Ok(secrets)
+}
+
+/// Removes a deleted destination from the Orchestrator, and then removes the finalizer.
+async fn finalize(
+    resource: &AlertDestination,
+    before: &AlertDestinationStatus,
+    resolved: Option<Resolved>,
+    ctx: &Context,
+) -> Result<Outcome, Error> {
+    // No cleanup is needed if the Orchestrator is gone or being deleted, or is not the one that had the destination.
+    let resolved = resolved.filter(|resolved| resolved.may_hold(before.orchestrator.as_deref()));
+    finalizer::warn_if_orphaned(ctx, resource, before.site.as_deref(), resolved.as_ref()).await;
+    if let Some(Resolved { target, is_terminating: false, client, .. }) = resolved {
+        let was_registered = before.orchestrator.is_some() || before.site.is_some();
+        let failure = "the destination cannot be removed";
+        let cleanup = Cleanup { failure, target: &target, finalizer: FINALIZER, was_registered };
+        let deleted = client.delete_destination(&resource.name_any()).await;
+        if let Some(blocked) = finalizer::check_cleanup(deleted, &cleanup) {
+            ctx.warning(resource, blocked.reason, blocked.message).await;
+            return Ok(Outcome::After(blocked.retry_after));
+        }
+    }
+    finalizer::remove(ctx, resource, FINALIZER).await?;
+    Ok(Outcome::Resync)
+}

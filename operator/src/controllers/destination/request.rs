@@ -1,0 +1,68 @@
+//! Builds the requests that apply an AlertDestination's spec.
+
+use crd::{AlertDestinationSpec, AlertFilter, AlertFormat, Severity};
+use protocol::v1;
+
+/// The secret parts of a destination.
+pub(super) struct Secrets {
+    pub(super) url: Option<v1::Secret>,
+    pub(super) secret: Option<v1::Secret>,
+}
+
+/// Builds the request for `spec`. `web_url` is the default target of links. The client fills in the key.
+pub(super) fn request(
+    spec: &AlertDestinationSpec,
+    secrets: Secrets,
+    web_url: Option<&str>,
+) -> v1::PutDestinationRequest {
+    let format = match spec.format {
+        AlertFormat::Json => v1::AlertFormat::Json,
+        AlertFormat::Ocsf => v1::AlertFormat::Ocsf,
+        AlertFormat::Ecs => v1::AlertFormat::Ecs,
+        AlertFormat::SplunkHec => v1::AlertFormat::SplunkHec,
+        AlertFormat::Slack => v1::AlertFormat::Slack,
+    };
+    // The schema rejects negative numbers.
+    let settings = v1::DestinationSettings {
+        format: format.into(),
+        filter: Some(filter(&spec.filter)),
+        unscanned: spec.unscanned,
+        include_matches: spec.include_matches,
+        max_per_rule_per_hour: spec.max_per_rule_per_hour.map(i32::unsigned_abs),
+        batch_size: spec.batch_size.map(i32::unsigned_abs),
+        ca_pem: spec.ca_bundle.clone().unwrap_or_default(),
+        web_url: spec.web_url.as_deref().or(web_url).unwrap_or_default().to_owned(),
+        paused: spec.paused,
+    };
+    v1::PutDestinationRequest {
+        settings: Some(settings),
+        url: secrets.url.or_else(|| spec.url.as_deref().map(v1::Secret::new)),
+        secret: secrets.secret,
+        ..v1::PutDestinationRequest::default()
+    }
+}
+
+/// Builds a request that changes nothing but `paused`, or returns `None` if `existing` already has that value.
+pub(super) fn pause_request(existing: &v1::Destination, paused: bool) -> Option<v1::PutDestinationRequest> {
+    let settings = existing.settings.clone().filter(|settings| settings.paused != paused)?;
+    Some(v1::PutDestinationRequest {
+        settings: Some(v1::DestinationSettings { paused, ..settings }),
+        // These settings may be an analyst's, which no administrator has seen.
+        request_approval: true,
+        mode: v1::PutMode::Update.into(),
+        ..v1::PutDestinationRequest::default()
+    })
+}
+
+fn filter(filter: &AlertFilter) -> v1::AlertFilter {
+    let AlertFilter { rulesets, corpora, rules, tags, min_severity } = filter.clone();
+    let min_severity = match min_severity {
+        None => v1::Severity::Unspecified,
+        Some(Severity::Informational) => v1::Severity::Informational,
+        Some(Severity::Low) => v1::Severity::Low,
+        Some(Severity::Medium) => v1::Severity::Medium,
+        Some(Severity::High) => v1::Severity::High,
+        Some(Severity::Critical) => v1::Severity::Critical,
+    };
+    v1::AlertFilter { rulesets, corpora, rules, tags, min_severity: min_severity.into() }
+}

@@ -1,0 +1,91 @@
+//! Computes the status and conditions of an AlertDestination.
+
+use crd::{
+    AlertDestinationStatus, AlertReceipt,
+    ConditionType::{Degraded, Paused, Progressing, Ready},
+    reason,
+};
+use protocol::v1::{self, DeliveryState};
+
+use crate::{
+    controllers::{
+        outbound::Problem,
+        ruleset::status::{saturating_i64, truncate},
+    },
+    runtime::conditions::ConditionUpdate,
+    tenant_watch::Target,
+};
+
+/// The result of applying a spec.
+#[derive(Debug, Default)]
+pub(super) struct Synced {
+    /// The cluster's copy, if it has one and responds.
+    pub(super) destination: Option<v1::Destination>,
+    /// The reason why the spec is not in effect.
+    pub(super) problem: Option<Problem>,
+}
+
+/// Records the cluster's copy in `status`.
+pub(super) fn record(status: &mut AlertDestinationStatus, destination: &v1::Destination, target: &Target) {
+    let v1::DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results } =
+        destination.receipt.unwrap_or_default();
+    status.receipt = Some(AlertReceipt {
+        due: saturating_i64(due),
+        delivered: saturating_i64(delivered),
+        pending: saturating_i64(pending),
+        held_back: saturating_i64(held_back),
+        failed: saturating_i64(failed),
+        uncounted_results: saturating_i64(uncounted_results),
+    });
+    status.origin = Some(destination.origin.clone());
+    (status.orchestrator, status.site) = (target.orchestrator(), target.site());
+}
+
+pub(super) fn condition_updates(synced: &Synced, name: &str, is_paused: bool) -> Vec<ConditionUpdate> {
+    let problem = synced.problem.clone().or_else(|| delivery_problem(synced.destination.as_ref()?, name));
+    let origin = synced.destination.as_ref().map_or("", |destination| &destination.origin);
+    let pause_message = "spec.paused is true, so alerts stay pending";
+    let ready = match &problem {
+        Some(problem) => problem.condition(Ready, false),
+        None if is_paused => ConditionUpdate::no(Ready, reason::PAUSED_BY_SPEC, pause_message),
+        None => ConditionUpdate::yes(Ready, reason::AS_EXPECTED, format!("alerts are sent to {origin}")),
+    };
+    let degraded = match &problem {
+        Some(problem) => problem.condition(Degraded, true),
+        None => ConditionUpdate::no(Degraded, reason::AS_EXPECTED, ""),
+    };
+    let progressing = match is_transient(synced) {
+        true => ConditionUpdate::yes(Progressing, reason::UNKNOWN, "waiting for the Orchestrator"),
+        false => ConditionUpdate::no(Progressing, reason::AS_EXPECTED, ""),
+    };
+    let paused = match is_paused {
+        true => ConditionUpdate::yes(Paused, reason::PAUSED_BY_SPEC, pause_message),
+        false => ConditionUpdate::no(Paused, reason::AS_EXPECTED, ""),
+    };
+    vec![ready, progressing, degraded, paused]
+}
+
+/// Returns whether the spec waits for a cluster that is starting, overloaded or being upgraded.
+pub(super) fn is_transient(synced: &Synced) -> bool {
+    let transient =
+        [reason::ORCHESTRATOR_UNREACHABLE, reason::ORCHESTRATOR_BUSY, reason::ORCHESTRATOR_NOT_READY, reason::UNKNOWN];
+    synced.problem.as_ref().is_some_and(|problem| transient.contains(&problem.reason))
+}
+
+fn delivery_problem(destination: &v1::Destination, name: &str) -> Option<Problem> {
+    let (status, origin) = (destination.status.as_ref()?, &destination.origin);
+    match status.state() {
+        DeliveryState::AwaitingApproval => {
+            let message =
+                format!("nothing is sent until an administrator runs `dragnet alerts approve {name} {origin}`");
+            Some(Problem::new(reason::NOT_APPROVED, message))
+        }
+        DeliveryState::Retrying => {
+            let message = format!("alerts for {origin} stay pending and are retried: {}", truncate(&status.error));
+            Some(Problem::new(reason::DELIVERY_FAILING, message))
+        }
+        DeliveryState::Unspecified | DeliveryState::Paused | DeliveryState::CaughtUp | DeliveryState::Delivering => {
+            None
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Tests of the requests and the status of an AlertDestination.
+
+use crd::{AlertDestinationStatus, AlertReceipt, Kind, reason};
+use protocol::v1::{self, DeliveryState};
+use serde_json::json;
+
+use super::{
+    request::{Secrets, pause_request, request},
+    status::{Synced, condition_updates, record},
+};
+use crate::{controllers::outbound::Problem, tenant_watch::Target, testing::argo};
+
+fn destination(state: DeliveryState) -> v1::Destination {
+    let status = v1::DeliveryStatus { state: state.into(), error: "HTTP 503".to_owned(), ..Default::default() };
+    v1::Destination {
+        origin: "https://siem.example".to_owned(),
+        settings: Some(v1::DestinationSettings { include_matches: true, ..Default::default() }),
+        status: Some(status),
+        ..Default::default()
+    }
+}
+
+#[test]
+fn every_field_of_the_spec_reaches_the_request() {
+    let spec = json!({
+        "format": "splunk-hec", "url": "https://siem.example/event", "secretFrom": { "key": "token" },
+        "caBundle": "PEM", "unscanned": true, "includeMatches": true, "maxPerRulePerHour": 0, "batchSize": 7,
+        "filter": { "rulesets": ["a"], "corpora": ["b"], "rules": ["c*"], "tags": ["d"], "minSeverity": "high" },
+        "webUrl": "https://own.example", "paused": true,
+    });
+    let secrets = Secrets { url: None, secret: Some(v1::Secret::new("token")) };
+    let request = request(&serde_json::from_value(spec).unwrap(), secrets, Some("https://default.example"));
+    let [rulesets, corpora, rules, tags] = ["a", "b", "c*", "d"].map(|item| vec![item.to_owned()]);
+    let settings = v1::DestinationSettings {
+        format: v1::AlertFormat::SplunkHec.into(),
+        filter: Some(v1::AlertFilter { rulesets, corpora, rules, tags, min_severity: v1::Severity::High.into() }),
+        unscanned: true,
+        include_matches: true,
+        max_per_rule_per_hour: Some(0),
+        batch_size: Some(7),
+        ca_pem: "PEM".to_owned(),
+        web_url: "https://own.example".to_owned(),
+        paused: true,
+    };
+    let (url, secret) = (Some(v1::Secret::new("https://siem.example/event")), Some(v1::Secret::new("token")));
+    assert_eq!(request, v1::PutDestinationRequest { settings: Some(settings), url, secret, ..Default::default() });
+}
+
+#[test]
+fn omitted_fields_leave_the_defaults_to_the_cluster() {
+    let spec = serde_json::from_value(json!({ "format": "slack", "urlFrom": { "key": "url" } })).unwrap();
+    let secrets = Secrets { url: Some(v1::Secret::new("https://hooks.example/T/B/x")), secret: None };
+    let request = request(&spec, secrets, Some("https://default.example"));
+    assert_eq!(request.url.unwrap().expose(), "https://hooks.example/T/B/x");
+    let settings = request.settings.unwrap();
+    assert_eq!((settings.max_per_rule_per_hour, settings.batch_size), (None, None));
+    assert_eq!(settings.web_url, "https://default.example");
+}
+
+#[test]
+fn pausing_without_the_secrets_changes_and_approves_nothing_else() {
+    let existing = destination(DeliveryState::AwaitingApproval);
+    assert_eq!(pause_request(&existing, false), None);
+    let request = pause_request(&existing, true).unwrap();
+    assert_eq!(request.settings, Some(v1::DestinationSettings { paused: true, ..existing.settings.unwrap() }));
+    assert_eq!((request.request_approval, request.url, request.secret), (true, None, None));
+}
+
+#[test]
+fn status_has_the_receipt_and_the_origin() {
+    let receipt =
+        v1::DestinationReceipt { due: 10, delivered: 4, pending: 3, held_back: 2, failed: 1, uncounted_results: 5 };
+    let destination = v1::Destination { receipt: Some(receipt), ..destination(DeliveryState::Delivering) };
+    let mut status = AlertDestinationStatus::default();
+    record(&mut status, &destination, &Target::Orchestrator("main".to_owned()));
+    let expected = AlertReceipt { due: 10, delivered: 4, pending: 3, held_back: 2, failed: 1, uncounted_results: 5 };
+    assert_eq!(status.receipt, Some(expected));
+    assert_eq!((status.origin.unwrap(), status.orchestrator.unwrap()), (destination.origin, "main".to_owned()));
+}
+
+fn synced(state: DeliveryState, problem: Option<&'static str>) -> Synced {
+    Synced { destination: Some(destination(state)), problem: problem.map(|reason| Problem::new(reason, "x")) }
+}
+
+#[test]
+fn conditions_report_the_spec_first_and_then_delivery() {
+    let summary = |synced: Synced, is_paused| {
+        let updates = condition_updates(&synced, "siem", is_paused);
+        let true_ones = updates.iter().filter(|it| it.status == Some(true)).map(|it| it.condition.as_str());
+        format!("{}: {}", updates[0].reason, true_ones.collect::<Vec<_>>().join(" "))
+    };
+    for (state, problem, expected) in [
+        (DeliveryState::CaughtUp, None, "AsExpected: Ready"),
+        (DeliveryState::Delivering, None, "AsExpected: Ready"),
+        (DeliveryState::Retrying, None, "DeliveryFailing: Degraded"),
+        (DeliveryState::AwaitingApproval, None, "NotApproved: Degraded"),
+        (DeliveryState::Retrying, Some(reason::SECRET_MISSING), "SecretMissing: Degraded"),
+        (DeliveryState::CaughtUp, Some(reason::ORCHESTRATOR_BUSY), "OrchestratorBusy: Progressing Degraded"),
+    ] {
+        assert_eq!(summary(synced(state, problem), false), expected);
+    }
+    assert_eq!(summary(synced(DeliveryState::Paused, None), true), "PausedBySpec: Paused");
+    let failing = condition_updates(&synced(DeliveryState::Retrying, None), "siem", false);
+    assert_eq!(failing[0].message, "alerts for https://siem.example stay pending and are retried: HTTP 503");
+}
+
+#[test]
+#[ignore = "needs glua; run by `make e2e`"]
+fn argo_cd_reports_the_health_of_a_destination() {
+    for (state, health) in [
+        (DeliveryState::CaughtUp, "Healthy"),
+        (DeliveryState::Paused, "Suspended"),
+        (DeliveryState::Retrying, "Degraded"),
+    ] {
+        let updates = condition_updates(&synced(state, None), "siem", state == DeliveryState::Paused);
+        argo::assert_health(Kind::AlertDestination, &updates, health);
+    }
+}

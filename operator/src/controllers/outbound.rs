@@ -1,0 +1,173 @@
+//! Shared parts of reconciling alert destinations and rule feeds: users' Secrets, failures, and drift detection.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+    time::Duration,
+};
+
+use crd::{ConditionType, reason};
+use k8s_openapi::{ByteString, api::core::v1::Secret};
+use kube::Api;
+use protocol::v1;
+use tokio::time::Instant;
+use tonic::Code;
+
+use super::ruleset::status::truncate;
+use crate::{
+    runtime::{Context, Error, Key, conditions::ConditionUpdate},
+    tenant_watch::{self, Target},
+};
+
+/// Interval for polling the cluster and the Secrets. The operator may not list Secrets, so it cannot watch them.
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(15);
+/// Interval for repeating a request, which restores secrets that were changed with the CLI or whose key was lost.
+const RESEND_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The reason why a destination or feed does not work as its spec says.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Problem {
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+}
+
+impl Problem {
+    pub(super) fn new(reason: &'static str, message: impl Into<String>) -> Self {
+        Self { reason, message: message.into() }
+    }
+
+    /// Describes a failed call about `subject`, such as `alerts` or `feeds`.
+    pub(super) fn of_call(error: &tenant_watch::Error, target: &Target, subject: &str) -> Self {
+        let (reason, message) = match error.transient_reason(target) {
+            None => (reason::INVALID_SPEC, format!("{target} rejected the spec: {error}")),
+            Some(_) if error.has_code(Code::Unimplemented) => {
+                (reason::ORCHESTRATOR_NOT_READY, format!("the release of {target} has no {subject}; upgrade it"))
+            }
+            Some(_) if error.has_code(Code::FailedPrecondition) || error.has_code(Code::PermissionDenied) => {
+                (reason::ORCHESTRATOR_NOT_READY, format!("{target} refuses the request; retrying: {error}"))
+            }
+            Some(transient) => transient,
+        };
+        Self::new(reason, truncate(&message))
+    }
+
+    pub(super) fn condition(&self, condition: ConditionType, status: bool) -> ConditionUpdate {
+        ConditionUpdate { condition, status: Some(status), reason: self.reason, message: self.message.clone() }
+    }
+}
+
+/// A Secret that a spec refers to.
+pub(super) struct UserSecret {
+    /// Path of the reference, such as `spec.urlFrom`.
+    pub(super) field: &'static str,
+    pub(super) name: String,
+    pub(super) data: BTreeMap<String, ByteString>,
+}
+
+impl UserSecret {
+    pub(super) async fn read(ctx: &Context, namespace: &str, field: &'static str, name: &str) -> Result<Self, Problem> {
+        let secrets: Api<Secret> = Api::namespaced(ctx.client.clone(), namespace);
+        ctx.metrics.request("get");
+        match secrets.get_opt(name).await {
+            Ok(Some(secret)) => Ok(Self { field, name: name.to_owned(), data: secret.data.unwrap_or_default() }),
+            Ok(None) => {
+                let message = format!("{field}: there is no Secret {name} in this namespace; create it");
+                Err(Problem::new(reason::SECRET_MISSING, message))
+            }
+            Err(kube::Error::Api(status)) if status.code == 403 => {
+                let message = format!(
+                    "{field}: the operator may not read Secret {name}; use a name in the chart's value \
+                     rbac.userSecrets, or give the operator's ServiceAccount `get` on this Secret"
+                );
+                Err(Problem::new(reason::SECRET_FORBIDDEN, message))
+            }
+            Err(error) => {
+                Err(Problem::new(reason::API_REFUSED, Error::api(format!("read Secret {name}"))(error).message()))
+            }
+        }
+    }
+
+    /// Returns the value of `key` without surrounding white space, such as the newline at the end of a file.
+    pub(super) fn get(&self, key: &str) -> Result<v1::Secret, Problem> {
+        let Self { field, name, data } = self;
+        let problem = |text: &str| Problem::new(reason::SECRET_MISSING, format!("{field}: {text}"));
+        let value = data.get(key).ok_or_else(|| problem(&format!("Secret {name} has no key {key}; add it")))?;
+        match str::from_utf8(&value.0).map(str::trim) {
+            Ok("") | Err(_) => Err(problem(&format!("key {key} of Secret {name} must hold UTF-8 text"))),
+            Ok(text) => Ok(v1::Secret::new(text)),
+        }
+    }
+}
+
+/// The last request for each resource, with the settings that the cluster reported after it.
+///
+/// The cluster fills in defaults and never returns secrets, so its copy cannot be compared with a request.
+pub(crate) struct SentRequests<Request, Settings>(Mutex<BTreeMap<Key, (Request, Settings, Instant)>>);
+
+impl<Request: PartialEq, Settings: PartialEq> SentRequests<Request, Settings> {
+    pub(super) fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    /// Returns whether `request` was the last one, is recent, and the cluster's copy has not changed since.
+    pub(super) fn is_applied(&self, key: &Key, request: &Request, settings: &Settings) -> bool {
+        let sent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        sent.get(key)
+            .is_some_and(|last| (&last.0, &last.1) == (request, settings) && last.2.elapsed() < RESEND_INTERVAL)
+    }
+
+    pub(super) fn record(&self, key: &Key, request: Request, settings: Settings) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), (request, settings, Instant::now()));
+    }
+
+    pub(super) fn remove(&self, key: &Key) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(key);
+    }
+}
+
+#[cfg(test)]
+impl UserSecret {
+    pub(super) fn with(field: &'static str, entries: &[(&str, &[u8])]) -> Self {
+        let data = entries.iter().map(|(key, value)| ((*key).to_owned(), ByteString(value.to_vec())));
+        Self { field, name: "keys".to_owned(), data: data.collect() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn secret_values_are_trimmed_and_never_quoted_in_errors() {
+        let entries: [(&str, &[u8]); 3] = [("file", b"hunter2\n"), ("blank", b" \n"), ("binary", b"hunter2\xff")];
+        let secret = UserSecret::with("spec.urlFrom", &entries);
+        assert_eq!(secret.get("file").unwrap().expose(), "hunter2");
+        assert_eq!(secret.get("url").unwrap_err().message, "spec.urlFrom: Secret keys has no key url; add it");
+        for key in ["blank", "binary"] {
+            let expected = format!("spec.urlFrom: key {key} of Secret keys must hold UTF-8 text");
+            assert_eq!(secret.get(key).unwrap_err(), Problem::new(reason::SECRET_MISSING, expected));
+        }
+    }
+
+    #[test]
+    fn request_is_repeated_after_a_change_on_either_side() {
+        let (sent, key) = (SentRequests::new(), ("red".to_owned(), "siem".to_owned()));
+        assert!(!sent.is_applied(&key, &1, &'a'));
+        sent.record(&key, 1, 'a');
+        assert_eq!([(1, 'a'), (2, 'a'), (1, 'b')].map(|it| sent.is_applied(&key, &it.0, &it.1)), [true, false, false]);
+        sent.remove(&key);
+        assert!(!sent.is_applied(&key, &1, &'a'));
+    }
+
+    #[test]
+    fn failed_calls_have_distinct_reasons() {
+        let problem = |code| {
+            let error = tenant_watch::Error::Rejected { code, message: "no keyring".to_owned() };
+            Problem::of_call(&error, &Target::Orchestrator("main".to_owned()), "alerts")
+        };
+        assert_eq!(problem(Code::InvalidArgument).reason, reason::INVALID_SPEC);
+        assert_eq!(problem(Code::Unimplemented).message, "the release of Orchestrator main has no alerts; upgrade it");
+        let waiting = "Orchestrator main refuses the request; retrying: no keyring";
+        assert_eq!(problem(Code::FailedPrecondition), Problem::new(reason::ORCHESTRATOR_NOT_READY, waiting));
+    }
+}

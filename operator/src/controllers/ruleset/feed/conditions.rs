@@ -1,0 +1,88 @@
+//! Adds the state of a feed to the status and conditions of its YaraRuleset.
+
+use crd::{
+    ConditionType::{Complete, Degraded, Progressing, Ready, RulesValid},
+    RulesetState, YaraRulesetStatus, reason,
+};
+use protocol::v1::{self, FeedState};
+
+use super::Synced;
+use crate::{
+    controllers::{outbound::Problem, ruleset::status::truncate},
+    runtime::conditions::ConditionUpdate,
+};
+
+/// Amends a status that was computed from the ruleset and its hunts alone.
+///
+/// A ruleset stays ready while a revision of its feed is active, even if later ones fail or are held.
+pub(in super::super) fn amend(
+    synced: &Synced,
+    name: &str,
+    status: &mut YaraRulesetStatus,
+    updates: &mut Vec<ConditionUpdate>,
+) {
+    status.feed.clone_from(&synced.status);
+    let mut set = |update: ConditionUpdate| {
+        updates.retain(|old| old.condition != update.condition);
+        updates.push(update);
+    };
+    let feed = synced.feed.as_ref();
+    let problem = synced.problem.clone().or_else(|| feed_problem(feed?, name));
+    if let Some(problem) = &problem {
+        set(problem.condition(Degraded, true));
+    }
+    if let Some(valid) = feed.and_then(rules_condition) {
+        set(valid);
+    }
+    let is_active = synced.problem.is_none() && feed.is_none_or(|it| it.approval.is_some() && it.applied.is_some());
+    if is_active || matches!(status.state, Some(RulesetState::Paused | RulesetState::Expired)) {
+        return;
+    }
+    let fetching = Problem::new(reason::FETCHING, "the first revision of the feed is being fetched");
+    let cause = problem.as_ref().unwrap_or(&fetching);
+    set(cause.condition(Ready, false));
+    set(cause.condition(Complete, false));
+    if problem.is_none() {
+        set(fetching.condition(Progressing, true));
+    } else if status.version.is_none() {
+        set(ConditionUpdate::no(Progressing, reason::AS_EXPECTED, ""));
+    }
+    if status.version.is_none() && [reason::UPDATE_REJECTED, reason::INVALID_SPEC].contains(&cause.reason) {
+        status.state = Some(RulesetState::Refused);
+    }
+}
+
+fn feed_problem(feed: &v1::Feed, name: &str) -> Option<Problem> {
+    let status = feed.status.as_ref()?;
+    let v1::BlockedRevision { revision, reason: cause, .. } = feed.blocked.clone().unwrap_or_default();
+    let cause = truncate(&cause);
+    let (reason, message) = match status.state() {
+        FeedState::Unspecified | FeedState::Pending | FeedState::Current => return None,
+        FeedState::AwaitingApproval => (
+            reason::NOT_APPROVED,
+            format!(
+                "spec.feed is not approved; ask an administrator to add its URL to spec.allowedFeeds of the \
+                 Orchestrator or Site, or to run `dragnet feeds approve {name} '{}'`",
+                feed.source.replace('\'', r"'\''")
+            ),
+        ),
+        FeedState::Held => (
+            reason::UPDATE_HELD,
+            format!("revision {revision} is held: {cause}; `dragnet feeds accept {name} {revision}` applies it"),
+        ),
+        FeedState::Rejected => (reason::UPDATE_REJECTED, format!("revision {revision} was rejected: {cause}")),
+        FeedState::Failing => {
+            (reason::FEED_FAILING, format!("the feed cannot be polled; retrying: {}", truncate(&status.error)))
+        }
+    };
+    Some(Problem::new(reason, message))
+}
+
+fn rules_condition(feed: &v1::Feed) -> Option<ConditionUpdate> {
+    if let Some(v1::BlockedRevision { revision, held: false, reason: cause, .. }) = &feed.blocked {
+        let message = format!("revision {revision}: {}", truncate(cause));
+        return Some(ConditionUpdate::no(RulesValid, reason::UPDATE_REJECTED, message));
+    }
+    let revision = &feed.applied.as_ref()?.revision;
+    Some(ConditionUpdate::yes(RulesValid, reason::AS_EXPECTED, format!("revision {revision} compiles")))
+}

@@ -1,0 +1,147 @@
+//! Reconciles `spec.feed` of a YaraRuleset. The cluster polls the feed and adds the versions.
+//!
+//! Analysts write YaraRulesets, while the operator calls the cluster as an administrator. It therefore approves a feed
+//! only if the Orchestrator's or Site's `spec.allowedFeeds` covers it.
+
+mod conditions;
+mod plan;
+mod request;
+#[cfg(test)]
+mod tests;
+
+use crd::{FeedStatus, YaraRuleset};
+use protocol::v1;
+
+use self::plan::{Step, is_approved_as, plan};
+use super::plan::Intent;
+use crate::{
+    controllers::outbound::{Problem, SentRequests, UserSecret},
+    runtime::{Context, Key},
+    tenant_watch::Resolved,
+};
+
+pub(super) use conditions::amend;
+
+/// The settings of the cluster's copy, and whether it has credentials and an approval.
+type Visible = (Option<v1::FeedSettings>, bool, bool);
+pub(crate) type SentFeeds = SentRequests<v1::PutFeedRequest, Visible>;
+
+/// The result of applying `spec.feed`.
+#[derive(Debug, Default)]
+pub(super) struct Synced {
+    /// The value of `status.feed`. It is `Some` while the cluster may have the feed.
+    pub(super) status: Option<FeedStatus>,
+    /// The cluster's copy, if it has one and responds.
+    pub(super) feed: Option<v1::Feed>,
+    /// The reason why the spec is not in effect.
+    pub(super) problem: Option<Problem>,
+}
+
+/// Creates, updates or deletes the feed. Makes no call for a ruleset that neither has nor had one.
+pub(super) async fn sync(
+    ruleset: &YaraRuleset,
+    key: &Key,
+    intent: Intent,
+    resolved: Option<&Resolved>,
+    ctx: &Context,
+    sent: &SentFeeds,
+) -> Synced {
+    let status = ruleset.status.as_ref().and_then(|status| status.feed.clone());
+    let mut synced = Synced { status, ..Synced::default() };
+    let Some(resolved) = resolved else { return synced };
+    let result = async {
+        let Some(feed) = ruleset.spec.feed.as_ref().filter(|_| intent != Intent::Expire) else {
+            return if synced.status.is_some() { synced.delete(key, resolved).await } else { Ok(()) };
+        };
+        let is_allowed = resolved.allowed_feeds.iter().any(|prefix| request::is_below(feed.source_url(), prefix));
+        let step = synced.prepare(key, intent, is_allowed, resolved).await?;
+        if step == Step::Wait {
+            return Ok(());
+        }
+        let secret = match &feed.credentials_secret {
+            Some(secret) => Some(UserSecret::read(ctx, &key.0, "spec.feed.credentialsSecret", &secret.name).await?),
+            None => None,
+        };
+        let wanted = request::request(&ruleset.spec, feed, secret.as_ref(), is_allowed)?;
+        if let Some(source) = synced.put(key, step, wanted, resolved, sent).await? {
+            ctx.event(ruleset, "FeedChanged", format!("the ruleset follows {source}")).await;
+        }
+        Ok(())
+    };
+    let problem = result.await.err();
+    Synced { problem, ..synced }
+}
+
+impl Synced {
+    /// Returns whether the feed waits for more than its first poll, such as an approval or a fix.
+    pub(super) fn is_stalled(&self) -> bool {
+        let state = self.feed.as_ref().and_then(|feed| feed.status.as_ref()).map(v1::FeedStatus::state);
+        self.problem.is_some() || state.is_some_and(|it| !matches!(it, v1::FeedState::Pending | v1::FeedState::Current))
+    }
+
+    /// Withdraws an approval that the allow list no longer gives, reads the cluster's copies, and plans the next step.
+    async fn prepare(
+        &mut self,
+        key: &Key,
+        intent: Intent,
+        is_allowed: bool,
+        resolved: &Resolved,
+    ) -> Result<Step, Problem> {
+        let failed = |error| Problem::of_call(&error, &resolved.target, "feeds");
+        if !is_allowed && self.status.as_ref().is_some_and(|status| status.allowed) {
+            // An approval can be withdrawn only by creating the feed again.
+            self.delete(key, resolved).await?;
+        }
+        self.observe(resolved.client.feed(&key.1).await.map_err(failed)?, is_allowed);
+        let ruleset = resolved.client.ruleset(&key.1).await.map_err(failed)?;
+        Ok(plan(intent, self.feed.as_ref(), ruleset.as_ref()))
+    }
+
+    /// Sends `wanted` unless it is already in effect. Returns the feed's source if anything changed.
+    async fn put(
+        &mut self,
+        key: &Key,
+        step: Step,
+        mut wanted: v1::PutFeedRequest,
+        resolved: &Resolved,
+        sent: &SentFeeds,
+    ) -> Result<Option<String>, Problem> {
+        let is_allowed = !wanted.request_approval;
+        match &self.feed {
+            Some(existing) if step == Step::Recreate => {
+                wanted.request_approval &= !is_approved_as(existing, &wanted);
+                self.delete(key, resolved).await?;
+            }
+            Some(existing) if sent.is_applied(key, &wanted, &visible(existing)) => return Ok(None),
+            Some(_) | None => {}
+        }
+        let response = resolved.client.put_feed(&key.1, wanted.clone()).await;
+        let response = response.map_err(|error| Problem::of_call(&error, &resolved.target, "feeds"))?;
+        let stored = response.feed.unwrap_or_default();
+        sent.record(key, wanted, visible(&stored));
+        let source = response.changed.then(|| stored.source.clone());
+        self.observe(Some(stored), is_allowed);
+        Ok(source)
+    }
+
+    async fn delete(&mut self, key: &Key, resolved: &Resolved) -> Result<(), Problem> {
+        let deleted = resolved.client.delete_feed(&key.1).await;
+        deleted.map_err(|error| Problem::of_call(&error, &resolved.target, "feeds"))?;
+        (self.status, self.feed) = (None, None);
+        Ok(())
+    }
+
+    fn observe(&mut self, feed: Option<v1::Feed>, allowed: bool) {
+        self.status = feed.as_ref().map(|feed| FeedStatus {
+            approved: feed.approval.is_some(),
+            allowed,
+            revision: feed.applied.as_ref().map(|applied| applied.revision.clone()),
+            blocked_revision: feed.blocked.as_ref().map(|blocked| blocked.revision.clone()),
+        });
+        self.feed = feed;
+    }
+}
+
+fn visible(feed: &v1::Feed) -> Visible {
+    (feed.settings.clone(), feed.has_credentials, feed.approval.is_some())
+}

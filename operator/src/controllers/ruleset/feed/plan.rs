@@ -1,0 +1,29 @@
+//! Pure decision on how to apply `spec.feed`, from the cluster's copies of the feed and the ruleset.
+
+use protocol::v1;
+
+use crate::controllers::ruleset::plan::Intent;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Creates no feed, because its first update would start scanning.
+    Wait,
+    Put,
+    /// Deletes the feed and puts it again. Only a feed's first update reactivates a retired ruleset.
+    Recreate,
+}
+
+pub(super) fn plan(intent: Intent, feed: Option<&v1::Feed>, ruleset: Option<&v1::Ruleset>) -> Step {
+    let is_retired = ruleset.is_some_and(|ruleset| ruleset.state() == v1::RulesetState::Retired);
+    match (intent, feed) {
+        (Intent::Pause | Intent::Expire, None) => Step::Wait,
+        (Intent::Hunt, Some(feed)) if is_retired && feed.applied.is_some() => Step::Recreate,
+        (Intent::Hunt, _) | (Intent::Pause | Intent::Expire, Some(_)) => Step::Put,
+    }
+}
+
+/// Returns whether an administrator approved `existing` with the source and the CAs of `request`.
+pub(super) fn is_approved_as(existing: &v1::Feed, request: &v1::PutFeedRequest) -> bool {
+    let both = existing.settings.as_ref().zip(request.settings.as_ref());
+    existing.approval.is_some() && both.is_some_and(|(old, new)| old.source == new.source && old.ca_pem == new.ca_pem)
+}

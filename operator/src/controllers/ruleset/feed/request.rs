@@ -1,0 +1,66 @@
+//! Builds the request that applies `spec.feed`, and decides whether an allow list or a Secret covers its URL.
+
+use crd::{Feed, GitSource, YaraRulesetSpec, reason};
+use protocol::v1::{self, feed_settings::Source};
+use reqwest::Url;
+
+use crate::controllers::outbound::{Problem, UserSecret};
+
+/// Builds the request. It approves the feed only if `is_allowed` is set. The client fills in the key.
+pub(super) fn request(
+    spec: &YaraRulesetSpec,
+    feed: &Feed,
+    secret: Option<&UserSecret>,
+    is_allowed: bool,
+) -> Result<v1::PutFeedRequest, Problem> {
+    let invalid = |error| Problem::new(reason::INVALID_SPEC, format!("spec.feed.interval: {error}"));
+    let interval = feed.interval.duration().map_err(invalid)?;
+    let source = match feed.git.clone() {
+        Some(GitSource { url, reference, path }) => {
+            Source::Git(v1::GitSource { url, reference: reference.unwrap_or_default(), path: path.unwrap_or_default() })
+        }
+        None => Source::Url(feed.source_url().to_owned()),
+    };
+    let settings = v1::FeedSettings {
+        source: Some(source),
+        ca_pem: feed.ca_bundle.clone().unwrap_or_default(),
+        interval_ms: u64::try_from(interval.as_millis()).unwrap_or(u64::MAX),
+        corpora: spec.corpora.clone(),
+        known_good: feed.known_good.clone().unwrap_or_default(),
+        max_loss_percent: Some(feed.max_loss_percent.unsigned_abs()),
+        skip_invalid: spec.skip_invalid,
+        definitions: spec.variables.iter().map(|it| format!("{}={}", it.name, it.value)).collect(),
+    };
+    Ok(v1::PutFeedRequest {
+        settings: Some(settings),
+        credentials: secret.map(|secret| credentials(secret, feed.source_url())).transpose()?,
+        clear_credentials: secret.is_none(),
+        request_approval: !is_allowed,
+        ..v1::PutFeedRequest::default()
+    })
+}
+
+/// Returns the credentials in `secret` if they are meant for `url`.
+///
+/// Without that check, a user who may write YaraRulesets but not read Secrets could send them to any approved server.
+fn credentials(secret: &UserSecret, url: &str) -> Result<v1::FeedCredentials, Problem> {
+    if !is_below(url, secret.get("url")?.expose()) {
+        let UserSecret { field, name, .. } = secret;
+        let message =
+            format!("{field}: the feed's URL is not at or below the key url of Secret {name}; correct either");
+        return Err(Problem::new(reason::INVALID_SPEC, message));
+    }
+    let username = secret.data.contains_key("username").then(|| secret.get("username")).transpose()?;
+    let username = username.map(|username| username.text).unwrap_or_default();
+    Ok(v1::FeedCredentials { username, password: Some(secret.get("password")?) })
+}
+
+/// Returns whether `url` has the origin of `prefix`, and a path that begins with all the segments of its path.
+pub(super) fn is_below(url: &str, prefix: &str) -> bool {
+    let (Ok(parsed), Ok(prefix)) = (Url::parse(url), Url::parse(prefix)) else { return false };
+    // Servers and clients disagree on how these change a path or a host, so the comparison could be wrong.
+    let lowercase = url.to_ascii_lowercase();
+    let is_ambiguous = ["/..", "\\", ";", "%2e", "%2f", "%5c", "%25"].iter().any(|part| lowercase.contains(part));
+    let rest = parsed.path().strip_prefix(prefix.path().trim_end_matches('/'));
+    !is_ambiguous && parsed.origin() == prefix.origin() && rest.is_some_and(|it| it.is_empty() || it.starts_with('/'))
+}

@@ -1,0 +1,165 @@
+//! Tests of the request, the allow list and the conditions of a feed.
+
+use crd::{RulesetState, YaraRulesetSpec, YaraRulesetStatus, reason};
+use protocol::v1::{self, FeedState, feed_settings::Source};
+use serde_json::json;
+
+use super::{
+    Synced, amend,
+    plan::{Step, is_approved_as, plan},
+    request::{is_below, request},
+};
+use crate::controllers::{
+    outbound::{Problem, UserSecret},
+    ruleset::plan::Intent,
+};
+
+const URL: &str = "https://git.example/acme/rules.git";
+
+fn request_with(secret: Option<&[(&str, &[u8])]>, is_allowed: bool) -> Result<v1::PutFeedRequest, Problem> {
+    let spec = json!({
+        "feed": { "git": { "url": URL, "ref": "v2", "path": "yara" }, "knownGood": "clean", "caBundle": "PEM" },
+        "corpora": ["incoming"], "skipInvalid": true, "variables": [{ "name": "owner", "value": "a=b" }],
+    });
+    let spec: YaraRulesetSpec = serde_json::from_value(spec).unwrap();
+    let secret = secret.map(|entries| UserSecret::with("spec.feed.credentialsSecret", entries));
+    request(&spec, spec.feed.as_ref().unwrap(), secret.as_ref(), is_allowed)
+}
+
+#[test]
+fn request_has_the_spec_and_approves_only_an_allowed_feed() {
+    let git = v1::GitSource { url: URL.to_owned(), reference: "v2".to_owned(), path: "yara".to_owned() };
+    let settings = v1::FeedSettings {
+        source: Some(Source::Git(git)),
+        ca_pem: "PEM".to_owned(),
+        interval_ms: 900_000,
+        corpora: vec!["incoming".to_owned()],
+        known_good: "clean".to_owned(),
+        max_loss_percent: Some(50),
+        skip_invalid: true,
+        definitions: vec!["owner=a=b".to_owned()],
+    };
+    let expected = v1::PutFeedRequest { settings: Some(settings), clear_credentials: true, ..Default::default() };
+    assert_eq!(request_with(None, true).unwrap(), expected);
+    assert_eq!(request_with(None, false).unwrap(), v1::PutFeedRequest { request_approval: true, ..expected });
+}
+
+#[test]
+fn credentials_are_sent_only_to_the_url_in_their_secret() {
+    let ours = request_with(Some(&[("url", b"https://git.example/acme"), ("password", b"token\n")]), true).unwrap();
+    let credentials = v1::FeedCredentials { username: String::new(), password: Some(v1::Secret::new("token")) };
+    assert_eq!((ours.credentials, ours.clear_credentials), (Some(credentials), false));
+    let named = request_with(Some(&[("url", URL.as_bytes()), ("username", b"ada"), ("password", b"x")]), true);
+    assert_eq!(named.unwrap().credentials.unwrap().username, "ada");
+    let theirs = request_with(Some(&[("url", b"https://other.example"), ("password", b"token")]), true).unwrap_err();
+    assert!(theirs.message.contains("not at or below the key url of Secret keys"), "{theirs:?}");
+    let unrelated = request_with(Some(&[("password", b"token")]), true).unwrap_err();
+    assert!(unrelated.message.ends_with("has no key url; add it"), "{unrelated:?}");
+}
+
+#[test]
+fn prefix_covers_whole_path_segments_of_one_origin() {
+    for prefix in ["https://git.example", "https://GIT.example:443/acme", "https://git.example/acme/", URL] {
+        assert!(is_below(URL, prefix), "{prefix}");
+    }
+    for url in [
+        "https://git.example/acme-evil/rules.git",
+        "https://git.example/",
+        "https://git.example.evil.example/acme/rules.git",
+        "https://git.example@evil.example/acme/rules.git",
+        "https://git.example\\acme\\@evil.example/rules.git",
+        "https://git.example:8443/acme/rules.git",
+        "http://git.example/acme/rules.git",
+        "https://git.example/acme/../evil/rules.git",
+        "https://git.example/evil/../acme/rules.git",
+        "https://git.example/acme/%2E%2E/evil/rules.git",
+        "https://git.example/acme/x%2F..%2F..%2Fevil",
+        "https://git.example/acme/..;/evil",
+        "git.example/acme/rules.git",
+        "",
+    ] {
+        assert!(!is_below(url, "https://git.example/acme"), "{url}");
+    }
+    assert!(!is_below(URL, "") && !is_below("file:///rules", "file:///"));
+}
+
+#[test]
+fn paused_ruleset_gets_no_new_feed() {
+    assert_eq!(plan(Intent::Pause, None, None), Step::Wait);
+    assert_eq!(plan(Intent::Pause, Some(&v1::Feed::default()), None), Step::Put);
+    assert_eq!(plan(Intent::Hunt, None, None), Step::Put);
+}
+
+#[test]
+fn feed_of_a_retired_ruleset_is_recreated_once() {
+    let ruleset = |state: v1::RulesetState| v1::Ruleset { state: state.into(), ..Default::default() };
+    let (active, retired) = (ruleset(v1::RulesetState::Active), ruleset(v1::RulesetState::Retired));
+    let applied = v1::Feed { applied: Some(v1::AppliedRevision::default()), ..Default::default() };
+    assert_eq!(plan(Intent::Hunt, Some(&applied), Some(&retired)), Step::Recreate);
+    assert_eq!(plan(Intent::Hunt, Some(&v1::Feed::default()), Some(&retired)), Step::Put);
+    assert_eq!(plan(Intent::Hunt, Some(&applied), Some(&active)), Step::Put);
+    assert_eq!(plan(Intent::Pause, Some(&applied), Some(&retired)), Step::Put);
+}
+
+#[test]
+fn recreated_feed_keeps_only_an_approval_of_the_same_source() {
+    let request = request_with(None, false).unwrap();
+    let is_kept = |change: fn(&mut v1::Feed)| {
+        let approval = Some(v1::OutboundApproval::default());
+        let mut existing = v1::Feed { settings: request.settings.clone(), approval, ..Default::default() };
+        change(&mut existing);
+        is_approved_as(&existing, &request)
+    };
+    assert!(is_kept(|feed| feed.settings.as_mut().unwrap().interval_ms = 1));
+    assert!(!is_kept(|feed| feed.approval = None));
+    assert!(!is_kept(|feed| feed.settings.as_mut().unwrap().ca_pem.clear()));
+    assert!(!is_kept(|feed| feed.settings.as_mut().unwrap().source = Some(Source::Url(URL.to_owned()))));
+}
+
+/// Returns the state and the amended conditions of a ruleset whose feed is in `state`.
+fn amended(state: FeedState, has_revision: bool, problem: Option<Problem>) -> String {
+    let held = state == FeedState::Held;
+    let feed = v1::Feed {
+        approval: (state != FeedState::AwaitingApproval).then(v1::OutboundApproval::default),
+        applied: has_revision.then(v1::AppliedRevision::default),
+        blocked: (held || state == FeedState::Rejected).then(|| v1::BlockedRevision { held, ..Default::default() }),
+        status: Some(v1::FeedStatus { state: state.into(), ..Default::default() }),
+        ..Default::default()
+    };
+    let state = if has_revision { RulesetState::CaughtUp } else { RulesetState::Pending };
+    let mut status = YaraRulesetStatus { state: Some(state), version: has_revision.then_some(1), ..Default::default() };
+    let mut updates = Vec::new();
+    amend(&Synced { status: None, feed: Some(feed), problem }, "rules", &mut status, &mut updates);
+    let shown = updates.iter().map(|it| format!(" {}={}/{}", it.condition, it.status.unwrap(), it.reason));
+    format!("{:?}{}", status.state.unwrap(), shown.collect::<String>())
+}
+
+#[test]
+fn ruleset_stays_ready_while_a_revision_is_active() {
+    for (state, expected) in [
+        (FeedState::Current, "CaughtUp RulesValid=true/AsExpected"),
+        (FeedState::Failing, "CaughtUp Degraded=true/FeedFailing RulesValid=true/AsExpected"),
+        (FeedState::Held, "CaughtUp Degraded=true/UpdateHeld RulesValid=true/AsExpected"),
+        (FeedState::Rejected, "CaughtUp Degraded=true/UpdateRejected RulesValid=false/UpdateRejected"),
+    ] {
+        assert_eq!(amended(state, true, None), expected);
+    }
+}
+
+#[test]
+fn ruleset_is_not_ready_until_its_feed_is_in_effect() {
+    let blocked = |reason: &str| format!("Ready=false/{reason} Complete=false/{reason}");
+    assert_eq!(
+        amended(FeedState::Pending, false, None),
+        format!("Pending {} Progressing=true/Fetching", blocked("Fetching"))
+    );
+    assert_eq!(
+        amended(FeedState::AwaitingApproval, false, None),
+        format!("Pending Degraded=true/NotApproved {} Progressing=false/AsExpected", blocked("NotApproved"))
+    );
+    let rejected = amended(FeedState::Rejected, false, None);
+    assert!(rejected.starts_with("Refused") && rejected.contains(&blocked("UpdateRejected")), "{rejected}");
+    assert!(amended(FeedState::AwaitingApproval, true, None).ends_with(&blocked("NotApproved")));
+    let missing = Some(Problem::new(reason::SECRET_MISSING, "x"));
+    assert!(amended(FeedState::Current, true, missing).ends_with(&blocked("SecretMissing")));
+}

@@ -1,0 +1,98 @@
+//! Creates the keyring with which orchestrators encrypt the secrets of alert destinations and rule feeds.
+//!
+//! All Orchestrators of a namespace share one Secret, so a tenant can move between the cells of a Site. The Secret has
+//! no owner, because retained volumes and backups need its keys after their Orchestrator is deleted.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use crd::Orchestrator;
+use k8s_openapi::{
+    ByteString,
+    api::core::v1::{Container, Secret, SecretVolumeSource, Volume},
+};
+use kube::{
+    Api, ResourceExt as _,
+    api::{ObjectMeta, Patch, PatchParams},
+};
+use tokio::time::Instant;
+use tracing::info;
+
+use super::{Pki, random_token, workload_certs};
+use crate::runtime::{Error, apply::FIELD_MANAGER, pods};
+
+/// Name of the Secret in every namespace. The operator's Role grants access to it by name.
+const SECRET: &str = "dragnet-keyring";
+/// The key that encrypts. Every other `*.key` in the Secret only decrypts.
+const CURRENT_KEY: &str = "current.key";
+const DIR: &str = "/etc/dragnet/keyring";
+/// Interval for checking that the key still exists.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
+
+/// Time of the last check for each Orchestrator, by UID.
+pub(super) type LastChecks = Mutex<BTreeMap<String, Instant>>;
+
+/// Gives an orchestrator's container the keyring, and returns the volume that its pod needs.
+///
+/// The directory is passed in an environment variable, which an older image ignores. The volume is optional, because
+/// scanning works without it.
+pub(crate) fn mount(container: &mut Container) -> Volume {
+    container.env.get_or_insert_default().push(pods::variable("DRAGNET_KEYRING", DIR));
+    container.volume_mounts.get_or_insert_default().push(pods::mount("keyring", DIR));
+    let secret =
+        SecretVolumeSource { secret_name: Some(SECRET.to_owned()), optional: Some(true), ..Default::default() };
+    Volume { name: "keyring".to_owned(), secret: Some(secret), ..Volume::default() }
+}
+
+impl Pki {
+    /// Ensures that the keyring in the Orchestrator's namespace has a current key. An existing key is never replaced.
+    pub(crate) async fn ensure_keyring(&self, orchestrator: &Orchestrator) -> Result<(), Error> {
+        let uid = orchestrator.uid().unwrap_or_default();
+        if self.recent_keyring_checks().contains_key(&uid) {
+            return Ok(());
+        }
+        let result = self.ensure_current_key(&orchestrator.namespace().unwrap_or_default()).await;
+        // A missing permission lasts until a user grants it, so it is not retried by every reconcile.
+        if result.as_ref().err().is_none_or(|error| error.rejection().is_some()) {
+            self.recent_keyring_checks().insert(uid, Instant::now());
+        }
+        result
+    }
+
+    async fn ensure_current_key(&self, namespace: &str) -> Result<(), Error> {
+        let secrets: Api<Secret> = Api::namespaced(self.client.clone(), namespace);
+        self.metrics.request("get");
+        let found = secrets.get_opt(SECRET).await.map_err(Error::api(format!("read Secret {SECRET}")))?;
+        if found.and_then(|secret| secret.data).is_some_and(|data| data.contains_key(CURRENT_KEY)) {
+            return Ok(());
+        }
+        let secret = Secret {
+            metadata: ObjectMeta {
+                name: Some(SECRET.to_owned()),
+                labels: Some(workload_certs::labels()),
+                ..ObjectMeta::default()
+            },
+            data: Some([(CURRENT_KEY.to_owned(), ByteString(random_token()?.into_bytes()))].into()),
+            ..Secret::default()
+        };
+        // With a new field manager and without force, the write conflicts with a key that was added since the read.
+        let manager = format!("{FIELD_MANAGER}-keyring-{}", pods::digest_of(&random_token()?));
+        self.metrics.request("apply");
+        let written = secrets.patch(SECRET, &PatchParams::apply(&manager), &Patch::Apply(&secret)).await;
+        match written.map_err(Error::api(format!("write Secret {SECRET}"))) {
+            Ok(_) => info!(namespace, secret = SECRET, "created a key in the keyring"),
+            Err(error) if error.is_conflict() => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
+    }
+
+    fn recent_keyring_checks(&self) -> MutexGuard<'_, BTreeMap<String, Instant>> {
+        let mut checks = self.keyring_checks.lock().unwrap_or_else(PoisonError::into_inner);
+        checks.retain(|_, at| at.elapsed() < RECHECK_INTERVAL);
+        checks
+    }
+}

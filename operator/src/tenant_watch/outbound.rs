@@ -1,0 +1,75 @@
+//! Calls that manage a tenant's alert destinations and rule feeds.
+
+use std::time::Duration;
+
+use protocol::v1::{self, alerts_client::AlertsClient, feeds_client::FeedsClient};
+use tonic::Code;
+
+use super::{Error, TenantClient};
+
+/// Timeout of a test alert. It exceeds the leader's timeout for the receiver.
+const TEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl TenantClient {
+    pub(crate) async fn destination(&self, name: &str) -> Result<Option<v1::Destination>, Error> {
+        let request = v1::ListDestinationsRequest { tenant: self.key().namespace.clone() };
+        let call = async |channel, request| AlertsClient::new(channel).list_destinations(request).await;
+        let listed = self.send(self.timeout(), request, call).await?.destinations;
+        Ok(listed.into_iter().find(|it| it.key.as_ref().is_some_and(|key| key.name == name)))
+    }
+
+    pub(crate) async fn put_destination(
+        &self,
+        name: &str,
+        request: v1::PutDestinationRequest,
+    ) -> Result<v1::PutDestinationResponse, Error> {
+        let request = v1::PutDestinationRequest { key: Some(self.wire_key(name)), ..request };
+        let call = async |channel, request| AlertsClient::new(channel).put_destination(request).await;
+        self.send(self.timeout(), request, call).await
+    }
+
+    /// Deletes a destination. A missing destination is not an error.
+    pub(crate) async fn delete_destination(&self, name: &str) -> Result<(), Error> {
+        let request = v1::DeleteDestinationRequest { key: Some(self.wire_key(name)) };
+        let call = async |channel, request| AlertsClient::new(channel).delete_destination(request).await;
+        ignore_unsupported(self.send(self.timeout(), request, call).await.map(drop))
+    }
+
+    pub(crate) async fn test_destination(&self, name: &str) -> Result<v1::TestDestinationResponse, Error> {
+        let request = v1::TestDestinationRequest { key: Some(self.wire_key(name)) };
+        let call = async |channel, request| AlertsClient::new(channel).test_destination(request).await;
+        self.send(TEST_TIMEOUT, request, call).await
+    }
+
+    /// Queues all current findings for a destination.
+    pub(crate) async fn replay_destination(&self, name: &str) -> Result<(), Error> {
+        let request = v1::ReplayDestinationRequest { key: Some(self.wire_key(name)) };
+        let call = async |channel, request| AlertsClient::new(channel).replay_destination(request).await;
+        self.send(self.timeout(), request, call).await.map(drop)
+    }
+
+    pub(crate) async fn feed(&self, name: &str) -> Result<Option<v1::Feed>, Error> {
+        let request = v1::ListFeedsRequest { tenant: self.key().namespace.clone() };
+        let call = async |channel, request| FeedsClient::new(channel).list_feeds(request).await;
+        let listed = self.send(self.timeout(), request, call).await?.feeds;
+        Ok(listed.into_iter().find(|it| it.key.as_ref().is_some_and(|key| key.name == name)))
+    }
+
+    pub(crate) async fn put_feed(&self, name: &str, request: v1::PutFeedRequest) -> Result<v1::PutFeedResponse, Error> {
+        let request = v1::PutFeedRequest { key: Some(self.wire_key(name)), ..request };
+        let call = async |channel, request| FeedsClient::new(channel).put_feed(request).await;
+        self.send(self.timeout(), request, call).await
+    }
+
+    /// Deletes a feed. A missing feed is not an error.
+    pub(crate) async fn delete_feed(&self, name: &str) -> Result<(), Error> {
+        let request = v1::DeleteFeedRequest { key: Some(self.wire_key(name)) };
+        let call = async |channel, request| FeedsClient::new(channel).delete_feed(request).await;
+        ignore_unsupported(self.send(self.timeout(), request, call).await.map(drop))
+    }
+}
+
+/// Treats a deletion as successful if the cluster's release has no such objects.
+fn ignore_unsupported(deleted: Result<(), Error>) -> Result<(), Error> {
+    deleted.or_else(|error| if error.has_code(Code::Unimplemented) { Ok(()) } else { Err(error) })
+}

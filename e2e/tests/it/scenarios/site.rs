@@ -34,7 +34,9 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let ada = User::impersonating(&red, "ada")?;
     check_isolation(&ada, &admin)?;
     check_references(ctx, &red)?;
+    add_destination(&red)?;
     check_move_back(&ada, &admin, &site, &red)?;
+    ada.expect_output("alerts show chat", "https://chat.invalid")?;
     check_pin_in_the_spec(&site)?;
 
     let missing: Vec<_> = OF_SITES.iter().filter(|command| !admin.has_run(command)).collect();
@@ -124,6 +126,25 @@ spec: {siteRef: {namespace: dragnet-site, name: main}, url: 's3://quickstart/kno
         ensure!(has_condition(&refused, "Ready", "False") && conditions.contains(remedy), "{conditions}");
         ctx.kubectl().run(&["delete", "corpus", "stolen", "--timeout=60s"])?;
     }
+    Ok(())
+}
+
+/// Adds a destination through the router. It is paused, so nothing is sent.
+fn add_destination(red: &TestContext<'_>) -> Result<()> {
+    red.apply(
+        "apiVersion: v1
+kind: Secret
+metadata: {name: dragnet-alerts}
+stringData: {chat: 'https://chat.invalid/hook'}
+---
+apiVersion: dragnet.dev/v1alpha1
+kind: AlertDestination
+metadata: {name: chat}
+spec: {siteRef: {namespace: dragnet-site, name: main}, format: slack, urlFrom: {key: chat}, paused: true}
+",
+    )?;
+    let added = red.wait_for_condition("alertdestination", "chat", "Degraded", "False", 20)?;
+    ensure!(text(&added, "/status/site") == "dragnet-site/main", "unexpected status: {}", added["status"]);
     Ok(())
 }
 

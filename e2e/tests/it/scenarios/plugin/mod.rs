@@ -1,5 +1,6 @@
 //! Every cluster command of the CLI, run as `kubectl dragnet` by a user who reaches only the API server.
 
+mod integrations;
 pub(super) mod user;
 
 use std::fs;
@@ -26,6 +27,10 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     user.expect_output("login", "admin")?;
     user.expect_output("status", "3 of 3 voters reachable")?;
     check_hunt_commands(&user, ctx.namespace())?;
+    let is_local = ctx.installation().cluster().is_local();
+    if is_local {
+        integrations::check(ctx, &user)?;
+    }
     check_admin_commands(&user, ctx.namespace())?;
     check_ctrl_c(&user)?;
     // Pause the operator, which would otherwise undo membership changes. The leader in its status goes stale while it
@@ -35,7 +40,8 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     check_leader_failover(&user, ctx)?;
     ctx.kubectl().patch("orchestrator", CLUSTER, &json!({ "spec": { "paused": false } }))?;
     ctx.wait_for("no port forward outlives its command", 20, || Ok((!has_port_forward(ctx)?).then_some(())))?;
-    let missing = user.commands_not_run()?;
+    let mut missing = user.commands_not_run()?;
+    missing.retain(|command| is_local || !(command.starts_with("alerts ") || command.starts_with("feeds ")));
     ensure!(missing.is_empty(), "run these commands in this test, or add them to LOCAL: {missing:?}");
     Ok(())
 }

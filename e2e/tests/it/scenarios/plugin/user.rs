@@ -151,9 +151,14 @@ impl Session<'_> {
         Ok(self.child.stdin.as_mut().context("stdin is not piped")?.write_all(text.as_bytes())?)
     }
 
+    /// Returns everything that the command has printed so far.
+    pub(crate) fn output(&self) -> Result<String> {
+        Ok(String::from_utf8_lossy(&fs::read(self.output.path())?).into_owned())
+    }
+
     pub(crate) fn wait_for_output(&self, text: &str) -> Result<()> {
         self.ctx.wait_for(&format!("the session shows {text:?}"), 30, || {
-            let output = String::from_utf8_lossy(&fs::read(self.output.path())?).into_owned();
+            let output = self.output()?;
             ensure!(output.contains(text), "output so far:\n{output}");
             Ok(Some(()))
         })

@@ -37,6 +37,12 @@ pub(crate) async fn fetch(url: &str, request: &Request<'_>) -> Result<Fetched, F
         Content::Known
     } else if ZIP_MAGIC.iter().any(|magic| body.starts_with(magic)) {
         Content::Zip(body)
+    } else if body.starts_with(b"\x1f\x8b") {
+        Content::Unusable("the download is compressed with gzip; use a rule file or a ZIP archive".to_owned())
+    } else if body.trim_ascii_start().starts_with(b"<") {
+        Content::Unusable(
+            "the download is a web page; use the URL of the raw file, and check the credentials".to_owned(),
+        )
     } else {
         Content::Files { rules: BTreeMap::from([(file_name(&url), body)]), includes: BTreeMap::new() }
     };
@@ -123,7 +129,8 @@ async fn read_body(mut response: Response, limit: usize) -> Result<Vec<u8>, Fetc
 /// Returns the name of a downloaded rule file, which determines its namespace.
 fn file_name(url: &Url) -> String {
     let name = url.path().rsplit('/').find(|name| !name.is_empty()).unwrap_or_default();
-    let candidates = [name.to_owned(), format!("{name}.yar")];
+    let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();
+    let candidates = [name.to_string(), format!("{name}.yar")];
     candidates.into_iter().find(|name| rules::is_rule_path(name)).unwrap_or_else(|| "rules.yar".to_owned())
 }
 
@@ -158,7 +165,9 @@ mod tests {
 
     #[test]
     fn file_is_named_after_the_url() {
-        for (path, name) in [("a/b.yara", "b.yara"), ("feed/raw/", "raw.yar"), ("", "rules.yar"), (".x", "rules.yar")] {
+        for (path, name) in
+            [("a/b%20c.yara", "b c.yara"), ("feed/raw/", "raw.yar"), ("", "rules.yar"), (".x", "rules.yar")]
+        {
             assert_eq!(file_name(&parse_url(&format!("https://rules.example/{path}")).unwrap()), name);
         }
     }

@@ -49,14 +49,16 @@ impl<'a> Poll<'a> {
     ///
     /// A request checks a blocked revision again, and replaces a version that a user has pushed since the last update.
     pub(super) fn new(node: &'a Node, key: &'a RulesetKey, feed: &'a Feed, trigger: Trigger) -> Result<Self, Status> {
-        // New settings may change the rules of the same revision.
-        let mut applied = feed.applied.as_ref().filter(|applied| feed.has_applied(&applied.revision));
+        let current = node.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
+        // New settings may change the rules of the same revision, but must not undo a user's push.
+        let mut applied = feed
+            .applied
+            .as_ref()
+            .filter(|applied| feed.has_applied(&applied.revision) || Some(applied.version) != current);
         let (mut blocked, mut accepted) = (feed.blocked.as_ref(), None);
         let action = match trigger {
             Trigger::Schedule => AuditAction::automatic("Feeds/PollFeed").about(&key.tenant, &key.name),
             Trigger::Request { accept, action, at } => {
-                let current =
-                    node.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
                 applied = applied.filter(|applied| Some(applied.version) == current);
                 accepted = accept.map(|text| held_revision(feed, &text)).transpose()?.flatten();
                 blocked = blocked.filter(|blocked| accepted.is_none() && blocked.at > at);

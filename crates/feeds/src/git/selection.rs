@@ -33,7 +33,11 @@ impl Selection {
         match (rules.is_empty(), others.is_empty(), path) {
             (false, _, _) => {}
             (true, _, "") => return Err("the commit has no .yar or .yara files".to_owned()),
-            (true, true, _) => return Err(format!("the commit has no file or directory {path:?}")),
+            (true, true, _) => {
+                return Err(format!(
+                    "the commit has no file or directory {path:?}; links and submodules are not followed"
+                ));
+            }
             (true, false, _) => return Err(format!("the commit has no .yar or .yara files in {path:?}")),
         }
         let mut selection = Self { rules: Vec::new(), others, files: 0, bytes: 0 };
@@ -92,7 +96,10 @@ mod tests {
         assert_eq!(paths(&select("yara/", 1).unwrap().rules), ["a.yar"]);
         assert_eq!(paths(&select("yara/lib/base.inc", 1).unwrap().rules), ["base.inc"]);
         assert_eq!(paths(&select("top.yar", 1).unwrap().rules), ["top.yar"]);
-        assert_eq!(select("yar", 1).err().unwrap(), "the commit has no file or directory \"yar\"");
+        assert_eq!(
+            select("yar", 1).err().unwrap(),
+            "the commit has no file or directory \"yar\"; links and submodules are not followed"
+        );
         assert_eq!(select("doc", 1).err().unwrap(), "the commit has no .yar or .yara files in \"doc\"");
     }
 

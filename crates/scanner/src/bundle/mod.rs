@@ -44,6 +44,9 @@ impl Bundle {
             Files::Plain { rules, includes } => (rules, includes),
             Files::Zip(bytes) => zip::unpack(&bytes)?,
         };
+        if let Some((path, _)) = rules.iter().find(|(_, content)| content.starts_with(b"version https://git-lfs.")) {
+            return Err(format!("{} is a Git LFS pointer, which feeds do not follow", path.display()));
+        }
         let mut loader = RuleLoader::from_memory(rules).with_includes(includes);
         let check = if self.skip_invalid { check_skipping_invalid } else { check_all };
         let sources = check(&mut loader, &definitions)?;

@@ -77,7 +77,8 @@ fn top_directory_of_a_zip_is_not_part_of_namespaces() {
     let names = |files: &[(&str, &str)]| rule_names(&compile(Files::Zip(zip(files, &[])), &[], false).unwrap());
     let ignored = [("v1/.github/test.yar", "junk"), ("__MACOSX/v1/a.yar", "junk"), ("v1/README", "junk")];
     assert_eq!(names(&[&ignored[..], &[("v1/linux/a.YARA", RULE)]].concat()), ["linux/a:a"]);
-    assert_eq!(names(&[("linux/a.yar", RULE), ("README", "junk")]), ["linux/a:a"]);
+    assert_eq!(names(&[("linux/a.yar", RULE), ("README", "junk"), ("link.yar", "linux/a.yar")]), ["a:a"]);
+    assert_eq!(names(&[("linux/a.yar", RULE), ("b.yar", "rule b { condition: true }")]), ["b:b", "linux/a:a"]);
 }
 
 #[test]

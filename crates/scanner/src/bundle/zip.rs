@@ -12,11 +12,13 @@ const MACOS_METADATA: &str = "__MACOSX/";
 
 /// Returns the rule files and the other files. Fails unless every member is readable, so that no rule is lost silently.
 pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
-    let members = members(bytes)?;
-    let prefix = common_directory(members.keys().map(String::as_str)).len();
+    let mut members = members(bytes)?;
+    members.retain(|_, content| !is_link(content));
+    let prefix =
+        common_directory(members.keys().map(String::as_str).filter(|name| rules::is_rule_path(name))).to_owned();
     let (mut rules, mut includes) = (Contents::new(), Contents::new());
     for (name, content) in members {
-        let path = &name[prefix..];
+        let Some(path) = name.strip_prefix(&prefix) else { continue };
         if rules::is_rule_path(path) {
             rules.insert(PathBuf::from(path), content);
         } else if content.len() <= MAX_RULESET_BYTES {
@@ -24,6 +26,13 @@ pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
         }
     }
     Ok((rules, includes))
+}
+
+/// Returns whether a member is a symbolic link to a rule file. ZIP stores a link's target as its content.
+fn is_link(content: &[u8]) -> bool {
+    let is_path = |text: &&str| !text.contains(['\n', '{', '"']);
+    let name = str::from_utf8(content).ok().filter(is_path).and_then(|text| text.rsplit('/').next());
+    name.is_some_and(rules::is_rule_path)
 }
 
 fn members(bytes: &[u8]) -> Result<BTreeMap<String, Vec<u8>>, String> {

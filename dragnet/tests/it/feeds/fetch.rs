@@ -58,7 +58,9 @@ fn git_reads_the_rules_and_includes_of_a_branch_or_tag() {
     let newest = files(&[("a.yar", RULE), ("b.yara", b)], &[("lib/one.inc", one), ("lib/two.inc", RULE)]);
     assert_eq!(fetch(&server, &git(&server, "", "yara")), Ok((head.clone(), newest)));
     assert_eq!(fetch(&server, &git(&server, "v1", "yara/")), Ok((tagged.clone(), files(&[("a.yar", RULE)], &[]))));
-    let missing = Content::Unusable("the commit has no file or directory \"rules\"".to_owned());
+    let missing = Content::Unusable(
+        "the commit has no file or directory \"rules\"; links and submodules are not followed".to_owned(),
+    );
     assert_eq!(fetch(&server, &git(&server, "main", "rules")), Ok((head, missing)));
     assert_eq!(fetch(&server, &git(&server, "dev", "")).unwrap_err(), "the repository has no branch or tag \"dev\"");
 

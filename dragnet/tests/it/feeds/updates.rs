@@ -188,4 +188,14 @@ fn zip_is_polled_at_its_interval(fixture: &Fixture) {
     fixture.wait_for_revision("vendor", &publish("rules-1.1", "alpha beta"));
     let version = fixture.current_version("vendor");
     assert_eq!((&version["version"], &version["units_carried"]), (&json!(2), &json!(1)));
+
+    let fix = fixture.cluster.write_dir("vendor", &[("main.yar", &rules("alpha fixed"))]);
+    fixture.cluster.ok(&["rules", "push", fix.to_str().unwrap()]);
+    fixture.feeds(&format!("add vendor --url {url} {flags} --max-loss 60 --no-wait"), 0);
+    let last_poll = || fixture.feed("vendor")["last_polled_at_ms"].as_u64();
+    for _ in 0..2 {
+        let before = last_poll();
+        wait_for("the feed is polled", || last_poll() > before);
+    }
+    assert_eq!(fixture.current_version("vendor")["version"], 3, "new settings must not undo a push");
 }

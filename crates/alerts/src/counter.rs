@@ -17,8 +17,7 @@ use crate::{
 /// A head start for the sender. The entries that it handles in this time are read only once.
 const START_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
-/// Fewer than the sender's, so that counting leaves most reads to delivery.
-const CONCURRENT_READS: usize = 2;
+const CONCURRENT_READS: usize = 4;
 
 /// The number of alerts that are due before a position. Delivering them does not change it.
 #[derive(Clone)]
@@ -84,7 +83,7 @@ async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadErro
     let Some((plan, mut count)) = next else { return Ok(false) };
     count.next = plan.end;
     let mut add = |items: Vec<Item>| count.due = count.due.saturating_add(items.iter().map(Item::alerts).sum());
-    context.reader.read(plan, CONCURRENT_READS, &mut add).await?;
+    context.counter_reader.read(plan, CONCURRENT_READS, &mut add).await?;
     let mut observed = shared.observed();
     if observed.recounts == recounts {
         observed.count = Some(count);

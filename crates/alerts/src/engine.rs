@@ -70,7 +70,8 @@ pub enum TestError {
 impl Engine {
     /// Creates an engine. `web_url` is for the links of destinations that have none of their own.
     pub fn new(host: Arc<dyn Host>, store: Store, keyring: Keyring, web_url: Option<String>) -> Self {
-        let context = Arc::new(Context { host, reader: Reader::new(store), keyring, web_url });
+        let (sender_reader, counter_reader) = (Reader::new(store.clone()), Reader::new(store));
+        let context = Arc::new(Context { host, sender_reader, counter_reader, keyring, web_url });
         Self { context, running: Mutex::default(), tests: Semaphore::new(MAX_CONCURRENT_TESTS) }
     }
 

@@ -12,7 +12,9 @@ use crate::{Failure, Host, counter::Count, reader::Reader};
 /// The services that all destinations use.
 pub(crate) struct Context {
     pub(crate) host: Arc<dyn Host>,
-    pub(crate) reader: Reader,
+    /// Counters have their own reader, so that counting a backlog does not delay deliveries.
+    pub(crate) sender_reader: Reader,
+    pub(crate) counter_reader: Reader,
     pub(crate) keyring: Keyring,
     /// The default address of the web UI.
     pub(crate) web_url: Option<String>,

@@ -1,5 +1,6 @@
 //! Reads the alerts of outbox entries from object storage.
 
+mod decoder;
 mod items;
 mod plan;
 
@@ -14,14 +15,13 @@ use store::{Store, keys};
 use tokio::{sync::Semaphore, time::timeout};
 use types::{CorpusKey, RulesetKey};
 
-use crate::blocking;
+use decoder::Decoder;
 pub(crate) use items::{Candidate, Content, Item};
 pub(crate) use plan::ReadPlan;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// Limits for all destinations together. They bound the memory and the CPU that a backlog takes from scheduling.
+/// The limit for all destinations together, which bounds the memory of reads in progress.
 const MAX_CONCURRENT_ENTRIES: usize = 16;
-const MAX_CONCURRENT_DECODES: usize = 2;
 
 /// The error for an object that exists, or may exist, but cannot be read now.
 #[derive(Debug, thiserror::Error)]
@@ -40,12 +40,12 @@ enum DecodeError {
 pub(crate) struct Reader {
     store: Store,
     entries: Semaphore,
-    decodes: Semaphore,
+    decoder: Decoder,
 }
 
 impl Reader {
     pub(crate) fn new(store: Store) -> Self {
-        Self { store, entries: Semaphore::new(MAX_CONCURRENT_ENTRIES), decodes: Semaphore::new(MAX_CONCURRENT_DECODES) }
+        Self { store, entries: Semaphore::new(MAX_CONCURRENT_ENTRIES), decoder: Decoder::default() }
     }
 
     /// Calls `each` with the items of every planned entry, in order.
@@ -107,8 +107,9 @@ impl Reader {
     ) -> Result<Option<T>, ReadError> {
         for _ in 0..2 {
             let Some(bytes) = Box::pin(self.get(key)).await? else { break };
-            let (_permit, decode) = (self.decodes.acquire().await, decode.clone());
-            match blocking(move || decode(bytes)).await {
+            let decode = decode.clone();
+            let decoded = self.decoder.run(move || decode(bytes)).await;
+            match decoded.map_err(|error| ReadError { key: key.to_owned(), reason: error.to_string() })? {
                 Ok(value) => return Ok(Some(value)),
                 Err(DecodeError::Unsupported(reason)) => return Err(ReadError { key: key.to_owned(), reason }),
                 Err(DecodeError::Corrupt) => {}

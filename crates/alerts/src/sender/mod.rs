@@ -123,7 +123,7 @@ impl<'a> Sender<'a> {
         });
         let Some(plan) = plan else { return Ok(()) };
         let (end, mut items) = (plan.end, Vec::new());
-        self.context.reader.read(plan, CONCURRENT_READS, &mut |more| items.extend(more)).await?;
+        self.context.sender_reader.read(plan, CONCURRENT_READS, &mut |more| items.extend(more)).await?;
         self.queue.extend(items, end);
         Ok(())
     }

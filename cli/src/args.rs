@@ -9,8 +9,8 @@ use types::Tenant;
 
 use crate::{
     commands::{
-        approval, audit, cluster, completions, corpus, dataset, findings, hunt, identity, lint, login, man, receipt,
-        rules, scan, sql, tenant, token, triage, yara,
+        alerts, approval, audit, cluster, completions, corpus, dataset, feeds, findings, hunt, identity, lint, login,
+        man, receipt, rules, scan, sql, tenant, token, triage, yara,
     },
     parse,
 };
@@ -94,6 +94,9 @@ pub enum Command {
     /// Check, push and manage rulesets
     #[command(subcommand)]
     Rules(rules::Command),
+    /// Keep rulesets up to date with git repositories and URLs
+    #[command(subcommand)]
+    Feeds(feeds::Command),
     /// List, watch and rescan hunts
     #[command(subcommand)]
     Hunt(hunt::Command),
@@ -102,6 +105,9 @@ pub enum Command {
     /// Set and list the states and notes of findings
     #[command(subcommand)]
     Triage(triage::Command),
+    /// Send findings to webhooks, Splunk and Slack
+    #[command(subcommand)]
+    Alerts(alerts::Command),
     /// Show a coverage report that accounts for every file
     Receipt(receipt::Args),
     /// Query the cluster's current state with SQL
@@ -151,10 +157,12 @@ impl Command {
             Self::Rules(rules::Command::Explain(explain)) => !explain.is_local(),
             Self::Rules(command) => !matches!(command, rules::Command::Check { .. } | rules::Command::Examples { .. }),
             Self::Scan(scan) => scan.on_cluster,
-            Self::Approval(_)
+            Self::Alerts(_)
+            | Self::Approval(_)
             | Self::Audit(_)
             | Self::Cluster(_)
             | Self::Corpus(_)
+            | Self::Feeds(_)
             | Self::Findings(_)
             | Self::Hunt(_)
             | Self::Receipt(_)

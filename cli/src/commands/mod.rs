@@ -1,11 +1,13 @@
 //! The subcommands, their shared helpers, and the dispatcher.
 
+pub mod alerts;
 pub mod approval;
 pub mod audit;
 pub mod cluster;
 pub mod completions;
 pub mod corpus;
 pub mod dataset;
+pub mod feeds;
 pub mod findings;
 pub mod hunt;
 pub mod identity;
@@ -75,9 +77,11 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Corpus(command) => Box::pin(corpus::run(command, &mut ctx)).await,
         Command::Approval(command) => Box::pin(approval::run(command, &mut ctx)).await,
         Command::Rules(command) => Box::pin(rules::run(command, &mut ctx)).await,
+        Command::Feeds(command) => Box::pin(feeds::run(command, &mut ctx)).await,
         Command::Hunt(command) => Box::pin(hunt::run(command, &mut ctx)).await,
         Command::Findings(args) => Box::pin(findings::run(args, &mut ctx)).await,
         Command::Triage(command) => Box::pin(triage::run(command, &mut ctx)).await,
+        Command::Alerts(command) => Box::pin(alerts::run(command, &mut ctx)).await,
         Command::Token(command) => Box::pin(token::run(command, &mut ctx)).await,
         Command::Receipt(args) => Box::pin(receipt::run(args, &mut ctx)).await,
         Command::Sql(args) => Box::pin(sql::run(args, &mut ctx)).await,

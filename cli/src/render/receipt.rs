@@ -51,11 +51,16 @@ fn times(receipt: &Receipt<'_>) -> String {
 /// Formats labeled file counts as a sum, one per line, and states whether they add up to `expected_total`. The argument
 /// `stored` is the label printed for that total.
 pub fn sum(terms: &[(u64, &str)], expected_total: u64, stored: &str) -> Vec<String> {
+    sum_of("files", terms, expected_total, stored)
+}
+
+/// Like [`sum`], for counts of other things. `noun` has at most 6 characters.
+pub fn sum_of(noun: &str, terms: &[(u64, &str)], expected_total: u64, stored: &str) -> Vec<String> {
     let sum: u64 = terms.iter().map(|(files, _)| files).sum();
     let width = count(expected_total.max(sum)).len() + 2;
     let term = |(index, (files, label)): (usize, &(u64, &str))| {
-        let (head, sign) = if index == 0 { ("files", ' ') } else { ("", '+') };
-        format!("  {head:5}  {sign} {:>width$} {label}", count(*files))
+        let (head, sign) = if index == 0 { (noun, ' ') } else { ("", '+') };
+        format!("  {head:6} {sign} {:>width$} {label}", count(*files))
     };
     let mut lines: Vec<_> = terms.iter().enumerate().map(term).collect();
     lines.push(format!("           {}", "─".repeat(width)));

@@ -1,4 +1,5 @@
-//! `dragnet receipt`: prints the coverage report of a hunt, which accounts for every file.
+//! `dragnet receipt`: prints the coverage report of a hunt, which accounts for every file, and that of an alert
+//! destination, which accounts for every alert.
 
 mod exceptions;
 
@@ -6,18 +7,20 @@ use anyhow::{Result, bail};
 use client::{names, receipt::Receipt};
 use types::Name;
 
-use super::{Context, hunt::NO_HUNTS};
-use crate::render::receipt::text;
+use super::{Context, alerts::view, hunt::NO_HUNTS};
+use crate::{render::receipt::text, report::notify};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 A receipt accounts for every file: matched, clean, or not scanned, by reason. A file that could not be scanned is \
-never counted as clean. Entries that the listing skipped, such as unreadable directories, are shown below the sum.
+never counted as clean. Entries that the listing skipped, such as unreadable directories, are shown below the sum. \
+The receipts of alert destinations follow those of all hunts; with --json, they are printed only with --alerts.
 
 Examples:
   dragnet receipt                               all hunts
   dragnet receipt webshells --corpus incoming   one hunt
   dragnet receipt --exceptions                  files that were not scanned, with the reason
+  dragnet receipt --alerts                      alerts that were delivered, or not, by destination
   dragnet receipt --json | jq '{ruleset, corpus, matched, clean}'")]
 pub struct Args {
     /// Name of the ruleset [default: all]
@@ -28,10 +31,16 @@ pub struct Args {
     /// Instead of the receipt, list the files that have no scan result, and archives that were not fully scanned
     #[arg(long)]
     exceptions: bool,
+    /// Show only the receipts of alert destinations
+    #[arg(long, conflicts_with_all = ["name", "corpus", "exceptions"])]
+    alerts: bool,
 }
 
 pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
-    let Args { name, corpus, exceptions } = args;
+    let Args { name, corpus, exceptions, alerts } = args;
+    if alerts {
+        return only_destinations(ctx).await;
+    }
     if exceptions {
         return exceptions::list(name.as_ref(), corpus.as_ref(), ctx).await;
     }
@@ -56,9 +65,33 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
             (false, _) => ctx.out.line(format!("\n{}", text(receipt)))?,
         }
     }
+    if name.is_none() && corpus.is_none() && !ctx.out.is_json() {
+        append_destinations(ctx).await?;
+    }
     // This would be a bug. Fail, so that scripts cannot overlook it.
     if receipts.iter().any(|receipt| !receipt.adds_up()) {
         bail!("a receipt does not add up; this is a bug in Dragnet, please report it with the output above");
     }
     Ok(())
+}
+
+async fn only_destinations(ctx: &mut Context) -> Result<()> {
+    let destinations = ctx.cluster.destinations().await?;
+    if ctx.out.is_json() {
+        return destinations.iter().try_for_each(|destination| ctx.out.object(&view::to_json(destination)));
+    }
+    let receipts: Vec<_> = destinations.iter().map(|destination| view::receipt(destination, Vec::new())).collect();
+    ctx.out.line(if receipts.is_empty() { view::NO_DESTINATIONS.to_owned() } else { receipts.join("\n\n") })
+}
+
+/// Prints the receipts of destinations. They need a leader and those of hunts do not, so a failure is only a warning.
+async fn append_destinations(ctx: &mut Context) -> Result<()> {
+    ctx.out.flush()?;
+    match ctx.cluster.destinations().await {
+        Ok(all) => all.iter().try_for_each(|it| ctx.out.line(format!("\n{}", view::receipt(it, Vec::new())))),
+        Err(error) => {
+            notify(format!("warning: {}", client::text::error_chain(&error)));
+            Ok(())
+        }
+    }
 }

@@ -2,21 +2,27 @@
 
 mod survey;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use anyhow::{Result, bail};
-use client::{RuleFailures, site::check_missing_cells};
+use client::{RuleFailures, alerts::Destination, site::check_missing_cells};
 use protocol::v1;
 use serde::Serialize;
 use types::Digest;
 
-use super::Context;
+use super::{Context, alerts};
 use crate::{
     args::DEFAULT_CLUSTER,
     render::{Align, Out, Table, count, elapsed, one_line, plural},
     report::notify,
 };
 use survey::{Responses, Survey, is_leader};
+
+/// Timeout for listing alert destinations. The status is most needed when the leader is slow.
+const DESTINATIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The status of one member, as `--json` prints it.
 #[derive(Debug, Default, Serialize)]
@@ -106,11 +112,16 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
     };
     let rows = rows(&responses, reference, &reachable_by_leader);
     let summary = Summary { missing_cells, ..summary(reference, &rows) };
+    let destinations = if summary.leader_answers { destinations(ctx).await } else { Vec::new() };
     if ctx.out.is_json() {
-        ctx.out.object(&serde_json::json!({ "cluster": &summary }))?;
+        let mut cluster = serde_json::json!({ "cluster": &summary });
+        if !destinations.is_empty() {
+            cluster["destinations"] = destinations.iter().map(alerts::view::to_json).collect();
+        }
+        ctx.out.object(&cluster)?;
         rows.iter().try_for_each(|row| ctx.out.object(&serde_json::json!({ "member": row })))?;
     } else {
-        show(&summary, &rows, &mut ctx.out)?;
+        show(&summary, &destinations, &rows, &mut ctx.out)?;
     }
     match (summary.leader_id, summary.leader_answers) {
         (Some(_), true) => Ok(check_missing_cells(summary.missing_cells)?),
@@ -119,6 +130,12 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
             bail!("the cluster has no leader: {} of {} voters reachable", summary.reachable_voters, summary.voters)
         }
     }
+}
+
+/// Returns the tenant's alert destinations, or none if the leader does not list them in time.
+async fn destinations(ctx: &Context) -> Vec<Destination> {
+    let listed = tokio::time::timeout(DESTINATIONS_TIMEOUT, ctx.cluster.destinations()).await;
+    listed.ok().and_then(Result::ok).unwrap_or_default()
 }
 
 /// Returns the status with the highest term. Among statuses with that term, prefers the leader's, and then the one with
@@ -163,7 +180,7 @@ fn rows(responses: &Responses, reference: &v1::StatusResponse, heard_by_leader: 
 /// Returns the row of a member as the leader sees it.
 fn row_from_leader(member: &v1::Member, leader: &v1::StatusResponse, is_up: bool) -> Row {
     let silence = match member.silent_ms {
-        Some(ms) => format!("the leader last heard from it {} ago", elapsed(std::time::Duration::from_millis(ms))),
+        Some(ms) => format!("the leader last heard from it {} ago", elapsed(Duration::from_millis(ms))),
         None => "the leader has not heard from it".to_owned(),
     };
     Row {
@@ -275,7 +292,7 @@ fn show_cluster(summary: &Summary<'_>, out: &mut Out) -> Result<()> {
     out.line(format!("storage  {}", summary.storage_url))
 }
 
-fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
+fn show(summary: &Summary<'_>, destinations: &[Destination], rows: &[Row], out: &mut Out) -> Result<()> {
     if summary.router {
         show_site(summary, out)?;
     } else {
@@ -306,6 +323,9 @@ fn show(summary: &Summary<'_>, rows: &[Row], out: &mut Out) -> Result<()> {
     ))?;
     if let Some(failures) = &summary.without_some_rules {
         out.line(format!("rules    {}: dragnet receipt --exceptions", failures.text()))?;
+    }
+    for destination in destinations {
+        out.line(format!("alerts   {}", alerts::view::status_line(destination)))?;
     }
     match summary.sessions.as_slice() {
         [] => out.line("workers  none: nothing is scanned until one connects")?,
@@ -383,7 +403,7 @@ fn diverged(rows: &[Row]) -> bool {
 
 fn age(session: &Session<'_>) -> String {
     let now = service::clock::unix_time();
-    let opened = std::time::Duration::from_millis(session.opened_at_ms);
+    let opened = Duration::from_millis(session.opened_at_ms);
     now.checked_sub(opened).map_or(String::new(), |age| format!(", connected for {}", elapsed(age)))
 }
 

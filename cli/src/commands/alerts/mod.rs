@@ -1,0 +1,118 @@
+//! `dragnet alerts`: the destinations to which findings are sent.
+
+mod actions;
+mod save;
+pub(super) mod secrets;
+mod settings;
+mod show;
+pub(super) mod view;
+
+use anyhow::Result;
+use clap::Subcommand;
+use types::Name;
+
+use super::Context;
+
+#[derive(Debug, Subcommand)]
+pub enum Command {
+    /// Add a destination: a webhook, Splunk or Slack
+    #[command(after_help = "\
+The destination receives the findings that are committed from now on; `dragnet alerts replay` sends the earlier ones. \
+Nothing is sent until an admin approves it. A destination that an admin adds is approved.
+
+A webhook without a secret gets a generated one, which is printed once. Only that secret then goes to standard output.
+
+Examples:
+  dragnet alerts add soar --url https://soar.example.com/dragnet > soar.secret
+  dragnet alerts add siem --format ocsf --url https://siem.example.com/in --secret-file siem.secret
+  dragnet alerts add splunk --format splunk-hec --url https://splunk.example.com:8088 --secret-env HEC_TOKEN
+  dragnet alerts add chat --format slack --url-file slack.url --min-severity high")]
+    Add(Box<save::AddArgs>),
+    /// Change a destination's settings, URL or secret
+    #[command(after_help = "\
+Settings that you do not name are kept, and so are pending alerts. A filter option replaces the earlier values of that \
+option. Unless you are an admin, changing the origin, the CA or --include-matches withdraws the approval.
+
+Examples:
+  dragnet alerts set soar --ruleset webshells --ruleset miners --unscanned
+  dragnet alerts set soar --clear ruleset,min-severity
+  dragnet alerts set soar --rotate-secret > soar.secret")]
+    Set(Box<save::SetArgs>),
+    /// List destinations with their state and counts
+    #[command(after_help = "\
+Examples:
+  dragnet alerts list
+  dragnet alerts list --json | jq '{name, pending: .receipt.pending}'")]
+    List,
+    /// Show a destination's settings, last error and receipt
+    #[command(after_help = "\
+Of the URL, only the origin (scheme, host and port) is shown. Secrets are never shown.
+
+Example:
+  dragnet alerts show soar")]
+    Show(Target),
+    /// Send a test alert
+    #[command(after_help = "\
+The leader sends one alert, without retries. The command fails unless the receiver accepts it. Tests do not count in \
+the receipt.
+
+Example:
+  dragnet alerts test soar")]
+    Test(Target),
+    /// Allow the cluster to contact a destination
+    #[command(after_help = "\
+Requires the admin role, because the cluster can reach internal addresses. Review the destination with `dragnet alerts \
+show` first. The command fails if the destination has another origin by now.
+
+Example:
+  dragnet alerts approve soar https://soar.example.com")]
+    Approve {
+        #[command(flatten)]
+        target: Target,
+        /// The origin that `dragnet alerts show` prints
+        #[arg(value_parser = actions::parse_origin)]
+        origin: String,
+    },
+    /// Stop sending, and keep new alerts pending
+    #[command(after_help = "Example:\n  dragnet alerts pause soar")]
+    Pause(Target),
+    /// Continue sending, starting with the pending alerts
+    #[command(after_help = "Example:\n  dragnet alerts resume soar")]
+    Resume(Target),
+    /// Send all current findings to a destination
+    #[command(after_help = "\
+The alerts keep their IDs and are marked as retroactive. The destination's filter and cap apply, and false positives \
+are held back.
+
+Example:
+  dragnet alerts replay siem")]
+    Replay(Target),
+    /// Remove a destination, and discard its pending alerts
+    #[command(after_help = "\
+In Kubernetes, delete the AlertDestination instead if there is one.
+
+Example:
+  dragnet alerts remove soar")]
+    Remove(Target),
+}
+
+#[derive(Debug, clap::Args)]
+pub struct Target {
+    /// Name of the destination
+    name: Name,
+}
+
+pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
+    match command {
+        Command::Add(args) => Box::pin(save::add(*args, ctx)).await,
+        Command::Set(args) => Box::pin(save::set(*args, ctx)).await,
+        Command::List => show::list(ctx).await,
+        Command::Show(Target { name }) => show::show(&name, ctx).await,
+        Command::Test(Target { name }) => actions::test(&name, ctx).await,
+        Command::Approve { target, origin } => actions::approve(&target.name, &origin, ctx).await,
+        Command::Pause(Target { name }) => actions::set_paused(&name, true, ctx).await,
+        Command::Resume(Target { name }) => actions::set_paused(&name, false, ctx).await,
+        Command::Replay(Target { name }) => actions::replay(&name, ctx).await,
+        Command::Remove(Target { name }) => actions::remove(&name, ctx).await,
+    }
+}

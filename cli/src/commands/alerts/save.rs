@@ -1,0 +1,154 @@
+//! `dragnet alerts add` and `dragnet alerts set`.
+
+use anyhow::Result;
+use client::{
+    alerts::{
+        Destination, DestinationSettings, PutDestination, PutMode, SavedDestination, Secret, generate_signing_secret,
+    },
+    names,
+};
+use types::{AlertFormat, Name};
+
+use super::{
+    secrets::{SecretArgs, Secrets},
+    settings::{Setting, SettingArgs},
+    view,
+};
+use crate::{
+    commands::Context,
+    render::one_line,
+    report::{UsageError, notify},
+};
+
+#[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("url_source").required(true))]
+pub struct AddArgs {
+    /// Name of the destination
+    name: Name,
+    /// Keep alerts pending until `dragnet alerts resume`
+    #[arg(long)]
+    paused: bool,
+    /// Do not approve the destination, even if you are an admin
+    #[arg(long)]
+    request_approval: bool,
+    #[command(flatten)]
+    settings: SettingArgs,
+    #[command(flatten)]
+    secrets: SecretArgs,
+}
+
+#[derive(Debug, clap::Args)]
+pub struct SetArgs {
+    /// Name of the destination
+    name: Name,
+    /// Reset these options to their defaults
+    #[arg(long, value_name = "OPTION,..", value_delimiter = ',')]
+    clear: Vec<Setting>,
+    /// Generate a new signing secret and print it once. For 24 hours, requests are signed with the old one too
+    #[arg(long, conflicts_with = "secret_source")]
+    rotate_secret: bool,
+    #[command(flatten)]
+    settings: SettingArgs,
+    #[command(flatten)]
+    secrets: SecretArgs,
+}
+
+pub(super) async fn add(args: AddArgs, ctx: &mut Context) -> Result<()> {
+    let mut settings = DestinationSettings { paused: args.paused, ..DestinationSettings::new(AlertFormat::Json) };
+    args.settings.apply(&mut settings)?;
+    let Secrets { url, secret } = args.secrets.read(settings.format)?;
+    let expects_secret = settings.format.is_webhook() && secret.is_none();
+    let put = PutDestination { settings, url, secret, request_approval: args.request_approval, mode: PutMode::Create };
+    let saved = ctx.cluster.put_destination(&args.name, put).await?;
+    if expects_secret && saved.generated_secret.is_none() && !ctx.out.is_json() {
+        // Standard output may be the file for the secret.
+        let rotate = format!("dragnet alerts set {} --rotate-secret", args.name);
+        notify(format!("{}\nits signing secret cannot be shown again; to replace it: {rotate}", summary(&saved)));
+        return Ok(());
+    }
+    report(saved, ctx).await
+}
+
+pub(super) async fn set(args: SetArgs, ctx: &mut Context) -> Result<()> {
+    let current = ctx.cluster.destination(&args.name).await?;
+    let mut settings = current.settings.clone();
+    args.clear.iter().for_each(|setting| setting.reset(&mut settings));
+    args.settings.apply(&mut settings)?;
+    let rotated = args.rotate_secret.then(|| new_secret(settings.format)).transpose()?;
+    let Secrets { url, secret } = args.secrets.read(settings.format)?;
+    let request_approval = !renews_approval(&current, &settings, url.is_some());
+    let secret = rotated.clone().or(secret);
+    let put = PutDestination { settings, url, secret, request_approval, mode: PutMode::Update };
+    let saved = ctx.cluster.put_destination(&args.name, put).await?;
+    report(SavedDestination { generated_secret: rotated.or(saved.generated_secret), ..saved }, ctx).await
+}
+
+fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
+    match format {
+        AlertFormat::Json | AlertFormat::Ocsf | AlertFormat::Ecs => Ok(generate_signing_secret()),
+        AlertFormat::SplunkHec => Err(UsageError("Splunk issues its tokens; set one with --secret-file".to_owned())),
+        AlertFormat::Slack => Err(UsageError("a Slack webhook's secret is its URL; set it with --url-file".to_owned())),
+    }
+}
+
+/// Returns whether an admin's change should count as an approval.
+///
+/// It does only if it would otherwise withdraw one. Editing a filter must not approve an origin that nobody reviewed.
+fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url: bool) -> bool {
+    let old = &current.settings;
+    current.approval.is_some()
+        && (has_url || settings.ca_pem != old.ca_pem || settings.include_matches != old.include_matches)
+}
+
+async fn report(saved: SavedDestination, ctx: &mut Context) -> Result<()> {
+    let SavedDestination { destination, created, changed, generated_secret } = &saved;
+    warn_about_unknown_names(&destination.settings, ctx).await;
+    if ctx.out.is_json() {
+        let mut object = view::to_json(destination);
+        (object["created"], object["changed"]) = ((*created).into(), (*changed).into());
+        if let Some(secret) = generated_secret {
+            object["secret"] = secret.expose().into();
+        }
+        return ctx.out.object(&object);
+    }
+    let Some(secret) = generated_secret else { return ctx.out.line(summary(&saved)) };
+    notify(format!("{}\nthe signing secret is shown only once", summary(&saved)));
+    ctx.out.line(secret.expose())
+}
+
+/// Describes the result, and the next step.
+fn summary(saved: &SavedDestination) -> String {
+    let Destination { name, settings, origin, .. } = &saved.destination;
+    let target = format!("{} to {}", settings.format, one_line(origin));
+    let result = match (saved.created, saved.changed) {
+        (true, _) => format!("added {name}, which sends {target}"),
+        (false, true) => format!("updated {name}, which sends {target}"),
+        (false, false) => format!("{name} already has these settings"),
+    };
+    match view::approval_hint(&saved.destination) {
+        Some(hint) => format!("{result}\n{hint}"),
+        None if settings.paused => format!("{result}\nit is paused; to start sending: dragnet alerts resume {name}"),
+        None if saved.created => format!("{result}\nto send a test alert: dragnet alerts test {name}"),
+        None => result,
+    }
+}
+
+/// Warns if the filter names a ruleset or a corpus that does not exist, since a typo would silence the destination.
+async fn warn_about_unknown_names(settings: &DestinationSettings, ctx: &Context) {
+    let filter = &settings.filter;
+    let warn =
+        |kind: &str, name: &Name| notify(format!("warning: the filter names {kind} {name}, which does not exist"));
+    // The destination is saved by now, so a failed lookup must not fail the command.
+    if !filter.rulesets.is_empty()
+        && let Ok(rulesets) = ctx.cluster.rulesets().await
+    {
+        let exists = |name: &Name| rulesets.iter().any(|it| names::has_name(it.key.as_ref(), name.as_str()));
+        filter.rulesets.iter().filter(|name| !exists(name)).for_each(|name| warn("the ruleset", name));
+    }
+    if !filter.corpora.is_empty()
+        && let Ok(corpora) = ctx.cluster.corpora().await
+    {
+        let exists = |name: &Name| corpora.iter().any(|it| names::has_name(it.key.as_ref(), name.as_str()));
+        filter.corpora.iter().filter(|name| !exists(name)).for_each(|name| warn("the corpus", name));
+    }
+}

@@ -1,0 +1,194 @@
+//! The options that `alerts add` and `alerts set` share, and how they change a destination's settings.
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use clap::{
+    ValueEnum,
+    builder::{PossibleValuesParser, TypedValueParser as _},
+};
+use client::alerts::DestinationSettings;
+use types::{AlertFormat, DestinationSpec, Name, Severity};
+
+use super::secrets::read_ca;
+use crate::report::UsageError;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct SettingArgs {
+    /// Format of the requests; json, ocsf and ecs are signed webhooks [default: json]
+    #[arg(long, value_parser = PossibleValuesParser::new(AlertFormat::ALL.map(AlertFormat::as_str))
+        .try_map(|text| text.parse::<AlertFormat>()))]
+    format: Option<AlertFormat>,
+    /// Include the matched bytes, which may be confidential
+    #[arg(long)]
+    include_matches: bool,
+    /// Hold back a rule's findings beyond this many per hour; 0 is no cap [default: 10 for Slack, otherwise 0]
+    #[arg(long, value_name = "N")]
+    max_per_rule_per_hour: Option<u32>,
+    /// Maximum number of alerts in one request [default: 1 for Slack, otherwise 100]
+    #[arg(long, value_name = "N")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(DestinationSpec::MAX_BATCH_SIZE)))]
+    batch_size: Option<u32>,
+    /// PEM file with the CAs that may sign the receiver's certificate [default: the system's CAs]
+    #[arg(long, value_name = "FILE")]
+    ca_file: Option<PathBuf>,
+    /// URL of the web UI, to which alerts link [default: the orchestrator's --web-url]
+    #[arg(long, value_name = "URL")]
+    web_url: Option<String>,
+
+    /// Only findings of this ruleset. May be repeated
+    #[arg(long = "ruleset", value_name = "NAME", help_heading = "Filter")]
+    rulesets: Vec<Name>,
+    /// Only findings in this corpus. May be repeated
+    #[arg(long = "corpus", value_name = "NAME", help_heading = "Filter")]
+    corpora: Vec<Name>,
+    /// Only rules whose name matches this pattern, such as `Webshell_*`. May be repeated
+    #[arg(long = "rule", value_name = "PATTERN", value_parser = parse_pattern, help_heading = "Filter")]
+    rules: Vec<String>,
+    /// Only rules with this tag. May be repeated
+    #[arg(long = "tag", value_name = "TAG", value_parser = parse_tag, help_heading = "Filter")]
+    tags: Vec<String>,
+    /// Only rules with this severity or a higher one. Excludes rules that have no severity
+    #[arg(long, value_name = "LEVEL", help_heading = "Filter")]
+    #[arg(value_parser = PossibleValuesParser::new(Severity::ALL.map(Severity::as_str))
+        .try_map(|text| text.parse::<Severity>()))]
+    min_severity: Option<Severity>,
+    /// Also alert on files that could not be scanned
+    #[arg(long, help_heading = "Filter")]
+    unscanned: bool,
+}
+
+/// A setting that `--clear` can reset, named after its option.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(super) enum Setting {
+    Ruleset,
+    Corpus,
+    Rule,
+    Tag,
+    MinSeverity,
+    Unscanned,
+    IncludeMatches,
+    MaxPerRulePerHour,
+    BatchSize,
+    CaFile,
+    WebUrl,
+}
+
+impl Setting {
+    pub(super) fn reset(self, settings: &mut DestinationSettings) {
+        match self {
+            Self::Ruleset => settings.filter.rulesets.clear(),
+            Self::Corpus => settings.filter.corpora.clear(),
+            Self::Rule => settings.filter.rules.clear(),
+            Self::Tag => settings.filter.tags.clear(),
+            Self::MinSeverity => settings.filter.min_severity = None,
+            Self::Unscanned => settings.unscanned = false,
+            Self::IncludeMatches => settings.include_matches = false,
+            Self::MaxPerRulePerHour => settings.max_per_rule_per_hour = None,
+            Self::BatchSize => settings.batch_size = None,
+            Self::CaFile => settings.ca_pem = None,
+            Self::WebUrl => settings.web_url = None,
+        }
+    }
+}
+
+impl SettingArgs {
+    /// Overwrites the settings that were given. A new format also resets the batch size and the cap to its defaults.
+    pub(super) fn apply(self, settings: &mut DestinationSettings) -> Result<()> {
+        if let Some(format) = self.format.filter(|format| *format != settings.format) {
+            (settings.format, settings.batch_size, settings.max_per_rule_per_hour) = (format, None, None);
+        }
+        if let Some(path) = self.ca_file {
+            settings.ca_pem = Some(read_ca(&path)?);
+        }
+        let (format, max) = (settings.format, formats::max_batch_size(settings.format));
+        if self.batch_size.is_some_and(|size| size as usize > max) {
+            return Err(UsageError(format!("--batch-size can be at most {max} for {format}")).into());
+        }
+        settings.unscanned |= self.unscanned;
+        settings.include_matches |= self.include_matches;
+        settings.max_per_rule_per_hour = self.max_per_rule_per_hour.or(settings.max_per_rule_per_hour);
+        settings.batch_size = self.batch_size.or(settings.batch_size);
+        settings.web_url = self.web_url.or(settings.web_url.take());
+
+        let filter = &mut settings.filter;
+        replace(&mut filter.rulesets, self.rulesets);
+        replace(&mut filter.corpora, self.corpora);
+        replace(&mut filter.rules, self.rules);
+        replace(&mut filter.tags, self.tags);
+        filter.min_severity = self.min_severity.or(filter.min_severity);
+        Ok(())
+    }
+}
+
+/// Rejects a pattern that no rule name can match, because it would silence the destination.
+fn parse_pattern(text: &str) -> Result<String, &'static str> {
+    let is_valid = is_identifier(&text.replace(['*', '?'], "_"));
+    is_valid.then(|| text.to_owned()).ok_or("use letters, digits, _, * and ?; repeat the option for several patterns")
+}
+
+fn parse_tag(text: &str) -> Result<String, &'static str> {
+    is_identifier(text).then(|| text.to_owned()).ok_or("use letters, digits and _; repeat the option for several tags")
+}
+
+fn is_identifier(text: &str) -> bool {
+    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+}
+
+fn replace<T>(list: &mut Vec<T>, given: Vec<T>) {
+    if !given.is_empty() {
+        *list = given;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: SettingArgs,
+    }
+
+    fn apply(line: &str, mut settings: DestinationSettings) -> DestinationSettings {
+        Line::parse_from(format!("set {line}").split(' ')).args.apply(&mut settings).unwrap();
+        settings
+    }
+
+    fn configured() -> DestinationSettings {
+        let line = "--ruleset a --corpus b --rule c* --tag d --min-severity high --unscanned --include-matches \
+                    --max-per-rule-per-hour 5 --batch-size 7 --web-url https://ui";
+        apply(line, DestinationSettings::new(AlertFormat::Json))
+    }
+
+    #[test]
+    fn options_replace_only_their_own_settings() {
+        let mut expected = configured();
+        expected.filter.tags = ["e", "f"].map(str::to_owned).into();
+        assert_eq!(apply("--tag e --tag f --format json", configured()), expected);
+    }
+
+    #[test]
+    fn new_format_resets_the_batch_size_and_the_cap() {
+        let slack = apply("--format slack", configured());
+        assert_eq!((slack.format, slack.batch_size, slack.max_per_rule_per_hour), (AlertFormat::Slack, None, None));
+        assert_eq!(apply("--format ecs --batch-size 2", configured()).batch_size, Some(2));
+    }
+
+    #[test]
+    fn every_setting_can_be_cleared() {
+        let mut settings = DestinationSettings { ca_pem: Some("pem".to_owned()), ..configured() };
+        Setting::value_variants().iter().for_each(|setting| setting.reset(&mut settings));
+        assert_eq!(settings, DestinationSettings::new(AlertFormat::Json));
+    }
+
+    #[test]
+    fn filters_that_can_never_match_are_rejected() {
+        assert_eq!(parse_pattern("Web?hell_*").unwrap(), "Web?hell_*");
+        assert!(["", "a,b", "[ab]*", "ns:rule"].iter().all(|text| parse_pattern(text).is_err()));
+        assert!(parse_tag("apt_29").is_ok() && parse_tag("apt*").is_err());
+    }
+}

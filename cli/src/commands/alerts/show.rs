@@ -1,0 +1,84 @@
+//! `dragnet alerts list` and `dragnet alerts show`.
+
+use std::fmt::Display;
+
+use anyhow::Result;
+use client::alerts::{Destination, DestinationReceipt, DestinationSettings};
+use types::{AlertFilter, Name};
+
+use super::view::{self, NO_DESTINATIONS};
+use crate::{
+    commands::Context,
+    render::{Align, Table, count, one_line, plural, utc},
+};
+
+pub(super) async fn list(ctx: &mut Context) -> Result<()> {
+    let destinations = ctx.cluster.destinations().await?;
+    if ctx.out.is_json() {
+        return destinations.iter().try_for_each(|destination| ctx.out.object(&view::to_json(destination)));
+    }
+    if destinations.is_empty() {
+        return ctx.out.line(NO_DESTINATIONS);
+    }
+    let text = ["name", "format", "origin", "state"].map(|title| (title, Align::Left));
+    let numbers = ["due", "delivered", "pending", "held back", "failed"].map(|title| (title, Align::Right));
+    let mut table = Table::new(&[&text[..], &numbers[..]].concat());
+    for Destination { name, settings, origin, receipt, status, .. } in &destinations {
+        let DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results: _ } = *receipt;
+        let text = [name.to_string(), settings.format.to_string(), origin.clone(), status.state.to_string()];
+        table.cells(&[&text[..], &[due, delivered, pending, held_back, failed].map(count)[..]].concat());
+    }
+    ctx.out.line(table)?;
+    for destination in &destinations {
+        let notes = [view::approval_hint(destination), view::failure(destination), view::uncounted(destination)];
+        notes.iter().flatten().try_for_each(|note| ctx.out.line(format!("{}: {note}", destination.name)))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
+    let destination = ctx.cluster.destination(name).await?;
+    if ctx.out.is_json() {
+        return ctx.out.object(&view::to_json(&destination));
+    }
+    ctx.out.line(view::receipt(&destination, details(&destination)))
+}
+
+/// Returns the labels and values of the settings.
+fn details(destination: &Destination) -> Vec<(&'static str, String)> {
+    let DestinationSettings { filter, unscanned, include_matches, max_per_rule_per_hour, batch_size, .. } =
+        &destination.settings;
+    let mut details = Vec::new();
+    if let Some(approval) = &destination.approval {
+        details.push(("approval", format!("by {} at {}", one_line(&approval.user), utc(approval.at.0))));
+    }
+    let also = if *unscanned { "; also files that could not be scanned" } else { "" };
+    details.push(("filter", format!("{}{also}", filter_text(filter))));
+    let matches = if *include_matches { "with" } else { "without" };
+    let batch = plural(batch_size.unwrap_or(1).into(), "alert");
+    details.push(("requests", format!("at most {batch} each, {matches} matched bytes")));
+    if let Some(cap) = max_per_rule_per_hour.filter(|cap| *cap > 0) {
+        details.push(("cap", format!("{} per rule and hour", plural(cap.into(), "alert"))));
+    }
+    if let Some(pem) = &destination.settings.ca_pem {
+        details.push(("CA", plural(pem.matches("BEGIN CERTIFICATE").count() as u64, "custom certificate")));
+    }
+    details.extend(destination.settings.web_url.as_deref().map(|url| ("links", one_line(url))));
+    details
+}
+
+fn filter_text(filter: &AlertFilter) -> String {
+    fn any_of(label: &str, values: impl IntoIterator<Item = impl Display>) -> Option<String> {
+        let values: Vec<_> = values.into_iter().map(|value| one_line(&value.to_string())).collect();
+        (!values.is_empty()).then(|| format!("{label} {}", values.join(" or ")))
+    }
+    let conditions = [
+        any_of("ruleset", &filter.rulesets),
+        any_of("corpus", &filter.corpora),
+        any_of("rule", &filter.rules),
+        any_of("tag", &filter.tags),
+        any_of("severity at least", filter.min_severity),
+    ];
+    let conditions: Vec<_> = conditions.into_iter().flatten().collect();
+    if conditions.is_empty() { "all findings".to_owned() } else { conditions.join("; ") }
+}

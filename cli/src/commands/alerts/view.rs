@@ -1,0 +1,135 @@
+//! Formats destinations for `dragnet alerts`, `dragnet receipt` and `dragnet status`.
+
+use client::alerts::{DeliveryState, Destination, DestinationReceipt};
+use serde_json::{Value, json};
+use types::Timestamp;
+
+use crate::render::{count, one_line, plural, receipt::sum_of, shell_quote, utc};
+
+pub(crate) const NO_DESTINATIONS: &str = "no destinations; add one with `dragnet alerts add NAME --url URL`";
+
+pub(crate) fn to_json(destination: &Destination) -> Value {
+    let Destination { tenant, name, settings, origin, approval, receipt, status } = destination;
+    let (filter, ms) = (&settings.filter, |time: Option<Timestamp>| time.map(|time| time.0));
+    json!({
+        "tenant": tenant.to_string(), "name": name.as_str(), "format": settings.format.to_string(), "origin": origin,
+        "approved_by": approval.as_ref().map(|it| &it.user), "approved_at_ms": approval.as_ref().map(|it| it.at.0),
+        "filter": {
+            "rulesets": filter.rulesets, "corpora": filter.corpora, "rules": filter.rules, "tags": filter.tags,
+            "min_severity": filter.min_severity.map(|severity| severity.to_string())
+        },
+        "unscanned": settings.unscanned, "include_matches": settings.include_matches,
+        "max_per_rule_per_hour": settings.max_per_rule_per_hour, "batch_size": settings.batch_size,
+        "ca_pem": settings.ca_pem, "web_url": settings.web_url, "paused": settings.paused,
+        "state": status.state, "error": status.error, "failing_since_ms": ms(status.failing_since),
+        "next_attempt_at_ms": ms(status.next_attempt_at), "last_delivered_at_ms": ms(status.last_delivered_at),
+        "oldest_pending_at_ms": ms(status.oldest_pending_at), "last_loss": status.last_loss, "receipt": receipt
+    })
+}
+
+/// Formats a heading, the labeled `details`, the progress and the sum of the alerts.
+pub(crate) fn receipt(destination: &Destination, mut details: Vec<(&str, String)>) -> String {
+    let Destination { name, settings, origin, receipt, status, .. } = destination;
+    let DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results: _ } = *receipt;
+    let progress = [
+        ("approval", approval_hint(destination)),
+        ("error", failure(destination)),
+        ("retry", status.next_attempt_at.map(|at| format!("at {}", utc(at.0)))),
+        ("loss", status.last_loss.as_deref().map(one_line)),
+        ("sent", status.last_delivered_at.map(|at| format!("last at {}", utc(at.0)))),
+        ("backlog", status.oldest_pending_at.map(|at| format!("since {}", utc(at.0)))),
+    ];
+    details.extend(progress.into_iter().filter_map(|(label, text)| Some((label, text?))));
+
+    let mut lines = vec![format!("destination {name} ({} to {}): {}", settings.format, one_line(origin), status.state)];
+    lines.extend(details.iter().map(|(label, text)| format!("  {label:8} {text}")));
+    let terms = [(delivered, "delivered"), (pending, "pending"), (held_back, "held back"), (failed, "failed")];
+    lines.extend(sum_of("alerts", &terms, due, "due"));
+    lines.extend(uncounted(destination).map(|note| format!("  {note}")));
+    lines.join("\n")
+}
+
+/// Summarizes a destination in one line.
+pub(crate) fn status_line(destination: &Destination) -> String {
+    let Destination { name, receipt, status, .. } = destination;
+    let counts = [(receipt.pending, "pending"), (receipt.failed, "failed")].into_iter().filter(|(it, _)| *it > 0);
+    let counts: String = counts.map(|(number, label)| format!(", {} {label}", count(number))).collect();
+    let needs_attention = matches!(status.state, DeliveryState::AwaitingApproval | DeliveryState::Retrying);
+    let hint = if needs_attention { format!(": dragnet alerts show {name}") } else { String::new() };
+    format!("{name} is {}{counts}{hint}", status.state)
+}
+
+/// Returns how to get a destination approved, unless it is.
+pub(super) fn approval_hint(destination: &Destination) -> Option<String> {
+    let Destination { tenant, name, origin, approval: None, .. } = destination else { return None };
+    let origin = shell_quote(origin);
+    let origin = origin.as_deref().unwrap_or("ORIGIN");
+    Some(format!("nothing is sent until an admin runs: dragnet alerts approve {name} {origin} --tenant {tenant}"))
+}
+
+/// Returns the error of the last attempt, if it failed.
+pub(super) fn failure(destination: &Destination) -> Option<String> {
+    let since = destination.status.failing_since.map(|at| format!(" (failing since {})", utc(at.0)));
+    Some(format!("{}{}", one_line(destination.status.error.as_ref()?), since.unwrap_or_default()))
+}
+
+/// Returns a note if the counts are incomplete.
+pub(super) fn uncounted(destination: &Destination) -> Option<String> {
+    let results = Some(destination.receipt.uncounted_results).filter(|results| *results > 0)?;
+    Some(format!("not counted yet: the alerts of {}", plural(results, "scan result")))
+}
+
+#[cfg(test)]
+mod tests {
+    use client::alerts::{DeliveryStatus, DestinationSettings};
+    use types::{AlertFormat, Tenant};
+
+    use super::*;
+
+    fn retrying() -> Destination {
+        Destination {
+            tenant: Tenant::default(),
+            name: "soar".parse().unwrap(),
+            settings: DestinationSettings::new(AlertFormat::Ocsf),
+            origin: "http://[::1]:9000".to_owned(),
+            approval: None,
+            receipt: DestinationReceipt {
+                due: 1_210,
+                delivered: 1_200,
+                pending: 7,
+                held_back: 2,
+                failed: 1,
+                uncounted_results: 3,
+            },
+            status: DeliveryStatus {
+                state: DeliveryState::Retrying,
+                error: Some("HTTP 503\nerror: \x1b[2J".to_owned()),
+                failing_since: Some(Timestamp(0)),
+                next_attempt_at: None,
+                last_delivered_at: None,
+                oldest_pending_at: None,
+                last_loss: None,
+            },
+        }
+    }
+
+    #[test]
+    fn receipt_adds_up_and_escapes_the_error() {
+        let expected = r"destination soar (ocsf to http://[::1]:9000): retrying
+  approval nothing is sent until an admin runs: dragnet alerts approve soar 'http://[::1]:9000' --tenant default
+  error    HTTP 503\nerror: \x1b[2J (failing since 1970-01-01 00:00:00Z)
+  alerts     1,200 delivered
+         +       7 pending
+         +       2 held back
+         +       1 failed
+           ───────
+         =   1,210 due; the sum adds up
+  not counted yet: the alerts of 3 scan results";
+        assert_eq!(receipt(&retrying(), Vec::new()), expected);
+    }
+
+    #[test]
+    fn status_line_points_to_the_details() {
+        assert_eq!(status_line(&retrying()), "soar is retrying, 7 pending, 1 failed: dragnet alerts show soar");
+    }
+}

@@ -2,12 +2,13 @@
 //!
 //! ```text
 //! dataset of packages ──► start ──► corpora ──► rules ──► scan ──► findings, receipts ──► next version ──► new files
-//!       ──► full sweep; meanwhile the leader is killed and the dataset replaced ──► summary ──► web UI
+//!       ──► alerts ──► full sweep; meanwhile the leader is killed and the dataset replaced ──► summary ──► web UI
 //! ```
 //!
 //! Nothing is simulated: the demo runs the same processes as `up` and reads its numbers from the cluster. It verifies
 //! what it claims, and exits with code 1 if a check fails.
 
+mod alerts;
 mod corpus_dirs;
 mod failover;
 mod inputs;
@@ -130,6 +131,7 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         settings,
         scanners: up::scanner_count(scanners),
         kv: KvConfig::default(),
+        web_url: None,
     };
     let mut local = LocalCluster::new(config, on_status);
     let mut web = LocalWeb::new(web, Arc::new(up::print_status));
@@ -146,13 +148,18 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
         notices: receive_notices,
         started,
     };
+    let run = async {
+        let web_url = web.start(local.config()).await;
+        local.set_web_url(web_url);
+        Box::pin(demo.run(&mut local)).await
+    };
     let result = tokio::select! {
-        result = demo.run(&mut local) => result,
+        result = run => result,
         () = stop.recv() => Err(anyhow!("the demo was interrupted")),
     };
     drop(demo);
     let result = match result {
-        Ok(summary) => finish(summary, &local, &mut web, &mut stop, out).await,
+        Ok(summary) => finish(summary, &local, &web, &mut stop, out).await,
         Err(error) => Err(error.context(format!("the demo failed; logs are in {}", layout.logs().display()))),
     };
     let flushed = out.flush();
@@ -164,14 +171,14 @@ pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {
 async fn finish(
     summary: Summary,
     local: &LocalCluster,
-    web: &mut LocalWeb,
+    web: &LocalWeb,
     stop: &mut StopSignals,
     out: &mut Out,
 ) -> Result<()> {
     let layout = &local.config().layout;
     summary.print(out, layout)?;
     out.flush()?;
-    let Some(access) = web.start(local.config()).await else { return Ok(()) };
+    let Some(access) = web.access(layout) else { return Ok(()) };
     out.line("")?;
     access.print(layout, out)?;
     if !out.is_terminal() || !stdin().is_terminal() {

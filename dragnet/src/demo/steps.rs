@@ -23,6 +23,7 @@ use tokio::time::Instant;
 use types::{Name, RulesetArtifact};
 
 use super::{
+    alerts::Webhook,
     corpus_dirs::{self, CorpusDir, DirSelection},
     failover::{self, Failover},
     inputs::{self, EICAR_FILE, ENCRYPTED_ZIP_FILE, Examples, UNPACKAGED_FILE},
@@ -104,7 +105,7 @@ impl Demo<'_> {
         let (first, first_scan) = self.first_scan().await?;
         let found = self.show_results(&first, dataset.is_some()).await?;
         let rescan = self.next_versions(&first).await?;
-        let arrival = self.new_files(&incoming).await?;
+        let arrival = Box::pin(self.new_files(&incoming)).await?;
         let (failover, sweep, switched) = Box::pin(self.sweep_with_failover(local, dirs, dataset)).await?;
 
         let corpora = self.cluster.corpora().await?;
@@ -371,7 +372,12 @@ impl Demo<'_> {
     }
 
     async fn new_files(&mut self, incoming: &Path) -> Result<Duration> {
-        self.heading(8, "New files: every hunt scans them as they arrive")?;
+        self.heading(8, "New files: every hunt scans them as they arrive, and a webhook receives the findings")?;
+        let webhook = Webhook::add(self.cluster, INCOMING, self.out).await?;
+        let findings = |hunts: &[v1::Hunt]| -> u64 {
+            hunts.iter().filter(|hunt| in_corpus(hunt, INCOMING)).map(|hunt| hunt.findings).sum()
+        };
+        let old_findings = findings(&self.cluster.hunts(false).await?);
         let corpora = self.cluster.corpora().await?;
         let is_incoming = |corpus: &&v1::Corpus| corpus.key.as_ref().is_some_and(|key| key.name == INCOMING);
         let before = corpora.iter().find(is_incoming).context("the corpus incoming is missing")?.files;
@@ -391,6 +397,7 @@ impl Demo<'_> {
             plural(hunts.len() as u64, "hunt"),
             count(matched),
         ))?;
+        webhook.receive(findings(&hunts).saturating_sub(old_findings), self.cluster, self.out).await?;
         Ok(duration)
     }
 

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use anyhow::{Context as _, Result, bail};
 use protocol::{dialer::Dialer, v1};
 use tokio::time::{Instant, sleep};
+use url::Url;
 
 use super::{
     group::ProcessGroup,
@@ -26,6 +27,8 @@ pub(crate) struct ClusterConfig {
     pub(crate) settings: Settings,
     pub(crate) scanners: usize,
     pub(crate) kv: KvConfig,
+    /// The URL of the web UI, to which alerts link.
+    pub(crate) web_url: Option<Url>,
 }
 
 /// The running processes of a local cluster.
@@ -46,6 +49,11 @@ impl LocalCluster {
     /// Sets the datasets to serve. Must be called before `start`.
     pub(crate) fn set_datasets(&mut self, settings: Settings, kv: KvConfig) {
         (self.config.settings, self.config.kv) = (settings, kv);
+    }
+
+    /// Sets the URL to which alerts link. Must be called before `start`.
+    pub(crate) fn set_web_url(&mut self, url: Option<Url>) {
+        self.config.web_url = url;
     }
 
     /// Starts all processes, and returns once a leader is elected and the worker is connected.
@@ -144,7 +152,7 @@ impl LocalCluster {
         let ClusterConfig { layout, settings, .. } = &self.config;
         let addresses = settings.addresses();
         let member = Member { name: orchestrator_name(member), home: layout, number: member, addresses: &addresses };
-        self.processes.spawn(specs::orchestrator(layout, member, mode)?);
+        self.processes.spawn(specs::orchestrator(&self.config, member, mode)?);
         Ok(())
     }
 }

@@ -8,6 +8,7 @@
 //! D/kv-server-1..N/           dataset versions that each key-value server has fetched
 //! D/topology.json             hash slots of the key-value servers
 //! D/worked-out/               the worker's cache of analyzed rulesets, which speeds up restarts
+//! D/keyring/                  the keys that encrypt the secrets of alert destinations and rule feeds
 //! D/web/                      the web server's key and findings index
 //! D/uploads/TENANT/           files uploaded through the web server
 //! D/logs/NAME.log             output of each process
@@ -241,6 +242,11 @@ impl Layout {
 
     pub(crate) fn topology(&self) -> PathBuf {
         self.root.join("topology.json")
+    }
+
+    /// Returns the keyring directory, which all members and cells share.
+    pub(crate) fn keyring(&self) -> PathBuf {
+        self.root.join("keyring")
     }
 
     pub(crate) fn uploads(&self) -> PathBuf {

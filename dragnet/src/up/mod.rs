@@ -1,7 +1,7 @@
 //! `dragnet up`: runs a local cluster in the foreground.
 //!
 //! ```text
-//! ports free? ──► orchestrator 1 (bootstrap, once) ──► the others join ──► kv-servers ──► scan-worker ──► web
+//! ports free? ──► web ──► orchestrator 1 (bootstrap, once) ──► the others join ──► kv-servers ──► scan-worker
 //! Ctrl-C ──► web ──► scan-worker drains ──► kv-servers ──► followers ──► leader  (a second Ctrl-C kills)
 //! ```
 //!
@@ -34,6 +34,7 @@ use cli::{
     report::UsageError,
     signals::StopSignals,
 };
+use outbound::Keyring;
 
 pub(crate) use ports::free_base;
 pub(crate) use process::StatusCallback;
@@ -180,12 +181,14 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
         ));
     }
     let mut stop = StopSignals::listen()?;
-    let config = ClusterConfig { layout, settings, scanners: scanner_count(requested_scanners), kv };
+    let config = ClusterConfig { layout, settings, scanners: scanner_count(requested_scanners), kv, web_url: None };
     let mut cluster = LocalCluster::new(config, Arc::new(print_status));
     let mut web = LocalWeb::new(web, Arc::new(print_status));
     let start = async {
+        let web_url = web.start(cluster.config()).await;
+        cluster.set_web_url(web_url);
         cluster.start().await?;
-        anyhow::Ok(web.start(cluster.config()).await)
+        anyhow::Ok(web.access(&cluster.config().layout))
     };
     let started = tokio::select! {
         started = start => Some(started),
@@ -203,7 +206,7 @@ pub(crate) async fn run(args: Args, out: &mut Out) -> Result<()> {
     result
 }
 
-/// Runs preflight checks and creates the directories.
+/// Runs preflight checks, and creates the directories and the keyring.
 pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig) -> Result<()> {
     layout.storage_url()?;
     let timeout = if settings.bootstrapped { ORPHAN_DRAIN_TIMEOUT } else { Duration::ZERO };
@@ -211,7 +214,9 @@ pub(crate) async fn prepare(layout: &Layout, settings: &Settings, kv: &KvConfig)
     ports::check_free(settings.port, settings.orchestrators, &others, timeout, settings.bootstrapped)
         .await
         .context(UsageError("the required ports are not available".to_owned()))?;
-    permissions::create_dirs(layout, settings)
+    permissions::create_dirs(layout, settings)?;
+    Keyring::create(&layout.keyring())?;
+    Ok(())
 }
 
 /// Flushes the output, and waits for a signal or for the cluster to fail.
@@ -248,7 +253,7 @@ pub(crate) fn print_status(line: &str) {
 }
 
 fn print_summary(config: &ClusterConfig, web: Option<&WebAccess>, out: &mut Out) -> Result<()> {
-    let ClusterConfig { layout, settings, scanners, kv } = config;
+    let ClusterConfig { layout, settings, scanners, kv, web_url: _ } = config;
     let (addresses, cells) = (settings.addresses(), settings.local_cells());
     if out.is_json() {
         let dir = layout.root().to_string_lossy();

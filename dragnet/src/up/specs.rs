@@ -45,7 +45,8 @@ pub(super) struct Worker<'a> {
     pub(super) addresses: &'a [String],
 }
 
-pub(super) fn orchestrator(layout: &Layout, member: Member<'_>, mode: StartMode) -> Result<ProcessSpec> {
+pub(super) fn orchestrator(config: &ClusterConfig, member: Member<'_>, mode: StartMode) -> Result<ProcessSpec> {
+    let ClusterConfig { layout, web_url, .. } = config;
     let Member { name, home, number, addresses } = member;
     let own = &addresses[usize::from(number) - 1];
     let mut args: Vec<OsString> = Vec::new();
@@ -54,6 +55,10 @@ pub(super) fn orchestrator(layout: &Layout, member: Member<'_>, mode: StartMode)
     flag("--listen", own.into());
     flag("--storage", home.storage_url()?.into());
     flag("--local-auth", layout.objects().into());
+    flag("--keyring", layout.keyring().into());
+    if let Some(url) = web_url {
+        flag("--web-url", url.as_str().into());
+    }
     match mode {
         StartMode::Bootstrap => args.push("--bootstrap".into()),
         StartMode::Join => {
@@ -81,13 +86,14 @@ pub(super) fn kv_servers(config: &ClusterConfig) -> Result<Vec<ProcessSpec>> {
 }
 
 pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> ProcessSpec {
-    let ClusterConfig { layout, settings, scanners, kv } = config;
+    let ClusterConfig { layout, settings, scanners, kv, web_url: _ } = config;
     let Worker { name, home, index, addresses } = worker;
     let mut args: Vec<OsString> = Vec::new();
     let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
     flag("--orchestrators", addresses.join(",").into());
     flag("--exclude-dir", layout.root().into());
-    // A corpus may be inside the data directory, as uploads are, but must not expose the web server's key.
+    // A corpus may be inside the data directory, as uploads are, but must not expose any key.
+    flag("--exclude-dir", layout.keyring().into());
     flag("--exclude-dir", web::StateDir::of_local_cluster(layout.root()).path().into());
     flag("--cache-dir", home.ruleset_cache().into());
     flag("--scanners", scanners.to_string().into());

@@ -39,6 +39,8 @@ pub(crate) struct Args {
 pub(crate) struct LocalWeb {
     args: Args,
     processes: ProcessGroup,
+    /// The URL of the server, once it has started.
+    url: Option<Url>,
 }
 
 /// The location of a running web server.
@@ -49,11 +51,14 @@ pub(crate) struct WebAccess {
 
 impl LocalWeb {
     pub(crate) fn new(args: Args, on_status: StatusCallback) -> Self {
-        Self { args, processes: ProcessGroup::new(on_status) }
+        Self { args, processes: ProcessGroup::new(on_status), url: None }
     }
 
-    /// Starts the server and waits until it listens. Returns `None` if it is disabled or fails to start.
-    pub(crate) async fn start(&mut self, config: &ClusterConfig) -> Option<WebAccess> {
+    /// Starts the server, waits until it listens and returns its URL. Returns `None` if it is disabled or fails to
+    /// start.
+    ///
+    /// Call this before starting the orchestrators. They need the URL, and the server may choose another port.
+    pub(crate) async fn start(&mut self, config: &ClusterConfig) -> Option<Url> {
         let dir = StateDir::of_local_cluster(config.layout.root());
         // The file would otherwise name the server of an earlier run.
         _ = fs::remove_file(dir.url_file());
@@ -61,16 +66,27 @@ impl LocalWeb {
             return None;
         }
         match self.try_start(config, &dir).await {
-            Ok(access) => Some(access),
+            Ok(url) => self.url = Some(url),
             Err(error) => {
                 self.processes.kill_all().await;
-                self.processes.report(&format!("warning: continuing without the web UI: {error:#}"));
-                None
+                self.warn(&error);
             }
         }
+        self.url.clone()
     }
 
-    async fn try_start(&mut self, config: &ClusterConfig, dir: &StateDir) -> Result<WebAccess> {
+    /// Returns the server's URL with a new login link, or `None` if the server was not started.
+    pub(crate) fn access(&self, layout: &Layout) -> Option<WebAccess> {
+        let url = self.url.clone()?;
+        let link = admin_link(&StateDir::of_local_cluster(layout.root())).map_err(anyhow::Error::new);
+        Some(WebAccess { url, login_link: link.inspect_err(|error| self.warn(error)).ok()? })
+    }
+
+    fn warn(&self, error: &anyhow::Error) {
+        self.processes.report(&format!("warning: continuing without the web UI: {error:#}"));
+    }
+
+    async fn try_start(&mut self, config: &ClusterConfig, dir: &StateDir) -> Result<Url> {
         let port = self.args.web_port.unwrap_or(DEFAULT_PORT);
         self.processes.spawn(spec(config, dir, port)?);
         let url = timeout(START_TIMEOUT, self.processes.wait_for(wait_url(dir), NAME)).await.with_context(|| {
@@ -80,14 +96,13 @@ impl LocalWeb {
         if self.args.web_port.is_some_and(|port| port != 0 && url.port_or_known_default() != Some(port)) {
             self.processes.report(&format!("warning: the web UI is at {url}, and not on port {port}"));
         }
-        Ok(WebAccess { url, login_link: admin_link(dir)? })
+        Ok(url)
     }
 
     /// Reports it if the server fails permanently. Never completes.
     pub(crate) async fn monitor(&self) -> std::convert::Infallible {
         loop {
-            let error = self.processes.failed().await;
-            self.processes.report(&format!("warning: continuing without the web UI: {error:#}"));
+            self.warn(&self.processes.failed().await);
         }
     }
 

@@ -41,6 +41,10 @@ fn demo_runs_every_step_and_passes_its_checks() {
     assert_line("a sample is found in an encrypted ZIP file", &["test_eicar", "incoming/sample.zip!/eicar.com"]);
     assert_line("only changed rules are rescanned", &["version 2: ", "reused"]);
     assert_line("new files are scanned", &["had scanned all of them"]);
+    assert_line("an alert is signed", &["webhook-signature: v1,"]);
+    assert_line("an alert is live", &["discovery: live"]);
+    assert_line("an alert links to the UI", &["url: http://127.0.0.1:", "/findings?tenant=default&finding="]);
+    assert_line("every new finding alerts", &["arrived with valid signatures", "0 pending"]);
     assert_line("the leader is killed", &["kill -9", ", the leader"]);
     assert_line("a new leader is elected", &[" is the leader after "]);
     assert_line("the sweep completes", &["the sweep finished after", "nothing lost"]);

@@ -63,16 +63,16 @@ pub(super) async fn start(config: &mut ClusterConfig, processes: &mut ProcessGro
 
 /// Starts the orchestrators, bootstrapping those of new cells. Returns the cells that are ready.
 async fn start_cells(config: &mut ClusterConfig, processes: &mut ProcessGroup) -> Result<Vec<LocalCell>> {
-    let ClusterConfig { layout, settings, .. } = config;
     // Save the count and fix the port first, so that cells whose bootstrap is interrupted are started again.
-    settings.bootstrapped = true;
+    config.settings.bootstrapped = true;
+    let ClusterConfig { layout, settings, .. } = &*config;
     layout.save(settings)?;
     let cells = settings.local_cells();
     for cell in &cells {
         let (home, addresses) = (&layout.cell(&cell.name), &[cell.address()]);
         let mode = if cell.is_bootstrapped { StartMode::Join } else { StartMode::Bootstrap };
         let member = Member { name: orchestrator_name(cell), home, number: 1, addresses };
-        processes.spawn(specs::orchestrator(layout, member, mode)?);
+        processes.spawn(specs::orchestrator(config, member, mode)?);
     }
     let (deadline, mut ready_cells) = (Instant::now() + STRAGGLER_TIMEOUT, Vec::new());
     for cell in cells {
@@ -90,8 +90,8 @@ async fn start_cells(config: &mut ClusterConfig, processes: &mut ProcessGroup) -
         }
         ready_cells.push(cell);
     }
-    settings.mark_cells_bootstrapped();
-    layout.save(settings)?;
+    config.settings.mark_cells_bootstrapped();
+    config.layout.save(&config.settings)?;
     Ok(ready_cells)
 }
 

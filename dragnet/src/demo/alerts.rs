@@ -1,0 +1,135 @@
+//! The alert step of the demo: a webhook receiver on loopback, which verifies what the cluster sends.
+
+use std::{collections::BTreeSet, net::Ipv4Addr, time::Duration};
+
+use anyhow::{Context as _, Result, ensure};
+use axum::{
+    Router,
+    body::Bytes,
+    http::{HeaderMap, StatusCode},
+    routing::post,
+};
+use cli::render::{Out, count, one_line, plural};
+use client::{
+    Cluster,
+    alerts::{DestinationReceipt, DestinationSettings, PutDestination, Secret},
+};
+use outbound::SigningKey;
+use serde_json::Value;
+use tokio::{
+    net::TcpListener,
+    sync::mpsc,
+    task::JoinSet,
+    time::{sleep, timeout},
+};
+use types::{AlertFormat, Name};
+
+const NAME: &str = "demo";
+/// Maximum number of requests that are not read yet. The demo's 20 new files cause far fewer.
+const MAX_REQUESTS: usize = 1024;
+/// Timeout for the delivery of all alerts, which normally takes less than 1 s.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A destination and its receiver.
+pub(super) struct Webhook {
+    name: Name,
+    key: SigningKey,
+    requests: mpsc::Receiver<Request>,
+    /// Stops the receiver when it is dropped.
+    _server: JoinSet<std::io::Result<()>>,
+}
+
+struct Request {
+    headers: HeaderMap,
+    body: Bytes,
+}
+
+impl Webhook {
+    /// Starts a receiver, and adds a destination that sends it the future findings in `corpus`.
+    pub(super) async fn add(cluster: &Cluster, corpus: &str, out: &mut Out) -> Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("failed to start the receiver")?;
+        let url = format!("http://{}/alerts", listener.local_addr()?);
+        let (sender, requests) = mpsc::channel(MAX_REQUESTS);
+        let handler = move |headers: HeaderMap, body: Bytes| {
+            let is_queued = sender.try_send(Request { headers, body }).is_ok();
+            std::future::ready(if is_queued { StatusCode::NO_CONTENT } else { StatusCode::SERVICE_UNAVAILABLE })
+        };
+        let mut server = JoinSet::new();
+        server.spawn(axum::serve(listener, Router::new().route("/alerts", post(handler))).into_future());
+
+        let name: Name = NAME.parse().context("invalid destination name")?;
+        let mut settings = DestinationSettings { batch_size: Some(1), ..DestinationSettings::new(AlertFormat::Json) };
+        settings.filter.corpora = vec![corpus.parse().context("invalid corpus name")?];
+        let put = PutDestination { url: Some(Secret::new(&url)), ..PutDestination::new(settings) };
+        let secret = cluster.put_destination(&name, put).await?.generated_secret.context("no secret was generated")?;
+        let key = SigningKey::new(&outbound::Secret::new(secret.expose()))?;
+        out.line(format!("  dragnet alerts add {NAME} --url {url} --corpus {corpus} --batch-size 1"))?;
+        Ok(Self { name, key, requests, _server: server })
+    }
+
+    /// Waits for the alerts of `findings` findings, and prints the first. Then removes the destination, whose receiver
+    /// ends here.
+    pub(super) async fn receive(mut self, findings: u64, cluster: &Cluster, out: &mut Out) -> Result<()> {
+        let received = timeout(TIMEOUT, async {
+            let mut ids = BTreeSet::new();
+            while (ids.len() as u64) < findings {
+                let request = self.requests.recv().await.context("the receiver has stopped")?;
+                request.verify(&self.key)?;
+                if ids.is_empty() {
+                    request.print(out)?;
+                }
+                ids.insert(request.header("webhook-id").to_owned());
+            }
+            self.final_receipt(cluster).await
+        });
+        let DestinationReceipt { due, delivered, pending, .. } =
+            received.await.with_context(|| format!("the alerts did not arrive within {} s", TIMEOUT.as_secs()))??;
+        ensure!(
+            due == findings && delivered == due,
+            "{findings} new findings, but {due} alerts, {delivered} delivered"
+        );
+        out.line(format!(
+            "  {} arrived with valid signatures, one for each new finding: {} due, {} delivered, {pending} pending",
+            plural(findings, "alert"),
+            count(due),
+            count(delivered)
+        ))?;
+        cluster.delete_destination(&self.name).await?;
+        out.flush()
+    }
+
+    /// Waits until nothing is pending.
+    async fn final_receipt(&self, cluster: &Cluster) -> Result<DestinationReceipt> {
+        loop {
+            let receipt = cluster.destination(&self.name).await?.receipt;
+            if receipt.pending == 0 && receipt.uncounted_results == 0 {
+                return Ok(receipt);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Request {
+    fn header(&self, name: &str) -> &str {
+        self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
+    }
+
+    fn verify(&self, key: &SigningKey) -> Result<()> {
+        let timestamp = self.header("webhook-timestamp").parse().context("an alert has an invalid timestamp")?;
+        let expected = key.sign(self.header("webhook-id"), timestamp, &self.body);
+        ensure!(self.header("webhook-signature") == expected, "an alert has an invalid signature");
+        Ok(())
+    }
+
+    fn print(&self, out: &mut Out) -> Result<()> {
+        let body: Value = serde_json::from_slice(&self.body).context("an alert is not JSON")?;
+        let headers = ["webhook-id", "webhook-signature"].map(|name| (name, Some(self.header(name))));
+        let fields = ["ruleset", "rule", "severity", "path", "discovery", "url"];
+        let fields = fields.map(|name| (name, body["data"][name].as_str()));
+        out.line("  the first request to the receiver, in part:")?;
+        let mut lines = headers.into_iter().chain(fields).filter_map(|(name, value)| Some((name, value?)));
+        lines.try_for_each(|(name, value)| out.line(format!("    {name:>17}: {}", one_line(value))))
+    }
+}

@@ -3,6 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "a panic in a test helper fails the test")]
 
 mod accounts;
+mod alerts;
 mod archives_hunt;
 mod archives_scan;
 mod cells;
@@ -14,8 +15,10 @@ mod datasets;
 mod demo;
 mod enrichment;
 mod faults;
+mod feeds;
 mod findings_command;
 mod first_found;
+mod formats;
 mod gc;
 mod hunting;
 mod members;

@@ -1,0 +1,107 @@
+//! Tests that no alert is lost in a failover, an outage of the receiver, a restart or a move.
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{
+    Fixture, NEEDLE, THREAD,
+    receiver::{Behaviour, Receiver},
+    terms, text,
+};
+use crate::{
+    cluster::{Cluster, processes_using, wait_for},
+    router::start_site,
+};
+
+/// A process that is stopped until this value is dropped.
+struct Suspended(u32);
+
+impl Suspended {
+    fn new(pid: u32) -> Self {
+        signal(pid, Signal::STOP);
+        Self(pid)
+    }
+}
+
+impl Drop for Suspended {
+    fn drop(&mut self) {
+        signal(self.0, Signal::CONT);
+    }
+}
+
+fn signal(pid: u32, signal: Signal) {
+    kill_process(Pid::from_raw(pid.cast_signed()).unwrap(), signal).unwrap();
+}
+
+/// Returns the number of the member that leads, counting from 1.
+fn leader(cluster: &Cluster) -> Option<u16> {
+    let address = text(&cluster.try_objects(&["status"])?[0]["cluster"]["leader_address"]);
+    Some(address.rsplit_once(':')?.1.parse::<u16>().ok()? - cluster.port + 1)
+}
+
+#[test]
+fn every_finding_is_delivered_although_the_leader_and_the_receiver_fail_during_a_hunt() {
+    let (fixture, mut receiver) = (Fixture::of(Cluster::start_with(&["--no-web"])), Receiver::start());
+    let cluster = &fixture.cluster;
+    let secret = fixture.ok(&format!("alerts add hook --url {}/hook --batch-size 10", receiver.origin()));
+    receiver.set("/hook", Behaviour::HangAfter(3));
+    fixture.push("needles", &[NEEDLE]);
+    fixture.add_files("first", 200, "needle and thread");
+    fixture.wait_scanned(200);
+    wait_for("a request is in flight", || receiver.requests("/hook").len() > 3);
+
+    // The stopped worker keeps the second hunt unfinished, and the stopped supervisor keeps the leader down.
+    let worker = Suspended::new(processes_using(&cluster.data().join("worked-out"))[0]);
+    fixture.push("threads", &[THREAD]);
+    assert_eq!(fixture.objects("receipt threads")[0]["pending_files"], 200);
+    let (killed, supervisor) = (leader(cluster).unwrap(), Suspended::new(cluster.up_pid()));
+    signal(processes_using(&cluster.data().join(format!("orchestrator-{killed}")))[0], Signal::KILL);
+    receiver.stop();
+    fixture.add_files("second", 100, "needle and thread");
+    drop(worker);
+    wait_for("another member leads", || leader(cluster).is_some_and(|leader| leader != killed));
+    drop(supervisor);
+
+    let failing = fixture.wait_until("hook", |shown| shown["state"] == "retrying");
+    assert!(terms(&failing)[0] <= 30, "only accepted alerts are delivered: {failing:#}");
+    receiver.set("/hook", Behaviour::Accept);
+    receiver.restart();
+    fixture.wait_scanned(300);
+    fixture.wait_receipt("hook", [600, 0, 0, 0]);
+    let findings = fixture.finding_ids("");
+    assert_eq!(findings.len(), 600);
+    assert_eq!(receiver.values("/hook", "/id"), findings);
+    assert!(receiver.requests("/hook").iter().all(|request| request.is_signed_with(&secret)));
+}
+
+#[test]
+fn pending_alerts_and_their_secret_survive_a_restart_and_a_move() {
+    let site = start_site();
+    site.ok(&["tenant", "pin", "default", "a"]);
+    site.ok(&["tenant", "unpin", "default"]);
+    let (mut fixture, receiver) = (Fixture::of(site), Receiver::start());
+    let secret = fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
+    fixture.push("words", &[NEEDLE]);
+    fixture.add_files("delivered", 5, "needle");
+    fixture.wait_receipt("hook", [5, 0, 0, 0]);
+
+    // Only the outbox still refers to the findings of the first version once the second has replaced them.
+    fixture.ok("alerts pause hook");
+    fixture.add_files("pending", 7, "needle and thread");
+    fixture.wait_scanned(12);
+    fixture.push("words", &[NEEDLE, THREAD]);
+    fixture.wait_scanned(12);
+    fixture.wait_receipt("hook", [5, 14, 0, 0]);
+
+    assert!(fixture.cluster.stop().success());
+    fixture.cluster.up(&["--scanners", "1"]);
+    fixture.wait_receipt("hook", [5, 14, 0, 0]);
+    fixture.ok("tenant move default --to b");
+    fixture.wait_receipt("hook", [5, 14, 0, 0]);
+
+    fixture.ok("alerts resume hook");
+    fixture.add_files("moved", 3, "needle");
+    fixture.wait_receipt("hook", [22, 0, 0, 0]);
+    assert_eq!(receiver.values("/hook", "/id"), fixture.finding_ids(""));
+    assert_eq!(receiver.alerts("/hook").len(), 22, "the old cell must not send them too");
+    assert!(receiver.requests("/hook").iter().all(|request| request.is_signed_with(&secret)));
+}

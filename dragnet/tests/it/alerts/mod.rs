@@ -1,0 +1,130 @@
+//! Tests alerts from the command line to a real HTTP receiver.
+
+mod commands;
+mod delivery;
+mod durability;
+mod receiver;
+mod secrets;
+mod standard_webhooks;
+
+use std::{collections::BTreeSet, fs};
+
+use serde_json::Value;
+
+use crate::cluster::{Cluster, poll_until, stderr, stdout, wait_for};
+
+const NEEDLE: &str = r#"rule needle : sharp { meta: severity = "high" strings: $a = "needle" condition: $a }"#;
+const THREAD: &str = r#"rule thread { meta: severity = "low" strings: $a = "thread" condition: $a }"#;
+
+/// A cluster with the corpus `files`. Its commands run in the test directory, and are split at spaces.
+struct Fixture {
+    cluster: Cluster,
+}
+
+impl Fixture {
+    fn start() -> Self {
+        Self::of(Cluster::start())
+    }
+
+    fn of(cluster: Cluster) -> Self {
+        cluster.write_dir("files", &[]);
+        let fixture = Self { cluster };
+        fixture.ok("corpus add files files --list-every 100ms --max-file-size 1KiB");
+        fixture
+    }
+
+    fn command(&self, line: &str) -> std::process::Command {
+        let mut command = self.cluster.command(&line.split(' ').collect::<Vec<_>>());
+        command.current_dir(self.cluster.dir.path());
+        command
+    }
+
+    #[track_caller]
+    fn ok(&self, line: &str) -> String {
+        let output = self.command(line).output().unwrap();
+        assert!(output.status.success(), "{line}: {}{}", stdout(&output), stderr(&output));
+        stdout(&output)
+    }
+
+    /// Runs a command that must fail with `reason` in its error, and returns the error.
+    #[track_caller]
+    fn fails(&self, line: &str, reason: &str) -> String {
+        let output = self.command(line).output().unwrap();
+        assert!(!output.status.success() && stderr(&output).contains(reason), "{line}: {output:?}");
+        stderr(&output)
+    }
+
+    #[track_caller]
+    fn objects(&self, line: &str) -> Vec<Value> {
+        self.ok(&format!("{line} --json")).lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+    }
+
+    fn write(&self, name: &str, content: &str) {
+        fs::write(self.cluster.dir.path().join(name), content).unwrap();
+    }
+
+    /// Adds `count` files to the corpus in one step, in the directory `dir`.
+    fn add_files(&self, dir: &str, count: usize, content: &str) {
+        let staged = self.cluster.write_dir("staged", &[]);
+        (0..count).for_each(|number| self.write(&format!("staged/{number}"), &format!("{content} {dir} {number}")));
+        fs::rename(staged, self.cluster.dir.path().join("files").join(dir)).unwrap();
+    }
+
+    fn push(&self, ruleset: &str, rules: &[&str]) {
+        self.write(&format!("{ruleset}.yar"), &rules.join("\n"));
+        self.ok(&format!("rules push {ruleset}.yar"));
+    }
+
+    /// Waits until every hunt has scanned `files` files.
+    fn wait_scanned(&self, files: u64) {
+        let is_done = |hunt: &Value| hunt["stored_files"] == files && hunt["state"] == "caught_up";
+        wait_for(&format!("{files} files are scanned"), || {
+            self.cluster.try_objects(&["receipt"]).is_some_and(|hunts| hunts.iter().all(is_done))
+        });
+    }
+
+    /// Returns the IDs of the findings that `dragnet findings` selects with `options`.
+    fn finding_ids(&self, options: &str) -> BTreeSet<String> {
+        let files = self.objects(format!("findings {options}").trim_end());
+        files.iter().flat_map(|file| file["rules"].as_array().unwrap()).map(|rule| text(&rule["id"])).collect()
+    }
+
+    /// Waits until the output of `alerts show` meets a condition, and returns it.
+    #[track_caller]
+    fn wait_until(&self, name: &str, condition: impl Fn(&Value) -> bool) -> Value {
+        let mut shown = Value::Null;
+        let is_met = poll_until(|| {
+            let Some(mut objects) = self.cluster.try_objects(&["alerts", "show", name]) else { return false };
+            shown = objects.remove(0);
+            let (due, terms) = (&shown["receipt"]["due"], terms(&shown));
+            assert_eq!(*due, terms.iter().sum::<u64>(), "{shown:#}");
+            condition(&shown)
+        });
+        assert!(is_met, "timed out: {shown:#}");
+        shown
+    }
+
+    /// Waits until all alerts are counted, with these numbers of delivered, pending, held back and failed ones.
+    #[track_caller]
+    fn wait_receipt(&self, name: &str, expected: [u64; 4]) {
+        let is_counted = |shown: &Value| shown["receipt"]["uncounted_results"] == 0;
+        let is_too_many = |shown: &Value| terms(shown).iter().sum::<u64>() > expected.iter().sum();
+        let shown = self.wait_until(name, |it| (is_counted(it) && terms(it) == expected) || is_too_many(it));
+        assert_eq!(terms(&shown), expected, "{shown:#}");
+    }
+
+    /// Waits until a destination's last error contains `reason`.
+    #[track_caller]
+    fn wait_error(&self, name: &str, reason: &str) -> Value {
+        self.wait_until(name, |shown| shown["error"].as_str().is_some_and(|error| error.contains(reason)))
+    }
+}
+
+fn terms(destination: &Value) -> [u64; 4] {
+    ["delivered", "pending", "held_back", "failed"].map(|term| destination["receipt"][term].as_u64().unwrap())
+}
+
+#[track_caller]
+fn text(value: &Value) -> String {
+    value.as_str().unwrap().to_owned()
+}

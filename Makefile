@@ -56,6 +56,7 @@ ifdef RULES
 else
 	@"$(BIN)/bench" scan
 	@"$(BIN)/bench" findings
+	@"$(BIN)/bench" alerts
 	@"$(BIN)/bench" kv
 	@"$(BIN)/bench" scheduler
 	@"$(BIN)/bench" sweep

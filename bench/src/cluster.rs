@@ -103,6 +103,9 @@ impl Cluster {
         let mut orchestrator = Command::new(programs.join("orchestrator"));
         orchestrator.arg("--dir").arg(dir.path().join("node"));
         orchestrator.args(["--listen", &address, "--storage", &storage, "--bootstrap"]);
+        let keyring = dir.path().join("keyring");
+        outbound::Keyring::create(&keyring)?;
+        orchestrator.env("DRAGNET_KEYRING", keyring).env("DRAGNET_WEB_URL", "http://127.0.0.1:7680");
         let orchestrator = ChildProcess::start(orchestrator, &dir.path().join("orchestrator.log"))?;
 
         let mut worker = Command::new(programs.join("scan-worker"));
@@ -191,6 +194,10 @@ impl Cluster {
         &self.address
     }
 
+    pub(crate) fn orchestrator_pid(&self) -> u32 {
+        self.orchestrator.id()
+    }
+
     pub(crate) fn version(&self) -> Result<String> {
         version_of(self.programs.join("dragnet"))
     }
@@ -250,7 +257,8 @@ impl Cluster {
         format!("{}\n{}", self.orchestrator.log(), self.worker.log())
     }
 
-    fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
+    /// Runs `dragnet` against this cluster, and returns the JSON objects that it prints.
+    pub(crate) fn dragnet(&self, arguments: &[&str]) -> Result<Vec<Value>> {
         dragnet(&self.programs, &self.address, arguments)
     }
 }

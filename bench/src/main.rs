@@ -7,6 +7,7 @@
 //! kv ───► kv-server, redis-server (the peer) ◄── load ───────────────► report ──► table, target/bench/kv.json
 //! on-demand ──► cluster, yara (the peer) ──► measure ─────────────────► report ──► table, target/bench/on-demand.json
 //! findings ──► cluster, web server, SQLite (the peer) ──► measure ────► report ──► table, target/bench/findings.json
+//! alerts ──► cluster, an HTTP client (the peer) ──► receiver ─────────► report ──► table, target/bench/alerts.json
 //! operator ──► testcluster (three nodes, kubectl, helm) ───────────────► report ──► table, target/bench/operator.json
 //! scheduler ──► three orchestrators, PostgreSQL (the peer) ◄── load ───► report ──► table, target/bench/scheduler.json
 //! sweep ──► three orchestrators, workers with and without work stealing ► report ──► table, target/bench/sweep.json
@@ -14,6 +15,7 @@
 //! statsd ──► each forwarder in turn, between a sender and a sink ──► report ──► table, target/bench/statsd.json
 //! ```
 
+mod alerts;
 mod cells;
 mod cluster;
 mod findings;
@@ -51,6 +53,8 @@ enum Bench {
     OnDemand(on_demand::Args),
     /// Compare searches of 1,000,000 findings over HTTP with SQLite, and measure `dragnet findings --rule`
     Findings(findings::Args),
+    /// Compare the delivery of alerts with a plain HTTP client, and measure the memory of a backlog
+    Alerts(alerts::Args),
     /// Measure the operator on a real cluster: time to first finding, API load, 1,000 rulesets, a node crash
     Operator(operator::Args),
     /// Compare scheduling for thousands of workers with a PostgreSQL queue: latency, throughput, failover
@@ -72,6 +76,7 @@ fn main() -> ExitCode {
         Bench::Kv(args) => kv::run(&args),
         Bench::OnDemand(args) => on_demand::run(&args),
         Bench::Findings(args) => findings::run(&args),
+        Bench::Alerts(args) => alerts::run(&args),
         Bench::Operator(args) => operator::run(&args),
         Bench::Scheduler(args) => scheduler::run(&args),
         Bench::Sweep(args) => sweep::run(&args),

@@ -18,7 +18,7 @@ pub(super) const RARE_RULE: &str = "family_150";
 pub(super) const RAREST_RULE: &str = "family_001";
 
 /// Writes the rules and the files below `dir`. Returns the rule file and the directory of each corpus.
-pub(super) fn generate(dir: &Path, findings: u32) -> Result<(PathBuf, Vec<PathBuf>)> {
+pub(crate) fn generate(dir: &Path, findings: u32) -> Result<(PathBuf, Vec<PathBuf>)> {
     let rules = dir.join("families.yar");
     fs::write(&rules, (0..RULES).map(rule).collect::<String>()).context("failed to write the rules")?;
     let corpora: Vec<_> = (0..CORPORA).map(|number| dir.join(format!("share-{number}"))).collect();

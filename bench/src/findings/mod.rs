@@ -3,7 +3,7 @@
 //! The findings come from a real hunt. Dragnet's times cover whole HTTP requests, including the calls to the leader.
 //! SQLite runs in this process on the exported rows, so its times include no protocol and no JSON.
 
-mod corpus;
+pub(crate) mod corpus;
 mod queries;
 mod server;
 mod sqlite;

@@ -20,7 +20,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if self.path.endswith("/git-upload-pack"):
             self.respond("result", upload_pack([], body))
         else:
-            print(self.path, self.headers["webhook-signature"], body.decode(), flush=True)
+            print(
+                self.path, self.headers["webhook-signature"], body.decode(), flush=True
+            )
             self.send_response(204)
             self.end_headers()
 
@@ -34,7 +36,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
 
 def upload_pack(options, request):
     command = ["git", "upload-pack", "--stateless-rpc", *options, "rules"]
-    return subprocess.run(command, input=request, capture_output=True, check=False).stdout
+    return subprocess.run(
+        command, input=request, capture_output=True, check=False
+    ).stdout
 
 
 class Server(socketserver.ThreadingTCPServer):

@@ -14,8 +14,11 @@ esac
 # The tests of these packages are slow to optimize and mostly wait. Property tests and simulations, including those of
 # the orchestrator's library, spend their time in the test executable and need some optimization.
 case ${CARGO_PKG_NAME:-}/${CARGO_CRATE_NAME:-} in
-    bench/* | cli/* | client/* | dataset/* | dragnet/* | enrichment/* | kv-server/* | operator/* | orchestrator/it | \
-        router/* | scan-worker/* | shadow/* | site/* | web/*) exec "$@" -C opt-level=0 -C codegen-units=16 ;;
+    admission/* | alerts/* | auth/* | authoring/* | bench/* | cli/* | client/* | crd/* | dataset/* | dragnet/* | \
+        enrichment/* | feeds/* | formats/* | kv-server/* | operator/* | orchestrator/it | outbound/* | protocol/* | \
+        router/* | scan-worker/* | service/* | shadow/* | site/* | sql/* | store/* | telemetry/* | web/*)
+        exec "$@" -C opt-level=0 -C codegen-units=16
+        ;;
     charts/* | e2e/* | testcluster/* | xtask/*) exec "$@" ;; # not optimized by their profile
     scheduling/*) exec "$@" ;;                               # runs twice as long at level 1
     *) exec "$@" -C opt-level=1 -C codegen-units=16 ;;

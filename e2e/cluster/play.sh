@@ -28,7 +28,7 @@ helm() { "$cluster" run helm upgrade --install --create-namespace --namespace dr
 "$cluster" run kubectl label namespace dragnet-system pod-security.kubernetes.io/enforce=restricted >/dev/null
 helm dragnet-crds "$root/charts/dragnet-crds"
 helm dragnet "$root/charts/dragnet" --wait --timeout 120s \
-    --set image.registry=dragnet.test --set image.repository=dragnet --set image.tag="${name##*:}"
+    --set image.registry=dragnet.test --set image.repository=dragnet --set-string image.tag="${name##*:}"
 quickstart=$root/examples/quickstart
 "$cluster" run kubectl apply -f "$quickstart/00-namespace.yaml" -f "$quickstart/05-credentials.yaml" \
     -f "$quickstart/10-object-storage.yaml" -f "$quickstart/20-samples.yaml" >/dev/null

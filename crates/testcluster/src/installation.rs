@@ -118,8 +118,9 @@ impl Installation {
         let mut arguments = vec!["upgrade", "--install", "dragnet", &operator, "--namespace", SYSTEM_NAMESPACE];
         let timeout = format!("{}s", SETUP_TIMEOUT.as_secs());
         arguments.extend(["--wait", "--timeout", &timeout]);
-        let settings = image_settings.iter().map(String::as_str).chain(settings.iter().copied());
-        arguments.extend(settings.flat_map(|setting| ["--set", setting]));
+        // `--set` would turn a tag that has only digits into a number.
+        arguments.extend(image_settings.iter().flat_map(|setting| ["--set-string", setting.as_str()]));
+        arguments.extend(settings.iter().flat_map(|&setting| ["--set", setting]));
         self.cluster.helm(&arguments)?;
         self.await_operator(Deadline::after(SETUP_TIMEOUT))
     }

@@ -18,11 +18,11 @@ pub(super) fn check(_workspace: &Workspace) -> Result<Vec<String>> {
 
 /// Returns one line per package and feature set in the normal and build dependencies.
 fn features(selection: &[&str]) -> Result<BTreeSet<String>> {
-    let tree =
-        ["tree", "--locked", "--edges", "normal,build", "--prefix", "none", "--no-dedupe", "--format", "{p} {f}"];
+    let tree = ["tree", "--locked", "--edges", "normal,build", "--prefix", "none", "--format", "{p} {f}"];
     let output = cargo(&[&tree, selection].concat()).output()?;
     let text = String::from_utf8(output).context("the output of cargo tree is not UTF-8")?;
-    Ok(text.lines().map(str::to_owned).collect())
+    // Cargo marks a package whose dependencies it has already listed.
+    Ok(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
 }
 
 fn missing(bundle: &BTreeSet<String>, workspace: &BTreeSet<String>) -> Vec<String> {

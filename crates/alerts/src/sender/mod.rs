@@ -128,7 +128,7 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    /// Takes a round's inputs from the state. Triage is read anew each time, so it also applies to pending alerts.
+    /// Takes a round's inputs from the state. Triage is read in every round, so it also applies to pending alerts.
     fn plan(&self, state: &State, destination: &Destination, now: Timestamp) -> Round {
         let (tenant, policy) = (&self.shared.key.tenant, Policy::of(&destination.spec));
         let first = state.outbox(tenant).and_then(|outbox| outbox.get(self.queue.position_after(0).sequence));

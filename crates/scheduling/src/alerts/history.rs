@@ -50,7 +50,7 @@ impl SegmentHistory {
     ) -> Self {
         self.replaced.extend(object.map(|object| ReplacedFindings { object, files: lost }));
         self.replaced.retain_mut(|replaced| {
-            // Collected anew, so that the encoding depends only on the contents.
+            // Rebuilt, so that the encoding depends only on the contents.
             replaced.files = replaced.files.iter().filter(|file| excepted.contains(*file)).collect();
             !replaced.files.is_empty()
         });

@@ -90,7 +90,7 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
     Ok(rows)
 }
 
-/// Returns the units of the rule files in a directory that compile.
+/// Loads the rule files in a directory and returns their units. Skips files that fail to compile.
 fn load_units(rules: &Path) -> Result<Arc<Units>> {
     let mut sources = RuleLoader::open(rules, SymlinkPolicy::Report)?.sources()?;
     let problems = engine::check_each(&sources, &[]);

@@ -35,7 +35,9 @@ pub(super) enum TaskResult {
     Job { number: u64, result: Result<(), Error> },
 }
 
-/// Waits until the running download starts verification, if the start of verification has not been reported yet.
+/// Waits until the current download finishes its transfer and starts verification.
+///
+/// Never completes unless `job` is a download and `reported` is still [`State::Downloading`].
 pub(super) async fn transfer_complete(job: &Option<Job>, reported: State) {
     match job {
         Some(job) if job.work == Work::Download && reported == State::Downloading => job.verifying.cancelled().await,

@@ -12,7 +12,8 @@ const MAX_PATH_BYTES: usize = 8 << 10;
 /// Maximum length of a problem's member path, and of its detail. With every problem in each of 4,096 files, a segment's
 /// problems take 11 × 2 KiB × 4,096 = 88 MiB.
 const MAX_PROBLEM_BYTES: usize = 1 << 10;
-/// Maximum number of names in a member path. A problem can concern a member one level below the depth limit.
+/// Maximum number of names in a member path. This is the depth limit plus 1, so that a member that is nested too deeply
+/// can still be reported.
 const MAX_PATH_NAMES: usize = ArchiveLimits::MAX.max_depth as usize + 1;
 const ELLIPSIS: char = '…';
 

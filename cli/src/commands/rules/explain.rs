@@ -65,7 +65,7 @@ struct Row<'u> {
     private: bool,
     /// The requirements that a file must meet for the unit to run.
     needs: String,
-    /// A description of the files on which the unit nearly always runs. Null if the unit's requirements are selective.
+    /// The kind of file that nearly always passes the unit's prefilter. Null if the prefilter is selective.
     weak: Option<&'static str>,
     /// The unit's measured cost. Null if no worker has reported running the unit.
     cost: Option<UnitCost>,

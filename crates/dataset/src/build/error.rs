@@ -64,8 +64,8 @@ pub enum Error {
     #[error("failed to publish version {version}: a different manifest already exists")]
     VersionExists { version: crate::VersionId },
     #[error(
-        "version {version} is being removed as unfinished: the build took longer than the grace period of \
-         `dragnet dataset prune`"
+        "`dragnet dataset prune` is deleting version {version} because the build did not finish within the grace \
+         period; increase the grace period and build again"
     )]
     Pruned { version: crate::VersionId },
     #[error("version {version} was built but could not be announced; retry with `dragnet dataset announce`")]

@@ -21,6 +21,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "rules",
         "alerts",
         "feeds",
+        "discovery",
+        "search",
     ]
     .map(|name| format!("proto/dragnet/v1/{name}.proto"));
     let descriptors = protox::compile(services, ["proto"])?;

@@ -4,17 +4,21 @@
 //! an error that names the field.
 
 mod cells;
+mod changes;
 mod channel;
 pub mod client;
 mod codec;
 mod convert;
 mod convert_alerts;
 mod convert_archives;
+mod convert_discovery;
 mod convert_feeds;
 pub mod dialer;
 pub mod files;
+pub mod search;
 mod secret;
 
+pub use changes::{MAX_CHANGES, MAX_KEY_BYTES};
 pub use channel::{Channel, WITH_TOKEN, caller_name};
 pub use convert::{ConvertError, names, non_empty};
 pub use convert_archives::{problem_from_number, problem_number};

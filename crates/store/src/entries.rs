@@ -86,7 +86,7 @@ impl Store {
 
 const SYNTHETIC_ETAG_PREFIX: &str = "modified ";
 
-fn entry(object: &ObjectMeta, is_local: bool) -> Entry {
+pub(crate) fn entry(object: &ObjectMeta, is_local: bool) -> Entry {
     let name = object.location.as_ref();
     let key = if is_local { name.to_owned() } else { key_escaping::unescape(name) };
     Entry { key, bytes: object.size, etag: etag_of(object) }

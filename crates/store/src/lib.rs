@@ -11,12 +11,14 @@
 //! `s3://` reads its endpoint and credentials from the environment (`AWS_ENDPOINT`, `AWS_ACCESS_KEY_ID`, …) or from key
 //! files that may be rotated. `gs://` and `az://` use the process's Google or Azure identity.
 
+mod aws;
 mod backend;
 mod cas;
 mod clouds;
 mod conditional_write_probe;
 mod durable;
 mod entries;
+mod entries_from;
 mod error;
 mod files;
 mod http_client;
@@ -32,6 +34,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
+pub use aws::AwsClient;
 pub use cas::{CasResult, ObjectVersion};
 pub use entries::{Entry, Read};
 pub use error::{Error, summarize};

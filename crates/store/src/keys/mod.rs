@@ -4,6 +4,8 @@
 //! manifests/<2 hex>/<digest>                     the files in a segment
 //! hashes/<2 hex>/<manifest digest>               SHA-256 of each of those files
 //! ctimes/<2 hex>/<manifest digest>               change time of each of those files; updated by listings
+//! catalogs/<2 hex>/<digest>                      the files in a key range, sorted by key; can be rebuilt
+//! index/<format>/<2 hex>/<manifest digest>       content index of a segment; can be rebuilt
 //! rulesets/<digest>.json                         sources and units of a version
 //! findings/<tenant>/<ruleset>/v<version>/<corpus>/<segment>-<lease>.parquet
 //! findings/<tenant>/<ruleset>/v<version>/<corpus>/<segment>-<lease>.unanswered.jsonl
@@ -71,6 +73,29 @@ pub fn hashes(manifest: &Digest) -> String {
 /// the segment's manifest.
 pub fn ctimes(manifest: &Digest) -> String {
     fanned_out("ctimes", manifest)
+}
+
+/// Returns the key of a key range's catalog.
+pub fn catalog(digest: &Digest) -> String {
+    fanned_out("catalogs", digest)
+}
+
+/// Parses a catalog key and returns its digest.
+pub fn parse_catalog(key: &str) -> Option<Digest> {
+    let digest = key.rsplit_once('/')?.1.parse().ok()?;
+    (catalog(&digest) == key).then_some(digest)
+}
+
+/// Returns the key of a segment's content index, given the index format and the segment's manifest digest.
+pub fn index(format: u32, manifest: &Digest) -> String {
+    fanned_out(&format!("index/{format}"), manifest)
+}
+
+/// Parses a content index key, and returns its format and manifest digest.
+pub fn parse_index(key: &str) -> Option<(u32, Digest)> {
+    let format = key.strip_prefix("index/")?.split_once('/')?.0.parse().ok()?;
+    let manifest = key.rsplit_once('/')?.1.parse().ok()?;
+    (index(format, &manifest) == key).then_some((format, manifest))
 }
 
 /// Returns the key of a ruleset version's sources and units.
@@ -182,6 +207,12 @@ mod tests {
         assert_eq!(manifest(&digest), format!("manifests/ab/{hex}"));
         assert_eq!(hashes(&digest), format!("hashes/ab/{hex}"));
         assert_eq!(ruleset(&digest), format!("rulesets/{hex}.json"));
+
+        assert_eq!(catalog(&digest), format!("catalogs/ab/{hex}"));
+        assert_eq!(index(3, &digest), format!("index/3/ab/{hex}"));
+        assert_eq!([catalog(&digest), manifest(&digest)].map(|key| parse_catalog(&key)), [Some(digest), None]);
+        assert_eq!(parse_index(&index(3, &digest)), Some((3, digest)));
+        assert_eq!(parse_index(&format!("index/03/ab/{hex}")), None);
 
         assert_eq!(parse_manifest(&manifest(&digest)), Some(digest));
         assert_eq!(parse_manifest(&hashes(&digest)), Some(digest));

@@ -1,0 +1,35 @@
+//! Signed requests to other AWS services, with the credentials and CA certificates that `s3://` uses.
+
+use object_store::{
+    Error,
+    aws::{AwsAuthorizer, AwsCredentialProvider},
+    client::{HttpClient, HttpRequest, HttpResponse},
+};
+use url::Url;
+
+use crate::{http_client, key_escaping, s3_config};
+
+/// An HTTP client that signs requests with AWS Signature Version 4. It does not retry.
+#[derive(Debug)]
+pub struct AwsClient {
+    credentials: AwsCredentialProvider,
+    http: HttpClient,
+}
+
+impl AwsClient {
+    /// Creates a client from the `AWS_*` environment variables in `variables`. Sends no request.
+    pub fn new(variables: Vec<(String, String)>, allow_http: bool) -> Result<Self, Error> {
+        let http = http_client::connect(&s3_config::client_options(&variables)?.with_allow_http(allow_http))?;
+        // `object_store` exposes its chain of credential providers only through a bucket.
+        let unused = Url::parse("s3://unused").expect("it is a valid URL");
+        let bucket = key_escaping::connect(s3_config::builder(&unused, variables)?)?;
+        Ok(Self { credentials: bucket.credentials().clone(), http })
+    }
+
+    /// Signs and sends a request. A response with an error status is not an error.
+    pub async fn send(&self, service: &str, region: &str, mut request: HttpRequest) -> Result<HttpResponse, Error> {
+        let credential = self.credentials.get_credential().await?;
+        AwsAuthorizer::new(&credential, service, region).try_authorize(&mut request, None)?;
+        self.http.execute(request).await.map_err(|error| Error::Generic { store: "AWS", source: Box::new(error) })
+    }
+}

@@ -1,0 +1,86 @@
+//! Lists users' objects from a given key, and looks up single ones.
+
+use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
+use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
+
+use crate::{Entry, Error, Store, entries::entry, key_escaping};
+
+impl Store {
+    /// Like [`Store::entries`], but asks the server to skip the keys before `start`.
+    ///
+    /// The stream may still begin with some earlier keys, and its order is the server's. That is byte order for S3,
+    /// Google Cloud Storage and Azure, except for S3 Express and Azure's hierarchical namespaces.
+    pub fn entries_from(&self, start: &[u8]) -> BoxStream<'static, Result<Entry, Error>> {
+        let Some(offset) = offset_before(start) else { return self.entries() };
+        let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
+        let is_local = self.is_local();
+        let listed = self.inner.objects.list_with_offset(None, &offset);
+        listed.map(move |listed| listed.map(|object| entry(&object, is_local)).map_err(to_error)).boxed()
+    }
+
+    /// Returns the first object at or after `start`.
+    pub async fn first_entry_from(&self, start: &[u8]) -> Result<Option<Entry>, Error> {
+        let mut entries = self.entries_from(start);
+        while let Some(entry) = entries.try_next().await? {
+            if entry.key.as_bytes() >= start {
+                return Ok(Some(entry));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns an object as a listing would, or `None` if it or the bucket does not exist. Usually costs one `HEAD`
+    /// request.
+    pub async fn entry(&self, key: &str) -> Result<Option<Entry>, Error> {
+        let is_local = self.is_local();
+        let name = if is_local { key.to_owned() } else { key_escaping::escape(key) };
+        let Ok(path) = Path::parse(name) else { return Ok(None) };
+        match self.inner.objects.head(&path).await {
+            Ok(found) if found.e_tag.as_ref().is_some_and(|etag| !etag.starts_with("W/")) => {
+                Ok(Some(Entry { key: key.to_owned(), ..entry(&found, is_local) }))
+            }
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            // `HEAD` fails for some objects that can be listed, such as those encrypted with a customer's key. Without a
+            // strong ETag, its response may also differ from the listing.
+            Ok(_) | Err(_) => Ok(self.first_entry_from(key.as_bytes()).await?.filter(|first| first.key == key)),
+        }
+    }
+}
+
+/// Returns a valid path that sorts shortly before `start`, because servers list the keys *after* an offset.
+fn offset_before(start: &[u8]) -> Option<Path> {
+    let text = start.utf8_chunks().next()?.valid();
+    text.char_indices().rev().find_map(|(at, last)| {
+        // A lower character may be invalid here, such as a second slash. The one below it then is valid.
+        let mut lower = (1..=2).filter_map(|step| char::from_u32(u32::from(last).checked_sub(step)?));
+        lower.find_map(|lower| {
+            let name = format!("{}{lower}\u{fffd}", &text[..at]);
+            Path::parse(&name).ok().filter(|path| path.as_ref() == name)
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn offset_is_valid_and_sorts_just_before_the_start() {
+        for (start, expected) in [
+            (&b"dir/b"[..], Some("dir/a\u{fffd}")),
+            (b"dir0", Some("dir/\u{fffd}")),
+            (b"dir/0", Some("dir/.\u{fffd}")),
+            (b"0", Some(".\u{fffd}")),
+            (b"dir/", Some("dir.\u{fffd}")),
+            (b"a//b", Some("a/.\u{fffd}")),
+            (b"b\n", Some("a\u{fffd}")),
+            (b"b\xff", Some("a\u{fffd}")),
+            (b" ", None),
+            (b"", None),
+        ] {
+            let offset = offset_before(start).map(|offset| offset.to_string());
+            assert_eq!(offset.as_deref(), expected, "{start:?}");
+            assert!(offset.is_none_or(|offset| offset.as_bytes() < start));
+        }
+    }
+}

@@ -165,7 +165,7 @@ impl FileVars {
     }
 
     /// Returns the string variables that the prefilter evaluates.
-    pub(crate) fn texts(&self) -> TextVariables<'_> {
+    pub fn texts(&self) -> TextVariables<'_> {
         TextVariables {
             file_name: self.filename.as_bytes(),
             file_path: self.filepath.as_bytes(),

@@ -63,7 +63,7 @@ pub enum ScanFailure {
 impl From<ScanOutcome> for Outcome {
     fn from(outcome: ScanOutcome) -> Self {
         match outcome {
-            ScanOutcome::Scanned { size, sha256, hits, rule_failures, unpacked, output } => {
+            ScanOutcome::Scanned { size, sha256, hits, rule_failures, unpacked, output, signature: _ } => {
                 Self::Scanned { size, sha256, hits, rule_failures, output, archive: unpacked.map(|it| it.report) }
             }
             ScanOutcome::TimedOut => Self::Failed(ScanFailure::TimedOut),

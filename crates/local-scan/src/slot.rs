@@ -109,7 +109,16 @@ impl<'a> Slot<'a> {
                     let path = std::path::absolute(&queued.file.path).unwrap_or_else(|_| queued.file.path.clone());
                     let (file, path, hash) = (Arc::new(file), path.into_os_string().into_vec(), self.plan.hash);
                     let unpack = self.plan.unpack.clone();
-                    inputs.push(ScanInput { context: queued, file, size, path, hash, enrichment: None, unpack });
+                    inputs.push(ScanInput {
+                        context: queued,
+                        file,
+                        size,
+                        path,
+                        hash,
+                        enrichment: None,
+                        unpack,
+                        index_percent: None,
+                    });
                 }
                 Err(error) => self.report_failure(queued, ScanFailure::NotOpened(error))?,
             }

@@ -2,13 +2,14 @@
 
 use std::{cell::OnceCell, sync::LazyLock};
 
-use rules::{Comparison, Literal, Operator, Precondition, Test, TextVariable, Value};
+use rules::{Literal, Precondition, Test, TextVariable, Value};
 use types::FileKind;
 
 use crate::{
     TextVariables,
     bit_set::BitSet,
     find::Finder,
+    integers,
     pe::{self, Imphash},
 };
 
@@ -185,14 +186,7 @@ impl Evaluation<'_> {
     fn test(&self, test: &Test, file: &[u8]) -> bool {
         let Test { left, comparison, right } = test;
         let (Some(left), Some(right)) = (self.value(left, file), self.value(right, file)) else { return false };
-        match comparison {
-            Comparison::Equal => left == right,
-            Comparison::NotEqual => left != right,
-            Comparison::Less => left < right,
-            Comparison::LessOrEqual => left <= right,
-            Comparison::Greater => left > right,
-            Comparison::GreaterOrEqual => left >= right,
-        }
+        integers::compare(left, *comparison, right)
     }
 
     /// Evaluates `value`. `None` is YARA's `undefined`.
@@ -217,27 +211,10 @@ impl Evaluation<'_> {
             Value::Certificates => pe::certificates(self.file),
             Value::Read { bytes, signed, big_endian, at } => {
                 let at = usize::try_from(self.value(at, file)?).ok()?;
-                let actual = file.get(at..)?.get(..*bytes)?;
-                let add = |sum: i64, byte: &u8| sum << 8 | i64::from(*byte);
-                let value = if *big_endian { actual.iter().fold(0, add) } else { actual.iter().rev().fold(0, add) };
-                let unused = 64 - 8 * u32::try_from(*bytes).ok()?;
-                Some(if *signed { value << unused >> unused } else { value })
+                integers::read(file.get(at..)?.get(..*bytes)?, *signed, *big_endian)
             }
             Value::Binary(operator, left, right) => {
-                let (left, right) = (self.value(left, file)?, self.value(right, file)?);
-                Some(match operator {
-                    Operator::Or => left | right,
-                    Operator::Xor => left ^ right,
-                    Operator::And => left & right,
-                    Operator::Add => left.wrapping_add(right),
-                    Operator::Subtract => left.wrapping_sub(right),
-                    Operator::Multiply => left.wrapping_mul(right),
-                    Operator::ShiftLeft => match right {
-                        ..0 => return None,
-                        0..64 => left << right,
-                        64.. => 0,
-                    },
-                })
+                integers::apply(self.value(left, file)?, *operator, self.value(right, file)?)
             }
         }
     }

@@ -3,11 +3,13 @@
 //!
 //! The code closely follows `modules/pe/pe.c` and `pe_utils.c` in libyara 4.5.5. If an import name depends on libyara's
 //! ordinal tables, the result is unknown and the rule may match.
+//!
+//! Content indexes store the results of the public functions. If one changes, increase `content_index::FORMAT`.
 
 use md5::{Digest, Md5};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Imphash {
+pub enum Imphash {
     /// The value is undefined in libyara.
     Undefined,
     Known([u8; 16]),
@@ -122,7 +124,7 @@ fn has_named_ordinals(library: &[u8]) -> bool {
 
 /// Returns `pe.overlay.offset` and `pe.overlay.size`, which describe the data after the last section, or `None` if
 /// undefined.
-pub(crate) fn overlay(file: &[u8]) -> Option<(usize, usize)> {
+pub fn overlay(file: &[u8]) -> Option<(usize, usize)> {
     let pe = Pe::read(file)?;
     let (mut offset, mut size) = (0_u64, 0_u64);
     for index in 0..pe.section_count {
@@ -140,7 +142,7 @@ pub(crate) fn overlay(file: &[u8]) -> Option<(usize, usize)> {
 
 /// Returns the offset of the certificate table, or `None` if the file is not a PE. If the offset is 0, libyara finds no
 /// signatures.
-pub(crate) fn certificates(file: &[u8]) -> Option<i64> {
+pub fn certificates(file: &[u8]) -> Option<i64> {
     const SECURITY: usize = 4;
     u32_at(file, Pe::read(file)?.directories + 8 * SECURITY).map(i64::from)
 }
@@ -159,7 +161,8 @@ pub(crate) fn exports(file: &[u8]) -> Vec<&[u8]> {
     names().unwrap_or_default()
 }
 
-pub(crate) fn imphash(file: &[u8]) -> Imphash {
+/// Returns `pe.imphash()`.
+pub fn imphash(file: &[u8]) -> Imphash {
     let Some(pe) = Pe::read(file) else { return Imphash::Undefined };
     let mut text = Vec::new();
     if imphash_input(&pe, &mut text).is_none() {

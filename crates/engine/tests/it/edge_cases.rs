@@ -3,7 +3,7 @@
 use engine::{FileVars, PrefilterMode};
 use rules::{program, split};
 
-use crate::{TIMEOUT, loaded, source};
+use crate::{TIMEOUT, index::IndexCheck, loaded, source};
 
 /// Returns whether the rule matches without and with the prefilter.
 fn rule_matches(text: &str, bytes: &[u8]) -> [bool; 2] {
@@ -11,6 +11,7 @@ fn rule_matches(text: &str, bytes: &[u8]) -> [bool; 2] {
     let vars = FileVars::new(b"dir/sample.bin", bytes.len() as u64);
     [PrefilterMode::Off, PrefilterMode::Strict].map(|mode| {
         let hits = loaded(&units, mode).scanner().scan_mem(bytes, &vars, TIMEOUT).unwrap();
+        IndexCheck::new(&units).assert_finds(&hits, bytes, &vars);
         hits.iter().any(|hit| hit.rule == "r")
     })
 }

@@ -7,7 +7,7 @@ use rules::{program, split};
 use testkit::Rng;
 use types::RulesetSource;
 
-use crate::{TIMEOUT, hits, loaded, program_hits, source};
+use crate::{TIMEOUT, hits, index::IndexCheck, loaded, program_hits, source};
 
 /// Returns local executables, truncated and corrupted copies, and files that only resemble executables.
 fn samples() -> Vec<Vec<u8>> {
@@ -72,7 +72,7 @@ fn assert_same(sources: Vec<RulesetSource>, samples: &[Vec<u8>]) -> (usize, usiz
     let (all, prefiltered) =
         (loaded(&program.units, PrefilterMode::Off), loaded(&program.units, PrefilterMode::Strict));
     let mut scanner = prefiltered.scanner();
-    let (mut run, mut found) = (0, 0);
+    let (mut run, mut found, index) = (0, 0, IndexCheck::new(&program.units));
     for bytes in samples {
         // Hits of rules that were compiled only as dependencies may differ, so filter by owner.
         let counts = |hit: &engine::Hit| program.owners.get(&hit.namespace, &hit.rule).is_some();
@@ -83,6 +83,7 @@ fn assert_same(sources: Vec<RulesetSource>, samples: &[Vec<u8>]) -> (usize, usiz
         prefiltered.retain(counts);
         run += scanner.last_candidates().len();
         found += expected.len();
+        index.assert_finds(&expected, bytes, &vars);
         assert_eq!(prefiltered, expected, "begins {:?}\n{:#?}", &bytes[..bytes.len().min(8)], program.units);
     }
     (run, samples.len() * program.units.len(), found)

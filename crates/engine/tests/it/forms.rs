@@ -6,7 +6,7 @@ use engine::{FileVars, Hit, PrefilterMode};
 use rules::{program, split};
 use testkit::Rng;
 
-use crate::{TIMEOUT, loaded, source};
+use crate::{TIMEOUT, index::IndexCheck, loaded, source};
 
 const PLAIN: &str = r#"
 import "pe"
@@ -109,7 +109,7 @@ fn prefilter_preserves_results_for_every_rule_form() {
     let (all, prefiltered) =
         (loaded(&program.units, PrefilterMode::Off), loaded(&program.units, PrefilterMode::Strict));
     let (mut all, mut prefiltered) = (all.scanner(), prefiltered.scanner());
-    let mut rng = Rng::new(4711);
+    let (mut rng, index) = (Rng::new(4711), IndexCheck::new(&program.units));
     let (mut found, mut skipped): (BTreeMap<String, usize>, usize) = (BTreeMap::new(), 0);
     let files = std::env::var("DRAGNET_FORM_FILES").ok().and_then(|files| files.parse().ok()).unwrap_or(4_000);
     for number in 0..files {
@@ -120,6 +120,7 @@ fn prefilter_preserves_results_for_every_rule_form() {
         expected.retain(counts);
         let hits = prefiltered.scan_mem(&bytes, &vars, TIMEOUT).unwrap();
         assert_eq!(hits, expected, "{:?}", String::from_utf8_lossy(&bytes));
+        index.assert_finds(&expected, &bytes, &vars);
         skipped += program.units.len() - prefiltered.last_candidates().len();
         for hit in hits {
             *found.entry(hit.rule).or_default() += 1;

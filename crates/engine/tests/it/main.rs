@@ -11,6 +11,7 @@ mod edge_cases;
 mod enrichment;
 mod file_types;
 mod forms;
+mod index;
 mod lazy;
 mod preconditions;
 mod random;

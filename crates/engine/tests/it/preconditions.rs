@@ -7,13 +7,14 @@ use rules::{program, split};
 use testkit::Rng;
 use types::{RulesetArtifact, RulesetSource};
 
-use crate::{TIMEOUT, loaded, source};
+use crate::{TIMEOUT, index::IndexCheck, loaded, source};
 
 /// One program, compiled with and without the prefilter.
 struct Pair {
     program: rules::Program,
     prefiltered: engine::Program,
     full: engine::Program,
+    index: IndexCheck,
 }
 
 impl Pair {
@@ -21,10 +22,11 @@ impl Pair {
         let program = program(to, from);
         let (prefiltered, full) =
             (loaded(&program.units, PrefilterMode::Strict), loaded(&program.units, PrefilterMode::Off));
-        Self { prefiltered, full, program }
+        Self { prefiltered, full, index: IndexCheck::new(&program.units), program }
     }
 
-    /// Asserts that both report the same hits. Returns whether all units were skipped, and the number of hits.
+    /// Asserts that both report the same hits, and that a content index would hide none. Returns whether all units were
+    /// skipped, and the number of hits.
     fn assert_same(&self, bytes: &[u8]) -> (bool, usize) {
         let vars = FileVars::new(b"dir/sample.bin", bytes.len() as u64);
         // libyara fails on some files, which leaves no result to compare with.
@@ -40,6 +42,7 @@ impl Pair {
             format!("{:#?}\n{preconditions:#?}\nin {:?}", units.sources(), String::from_utf8_lossy(bytes))
         };
         assert_eq!(found, expected, "{}", shown());
+        self.index.assert_finds(&expected, bytes, &vars);
         (scanner.last_candidates().is_empty(), found.len())
     }
 }

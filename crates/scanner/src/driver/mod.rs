@@ -42,6 +42,7 @@ pub struct ScanInput<T> {
     pub hash: HashPolicy,
     pub enrichment: Option<EnrichmentVars>,
     pub unpack: Option<Unpack>,
+    pub index_percent: Option<u8>,
 }
 
 /// The supervisor's side of one scanner. `T` is the context of a file.
@@ -177,11 +178,12 @@ impl<T> Driver<T> {
         let new_passwords = passwords.filter(|new| mem::replace(&mut running.passwords, Arc::clone(new)) != *new);
         let mut files = Vec::with_capacity(batch.len());
         let mut descriptors = Vec::with_capacity(batch.len());
-        for ScanInput { context, file, size, path, hash, enrichment, unpack } in batch {
+        for ScanInput { context, file, size, path, hash, enrichment, unpack, index_percent } in batch {
             running.last_sent += 1;
             let sequence = running.last_sent;
             self.in_flight.push_back(InFlight { context, sequence, is_isolated, starts_batch: files.is_empty() });
-            files.push(FileToScan { sequence, size, hash, enrichment, unpack, owner: wire::owner_of(&file), path });
+            let owner = wire::owner_of(&file);
+            files.push(FileToScan { sequence, size, hash, enrichment, unpack, index_percent, owner, path });
             descriptors.push(file);
         }
         self.record(LifecycleEvent::SentFiles);
@@ -322,7 +324,8 @@ mod tests {
 
     fn input(context: u32) -> ScanInput<u32> {
         let file = Arc::new(tempfile::tempfile().unwrap());
-        ScanInput { context, file, size: 0, path: Vec::new(), hash: HashPolicy::Never, enrichment: None, unpack: None }
+        let (path, hash) = (Vec::new(), HashPolicy::Never);
+        ScanInput { context, file, size: 0, path, hash, enrichment: None, unpack: None, index_percent: None }
     }
 
     #[test]

@@ -1,12 +1,16 @@
-//! Reads or maps one file, scans it and its members, and hashes it if requested.
+//! Reads or maps one file, scans it and its members, and hashes and indexes it if requested.
 
 use std::{fs::File, os::unix::fs::FileExt, time::Duration};
 
+use content_index::Builder;
 use engine::{FileVars, ProgramScanner, ScanError};
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 
-use super::members::{Container, Results};
+use super::{
+    members::{Container, Results},
+    signature::Indexer,
+};
 use crate::{
     Passwords, content,
     wire::{FileToScan, HashPolicy, Hit, RuleFailure, ScanOutcome, Unpacked},
@@ -29,29 +33,46 @@ pub(super) struct FileScan<'a> {
 
 impl FileScan<'_> {
     /// `buffer` is reusable scratch space.
-    pub(super) fn run(&self, scanner: &mut ProgramScanner<'_>, buffer: &mut Vec<u8>) -> ScanOutcome {
+    pub(super) fn run(
+        &self,
+        scanner: &mut ProgramScanner<'_>,
+        buffer: &mut Vec<u8>,
+        builder: &mut Builder,
+    ) -> ScanOutcome {
         if buffer.len() > MAX_RETAINED_BUFFER_BYTES {
             *buffer = Vec::new();
         }
-        let size = self.request.size;
+        let (size, deadline) = (self.request.size, Instant::now() + self.timeout);
+        let indexer = self.request.index_percent.map(|percent| Indexer { builder, percent, size, deadline });
         // If probing fails, fall through to the read path, which reports the error.
         let is_large = size > MAX_READ_BYTES && matches!(content::has_wrong_size(self.file, size), Ok(false));
-        if is_large { self.scan_large(scanner, buffer) } else { self.scan_small(scanner, buffer) }
+        if is_large { self.scan_large(scanner, buffer, indexer) } else { self.scan_small(scanner, buffer, indexer) }
             .unwrap_or_else(failed)
     }
 
-    fn scan_small(&self, scanner: &mut ProgramScanner<'_>, buffer: &mut Vec<u8>) -> Result<ScanOutcome, ScanError> {
+    fn scan_small(
+        &self,
+        scanner: &mut ProgramScanner<'_>,
+        buffer: &mut Vec<u8>,
+        indexer: Option<Indexer<'_>>,
+    ) -> Result<ScanOutcome, ScanError> {
         let container = self.container();
         let bytes = content::read_to_end(self.file, self.request.size, buffer).map_err(|_| ScanError::Unreadable)?;
         let size = bytes.len() as u64;
         let hits = scanner.scan_mem(bytes, &self.vars(size), self.timeout)?;
         let mut results = results(scanner, hits);
         let unpacked = container.and_then(|container| container.scan_members(scanner, bytes, &mut results));
-        let sha256 = self.should_hash(&results).then(|| Sha256::digest(bytes).into());
-        Ok(scanned(size, sha256, results, unpacked))
+        let (known_hash, signature) = indexer.and_then(|indexer| indexer.run(bytes)).unzip();
+        let sha256 = self.should_hash(&results).then(|| known_hash.unwrap_or_else(|| Sha256::digest(bytes).into()));
+        Ok(scanned(size, sha256, results, unpacked, signature))
     }
 
-    fn scan_large(&self, scanner: &mut ProgramScanner<'_>, buffer: &mut Vec<u8>) -> Result<ScanOutcome, ScanError> {
+    fn scan_large(
+        &self,
+        scanner: &mut ProgramScanner<'_>,
+        buffer: &mut Vec<u8>,
+        indexer: Option<Indexer<'_>>,
+    ) -> Result<ScanOutcome, ScanError> {
         let (container, size) = (self.container(), self.request.size);
         let hits = scanner.scan_fd(self.file, &self.vars(size), self.timeout)?;
         let mut results = results(scanner, hits);
@@ -61,8 +82,11 @@ impl FileScan<'_> {
             }
             Some(_) | None => None,
         };
-        let sha256 = self.should_hash(&results).then(|| hash_file(self.file, buffer)).transpose();
-        Ok(scanned(size, sha256.map_err(|_| ScanError::Unreadable)?, results, unpacked))
+        // The scan's result stands even if the file cannot be indexed.
+        let index = |indexer: Indexer<'_>| engine::with_contents(self.file, buffer, |bytes| indexer.run(bytes)).ok()?;
+        let (known_hash, signature) = indexer.and_then(index).unzip();
+        let sha256 = self.should_hash(&results).then(|| known_hash.map_or_else(|| hash_file(self.file, buffer), Ok));
+        Ok(scanned(size, sha256.transpose().map_err(|_| ScanError::Unreadable)?, results, unpacked, signature))
     }
 
     fn vars(&self, size: u64) -> FileVars {
@@ -103,9 +127,15 @@ fn results(scanner: &mut ProgramScanner<'_>, hits: Vec<Hit>) -> Results {
     Results { hits, rule_failures: scanner.take_rule_failures().into_iter().map(RuleFailure::from).collect() }
 }
 
-fn scanned(size: u64, sha256: Option<[u8; 32]>, results: Results, unpacked: Option<Box<Unpacked>>) -> ScanOutcome {
-    let Results { hits, rule_failures } = results;
-    ScanOutcome::Scanned { size, sha256, hits, rule_failures, unpacked, output: Vec::new() }
+fn scanned(
+    size: u64,
+    sha256: Option<[u8; 32]>,
+    results: Results,
+    unpacked: Option<Box<Unpacked>>,
+    signature: Option<Vec<u8>>,
+) -> ScanOutcome {
+    let (Results { hits, rule_failures }, signature) = (results, signature.unwrap_or_default());
+    ScanOutcome::Scanned { size, sha256, hits, rule_failures, unpacked, output: Vec::new(), signature }
 }
 
 pub(super) fn failed(error: ScanError) -> ScanOutcome {

@@ -9,6 +9,7 @@
 
 mod file;
 mod members;
+mod signature;
 mod tracer;
 mod users;
 
@@ -96,6 +97,7 @@ fn run(sandbox: &Sandbox) -> Result<(), Error> {
         reporting,
         trace,
         buffer: Vec::new(),
+        signatures: content_index::Builder::default(),
         users,
         passwords: Arc::default(),
     };
@@ -171,6 +173,7 @@ struct ScanContext {
     trace: Option<wire::Trace>,
     /// For files small enough to be read instead of mapped.
     buffer: Vec<u8>,
+    signatures: content_index::Builder,
     users: UserNames,
     passwords: Arc<Passwords>,
 }
@@ -203,7 +206,7 @@ impl ScanContext {
                     passwords: &self.passwords,
                     timeout: self.file_timeout,
                 };
-                let mut outcome = scan.run(&mut scanner, &mut self.buffer);
+                let mut outcome = scan.run(&mut scanner, &mut self.buffer, &mut self.signatures);
                 if let Some((tracer, started)) = tracing {
                     let remaining = self.file_timeout.saturating_sub(started.elapsed());
                     tracer.add_output(&mut outcome, &open, self.reporting, remaining);
@@ -263,9 +266,9 @@ const DIGEST_BYTES: usize = 34;
 
 /// Estimates the encoded size of a result in bytes.
 fn estimated_size(outcome: &ScanOutcome) -> usize {
-    let ScanOutcome::Scanned { hits, output, unpacked, .. } = outcome else { return ENTRY_BYTES };
+    let ScanOutcome::Scanned { hits, output, unpacked, signature, .. } = outcome else { return ENTRY_BYTES };
     let hashes = unpacked.as_ref().map_or(0, |unpacked| unpacked.member_hashes.len() * DIGEST_BYTES);
-    output.len() + hashes + hits.iter().map(estimated_hit_size).sum::<usize>()
+    output.len() + signature.len() + hashes + hits.iter().map(estimated_hit_size).sum::<usize>()
 }
 
 fn estimated_hit_size(hit: &wire::Hit) -> usize {

@@ -112,6 +112,8 @@ pub struct FileToScan {
     pub enrichment: Option<EnrichmentVars>,
     /// `None` if the file is scanned only as it is.
     pub unpack: Option<Unpack>,
+    /// Requests a signature for the content index, with a bitmap of this percentage of the file's size.
+    pub index_percent: Option<u8>,
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
     /// Absolute path, `/`-separated, in any encoding.
@@ -225,6 +227,9 @@ pub enum ScanOutcome {
         /// The output of the trace that [`Settings::trace`] requested.
         #[serde(with = "engine::as_bytes")]
         output: Vec<u8>,
+        /// The encoded [`content_index::Signature`]. Empty unless one was requested and could be built in time.
+        #[serde(with = "engine::as_bytes")]
+        signature: Vec<u8>,
     },
     TimedOut,
     Unreadable,

@@ -1,0 +1,137 @@
+//! Evaluates the preconditions that need no grams against a file's facts and name.
+
+use prefilter::{TextVariables, integers};
+use rules::{Literal, Precondition, Test, TextVariable, Value};
+use types::FileKind;
+
+use crate::facts::{Facts, POINTER_OFFSET};
+
+/// A file, of which only the facts are known, or a string variable.
+#[derive(Clone, Copy)]
+pub(crate) enum Subject<'s> {
+    File { facts: &'s Facts, size: u64 },
+    Text(&'s [u8]),
+}
+
+/// The reason why an expression has no integer value.
+enum NoValue {
+    /// It is undefined in YARA, which makes a comparison false.
+    Undefined,
+    /// The facts do not determine it.
+    Unknown,
+}
+
+impl<'s> Subject<'s> {
+    /// Returns `false` if the subject certainly does not satisfy `precondition`.
+    ///
+    /// `texts` are the file's string variables, if they are known.
+    pub(crate) fn may_satisfy(
+        self,
+        precondition: &Precondition,
+        literals: &[Literal],
+        texts: Option<&TextVariables<'_>>,
+    ) -> bool {
+        let may_satisfy = |operand: &Precondition| self.may_satisfy(operand, literals, texts);
+        match (precondition, self) {
+            (Precondition::Never, _) => false,
+            (Precondition::At(at, literal), _) => self.may_match_at(at, &literals[*literal as usize]),
+            (Precondition::Test(test), _) => self.may_pass(test),
+            (Precondition::All(all), _) => all.iter().all(may_satisfy),
+            (Precondition::AtLeast(count, all), _) => all.iter().filter(|it| may_satisfy(it)).count() >= *count,
+            (Precondition::Contains(literal), Self::Text(text)) => {
+                (0..=text.len()).any(|at| literals[*literal as usize].matches_at(text, at))
+            }
+            // The zeros that pad a short file complete neither magic number.
+            (Precondition::FileType(types), Self::File { facts, .. }) => types.allows(FileKind::detect(&facts.head)),
+            (Precondition::Imphash(imphash), Self::File { facts, .. }) => facts.may_have_imphash(imphash),
+            (Precondition::Text(variable, inner), Self::File { .. }) => texts
+                .and_then(|texts| text_of(*variable, texts))
+                .is_none_or(|text| Subject::Text(text).may_satisfy(inner, literals, None)),
+            (Precondition::Contains(_), Self::File { .. })
+            | (Precondition::FileType(_) | Precondition::Imphash(_) | Precondition::Text(..), Self::Text(_))
+            | (Precondition::Always | Precondition::Pieces(_), _)
+            | (Precondition::VersionInfo(_) | Precondition::Exports(_), _) => true,
+        }
+    }
+
+    fn may_match_at(self, at: &Value, literal: &Literal) -> bool {
+        match self.offset(at, literal.len()) {
+            Ok(at) => {
+                let expected = literal.bytes.iter().zip(&literal.mask);
+                self.known_from(at).iter().zip(expected).all(|(actual, (byte, mask))| actual & mask == *byte)
+            }
+            Err(NoValue::Undefined) => false,
+            Err(NoValue::Unknown) => true,
+        }
+    }
+
+    fn may_pass(self, Test { left, comparison, right }: &Test) -> bool {
+        match (self.value(left), self.value(right)) {
+            (Ok(left), Ok(right)) => integers::compare(left, *comparison, right),
+            (Err(NoValue::Undefined), _) | (_, Err(NoValue::Undefined)) => false,
+            (Err(NoValue::Unknown), _) | (_, Err(NoValue::Unknown)) => true,
+        }
+    }
+
+    fn value(self, value: &Value) -> Result<i64, NoValue> {
+        let signed = |value: u64| i64::try_from(value).map_err(|_| NoValue::Unknown);
+        let overlay = || self.facts()?.overlay(self.size()).ok_or(NoValue::Undefined);
+        match value {
+            Value::Number(number) => Ok(*number),
+            Value::FileSize => signed(self.size()),
+            Value::OverlayOffset => signed(overlay()?.0),
+            Value::OverlaySize => signed(overlay()?.1),
+            Value::Certificates => self.facts()?.certificates().map(i64::from).ok_or(NoValue::Undefined),
+            Value::Read { bytes, signed, big_endian, at } => {
+                let bytes = self.known_from(self.offset(at, *bytes)?).get(..*bytes).ok_or(NoValue::Unknown)?;
+                integers::read(bytes, *signed, *big_endian).ok_or(NoValue::Unknown)
+            }
+            Value::Binary(operator, left, right) => {
+                integers::apply(self.value(left)?, *operator, self.value(right)?).ok_or(NoValue::Undefined)
+            }
+        }
+    }
+
+    /// Evaluates the offset of `len` bytes. It is undefined unless they lie within the subject.
+    fn offset(self, at: &Value, len: usize) -> Result<u64, NoValue> {
+        let at = u64::try_from(self.value(at)?).ok();
+        at.filter(|at| at.saturating_add(len as u64) <= self.size()).ok_or(NoValue::Undefined)
+    }
+
+    /// Returns the known bytes that start at `offset`. They may include padding past the end of the subject.
+    fn known_from(self, offset: u64) -> &'s [u8] {
+        let within = |start: u64, bytes: &'s [u8]| bytes.get(usize::try_from(offset.checked_sub(start)?).ok()?..);
+        match self {
+            Self::Text(text) => within(0, text).unwrap_or_default(),
+            Self::File { facts, .. } => {
+                let pointee = within(u32::from_le_bytes(facts.pointer).into(), &facts.pointee);
+                let known = [within(0, &facts.head), within(POINTER_OFFSET, &facts.pointer), pointee];
+                known.into_iter().flatten().max_by_key(|bytes| bytes.len()).unwrap_or_default()
+            }
+        }
+    }
+
+    fn size(self) -> u64 {
+        match self {
+            Self::File { size, .. } => size,
+            Self::Text(text) => text.len() as u64,
+        }
+    }
+
+    fn facts(self) -> Result<&'s Facts, NoValue> {
+        match self {
+            Self::File { facts, .. } => Ok(facts),
+            Self::Text(_) => Err(NoValue::Unknown),
+        }
+    }
+}
+
+/// Returns the value of a variable, unless it can change while the file stays the same.
+fn text_of<'t>(variable: TextVariable, texts: &TextVariables<'t>) -> Option<&'t [u8]> {
+    match variable {
+        TextVariable::FileName => Some(texts.file_name),
+        TextVariable::FilePath => Some(texts.file_path),
+        TextVariable::Extension => Some(texts.extension),
+        TextVariable::Owner => None,
+    }
+}

@@ -1,0 +1,42 @@
+//! A per-segment index of 4-grams that excludes files from scans. Does no I/O.
+//!
+//! ```text
+//! file ──Builder, in the sandbox──► Signature ──encode──► object: header and 1,024 rows
+//! object ──Index::open, Index::load──► Index ──select(Query)──► candidates, and the rows that could remove more
+//! ```
+//!
+//! The index may report false positives but never false negatives. Whatever it does not know counts as "may match": a
+//! row that is not loaded, a file without a signature, and a precondition that needs more than the stored facts.
+
+mod bits;
+mod conditions;
+mod facts;
+mod grams;
+mod keys;
+mod object;
+mod query;
+mod select;
+mod signature;
+
+pub use object::{Error, Index, encode};
+pub use prefilter::TextVariables;
+pub use query::Query;
+pub use select::{Fetch, Selection};
+pub use signature::{Builder, Signature};
+
+/// The format of index objects.
+///
+/// It also covers the meaning of their content: the grams, their hashes, and the code that computes a file's facts.
+/// Increase it if any of these changes, so that indexes are rebuilt.
+pub const FORMAT: u32 = 1;
+
+const _: () = assert!(
+    types::ARCHIVE_FORMATS_VERSION == 1,
+    "an index records which files are archives; increase FORMAT together with ARCHIVE_FORMATS_VERSION"
+);
+
+/// Number of rows in an index. Each holds an equal slice of every file's bitmap.
+pub const ROWS: usize = 1024;
+
+#[cfg(test)]
+mod tests;

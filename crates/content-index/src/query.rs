@@ -1,0 +1,62 @@
+//! The questions that an index answers.
+
+use std::{ops::Range, sync::Arc};
+
+use rules::{Literal, Precondition, Units};
+
+/// A question of the form "which files may match?". Clones share their data.
+#[derive(Clone, Debug)]
+pub struct Query(Source);
+
+#[derive(Clone, Debug)]
+enum Source {
+    Units(Arc<Units>, Range<usize>),
+    Literals(Arc<[Literal]>, Arc<[Precondition]>),
+}
+
+impl Query {
+    /// Asks for the files in which any of the units may have a finding.
+    pub fn any_unit(units: Arc<Units>) -> Self {
+        let all = 0..units.len();
+        Self(Source::Units(units, all))
+    }
+
+    /// Asks for the files in which the unit at `position` may have a finding. A private rule has none.
+    ///
+    /// # Panics
+    ///
+    /// Panics if there is no such unit.
+    pub fn unit(units: Arc<Units>, position: usize) -> Self {
+        assert!(position < units.len(), "there is no unit {position}");
+        Self(Source::Units(units, position..position + 1))
+    }
+
+    /// Asks for the files that may contain any of the literals.
+    pub fn any_literal(literals: Vec<Literal>) -> Self {
+        let alternatives = (0..).take(literals.len()).map(Precondition::Contains).collect();
+        Self(Source::Literals(literals.into(), alternatives))
+    }
+
+    /// Returns whether every file is a candidate, so that reading an index is pointless.
+    pub fn selects_everything(&self) -> bool {
+        self.alternatives().contains(&&Precondition::Always)
+    }
+
+    /// Returns the preconditions, of which a matching file satisfies at least one.
+    pub(crate) fn alternatives(&self) -> Vec<&Precondition> {
+        match &self.0 {
+            Source::Units(units, positions) => {
+                let units = positions.clone().map(|position| units.get(position));
+                units.filter(|unit| !unit.is_private).map(|unit| &unit.precondition).collect()
+            }
+            Source::Literals(_, alternatives) => alternatives.iter().collect(),
+        }
+    }
+
+    pub(crate) fn literals(&self) -> &[Literal] {
+        match &self.0 {
+            Source::Units(units, _) => units.literals(),
+            Source::Literals(literals, _) => literals,
+        }
+    }
+}

@@ -1,0 +1,210 @@
+//! Evaluates a query against the loaded rows of an index.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prefilter::TextVariables;
+use rules::{Literal, Precondition};
+
+use crate::{
+    Index, Query, ROWS, bits,
+    conditions::Subject,
+    keys::{self, Key, scale},
+    object::Record,
+};
+
+/// A query may take one step, which tests one file, per this many bytes of the segment. Beyond that, scanning the
+/// remaining files is faster than excluding them.
+const BYTES_PER_STEP: u64 = 8;
+/// The fixed cost of scanning a file, as a number of bytes.
+const FILE_BYTES: u64 = 16 << 10;
+/// Steps that every query may take, which is about 20 ms.
+const MIN_STEPS: u64 = 4 << 20;
+/// Number of rows that [`Fetch::Few`] asks for per literal.
+const FEW_ROWS: usize = 4;
+
+/// How many missing rows a selection asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fetch {
+    /// The rows that are most likely to exclude files. They often make the others unnecessary.
+    Few,
+    /// All rows that could exclude a file.
+    All,
+}
+
+/// The result of a query.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Selection {
+    /// The files that may match, in ascending order. No other file matches, even if rows are missing.
+    pub candidates: Vec<usize>,
+    /// Rows to load before selecting again, which may remove candidates.
+    pub missing_rows: BTreeSet<usize>,
+}
+
+impl Index {
+    /// Returns the files that may match `query`.
+    ///
+    /// `texts` has the string variables of each file. It may be empty if they are not known.
+    pub fn select(&self, query: &Query, texts: &[TextVariables<'_>], fetch: Fetch) -> Selection {
+        let records = self.files.iter().enumerate();
+        let mut excluded: Vec<File<'_>> = records.filter_map(|(file, it)| Some((file, it.as_ref()?))).collect();
+        let steps = excluded.iter().map(|(_, record)| record.size.saturating_add(FILE_BYTES) / BYTES_PER_STEP);
+        let mut evaluation = Evaluation {
+            index: self,
+            literals: query.literals(),
+            texts,
+            fetch,
+            keys: BTreeMap::new(),
+            missing_rows: BTreeSet::new(),
+            may_request: true,
+            requests: 0,
+            steps_left: steps.fold(MIN_STEPS, u64::saturating_add),
+        };
+        for alternative in query.alternatives() {
+            let mut matching = excluded.clone();
+            evaluation.narrow(alternative, &mut matching);
+            if !matching.is_empty() {
+                excluded.retain(|(file, _)| !contains(&matching, *file));
+            }
+        }
+        let candidates = (0..self.files.len()).filter(|file| !contains(&excluded, *file)).collect();
+        Selection { candidates, missing_rows: evaluation.missing_rows }
+    }
+}
+
+/// A file's position in the segment, and its record. Lists of files are sorted.
+type File<'i> = (usize, &'i Record);
+
+fn contains(files: &[File<'_>], wanted: usize) -> bool {
+    files.binary_search_by_key(&wanted, |(file, _)| *file).is_ok()
+}
+
+struct Evaluation<'e> {
+    index: &'e Index,
+    literals: &'e [Literal],
+    texts: &'e [TextVariables<'e>],
+    fetch: Fetch,
+    /// The keys of the literals that were needed so far.
+    keys: BTreeMap<u32, Vec<Key>>,
+    missing_rows: BTreeSet<usize>,
+    /// Whether the current operand may ask for rows.
+    may_request: bool,
+    /// Number of times that a row was asked for.
+    requests: usize,
+    steps_left: u64,
+}
+
+impl Evaluation<'_> {
+    /// Removes the files that certainly do not satisfy `precondition`.
+    fn narrow(&mut self, precondition: &Precondition, files: &mut Vec<File<'_>>) {
+        if !self.spend(files.len()) {
+            return;
+        }
+        match precondition {
+            Precondition::Always => {}
+            Precondition::Never
+            | Precondition::Test(_)
+            | Precondition::FileType(_)
+            | Precondition::Imphash(_)
+            | Precondition::Text(..) => self.narrow_by_facts(precondition, files),
+            Precondition::At(_, literal) => {
+                self.narrow_by_facts(precondition, files);
+                self.narrow_by_literal(*literal, files);
+            }
+            Precondition::Contains(literal) | Precondition::VersionInfo(literal) | Precondition::Exports(literal) => {
+                self.narrow_by_literal(*literal, files);
+            }
+            Precondition::Pieces(pieces) => {
+                pieces.iter().for_each(|piece| self.narrow_by_keys(&keys::of_literal(&piece.literal), files));
+            }
+            Precondition::All(all) => self.narrow_by_all(all, files),
+            Precondition::AtLeast(count, all) => self.narrow_by_count(*count, all, files),
+        }
+    }
+
+    /// Counts the steps for testing this many files. Returns `false` if there are none, or if the budget is spent.
+    fn spend(&mut self, files: usize) -> bool {
+        self.steps_left = self.steps_left.saturating_sub(files as u64);
+        files > 0 && self.steps_left > 0
+    }
+
+    fn narrow_by_facts(&self, precondition: &Precondition, files: &mut Vec<File<'_>>) {
+        files.retain(|(file, Record { facts, size, .. })| {
+            Subject::File { facts, size: *size }.may_satisfy(precondition, self.literals, self.texts.get(*file))
+        });
+    }
+
+    fn narrow_by_all(&mut self, operands: &[Precondition], files: &mut Vec<File<'_>>) {
+        let (facts, others): (Vec<_>, Vec<_>) = operands.iter().partition(|operand| needs_only_facts(operand));
+        let (may_request, requests) = (self.may_request, self.requests);
+        for operand in facts.into_iter().chain(others) {
+            self.narrow(operand, files);
+            // The rows of one operand may exclude every file.
+            self.may_request &= self.fetch == Fetch::All || self.requests == requests;
+        }
+        self.may_request = may_request;
+    }
+
+    fn narrow_by_count(&mut self, wanted: usize, operands: &[Precondition], files: &mut Vec<File<'_>>) {
+        let mut counts = vec![0; self.index.files.len()];
+        let (mut undecided, mut satisfying) = (files.clone(), Vec::new());
+        for (operand, remaining) in operands.iter().zip((0..operands.len()).rev()) {
+            satisfying.clone_from(&undecided);
+            self.narrow(operand, &mut satisfying);
+            satisfying.iter().for_each(|(file, _)| counts[*file] += 1);
+            undecided.retain(|(file, _)| counts[*file] < wanted && counts[*file] + remaining >= wanted);
+        }
+        files.retain(|(file, _)| counts[*file] >= wanted);
+    }
+
+    fn narrow_by_literal(&mut self, literal: u32, files: &mut Vec<File<'_>>) {
+        let keys = self.keys.remove(&literal).unwrap_or_else(|| keys::of_literal(&self.literals[literal as usize]));
+        self.narrow_by_keys(&keys, files);
+        self.keys.insert(literal, keys);
+    }
+
+    fn narrow_by_keys(&mut self, keys: &[Key], files: &mut Vec<File<'_>>) {
+        let rows = &self.index.rows;
+        for key in keys {
+            if let Some(row) = &rows[key.row()]
+                && self.spend(files.len())
+            {
+                files.retain(|(_, record)| may_have(record, *key, row));
+            }
+        }
+        let Some(last_tier) = files.iter().map(|(_, record)| record.last_tier).max() else { return };
+        let missing = keys.iter().filter(|key| key.tier <= last_tier && rows[key.row()].is_none());
+        let limit = match self.fetch {
+            _ if !self.may_request => 0,
+            Fetch::Few => FEW_ROWS,
+            Fetch::All => usize::MAX,
+        };
+        for key in missing.take(limit) {
+            self.missing_rows.insert(key.row());
+            self.requests += 1;
+        }
+    }
+}
+
+/// Returns whether the file may have the gram of `key`, given the key's row.
+fn may_have(record: &Record, key: Key, row: &[u8]) -> bool {
+    let column = |position| scale(position, record.width * ROWS) - key.row() * record.width;
+    key.tier > record.last_tier || key.positions.iter().all(|position| bits::get(row, record.start + column(*position)))
+}
+
+/// Returns whether `precondition` is evaluated without any row.
+fn needs_only_facts(precondition: &Precondition) -> bool {
+    match precondition {
+        Precondition::Always
+        | Precondition::Never
+        | Precondition::Test(_)
+        | Precondition::FileType(_)
+        | Precondition::Imphash(_)
+        | Precondition::Text(..) => true,
+        Precondition::All(all) | Precondition::AtLeast(_, all) => all.iter().all(needs_only_facts),
+        Precondition::Contains(_)
+        | Precondition::Pieces(_)
+        | Precondition::At(..)
+        | Precondition::VersionInfo(_)
+        | Precondition::Exports(_) => false,
+    }
+}

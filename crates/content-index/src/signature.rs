@@ -1,0 +1,141 @@
+//! Builds a file's signature: its facts, and a bitmap of its grams.
+
+use types::Digest;
+
+use crate::{
+    ROWS, bits,
+    facts::{Facts, take},
+    grams::{STRIDE, Window},
+    keys::{Key, LAST_TIER, TEXT_TIER, scale},
+};
+
+/// The largest bitmap, as a percentage of the file's size.
+pub(crate) const MAX_PERCENT: u8 = 8;
+/// Maximum number of bits per row. It limits a bitmap to 4 MiB, and the builder's scratch space to 32 MiB.
+const MAX_WIDTH: usize = 32 << 10;
+/// Maximum percentage of set bits. A fuller bitmap excludes too little, so the file omits tiers instead.
+const MAX_FILL_PERCENT: usize = 60;
+/// Number of bytes between two checks of the deadline, which is about 1 MB.
+const CHECK_BYTES: usize = STRIDE << 14;
+/// Scratch space beyond this size is released after each file.
+const MAX_RETAINED_BYTES: usize = 2 << 20;
+
+/// The part of an index that describes one file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Signature {
+    pub(crate) facts: Facts,
+    /// The highest tier whose grams are in the bitmap.
+    pub(crate) last_tier: u8,
+    /// [`ROWS`] slices of equal width.
+    pub(crate) bitmap: Vec<u8>,
+}
+
+impl Signature {
+    /// Encodes the signature for the way from a scanner to its worker.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut bytes = vec![self.last_tier];
+        self.facts.encode(&mut bytes);
+        bytes.extend_from_slice(&self.bitmap);
+        bytes
+    }
+
+    /// Decodes the signature of a file of `size` bytes. Returns `None` if it is invalid or has another size.
+    pub fn decode(mut bytes: &[u8], size: u64, percent: u8) -> Option<Self> {
+        let ([last_tier], facts) = (take(&mut bytes)?, Facts::decode(&mut bytes)?);
+        let is_valid = last_tier <= LAST_TIER && bytes.len() == width(size, percent) * ROWS / 8;
+        is_valid.then(|| Self { facts, last_tier, bitmap: bytes.to_vec() })
+    }
+
+    /// Returns the number of bits per row.
+    pub(crate) fn width(&self) -> usize {
+        self.bitmap.len() * 8 / ROWS
+    }
+}
+
+/// Returns the number of bits per row for a file of `size` bytes.
+pub(crate) fn width(size: u64, percent: u8) -> usize {
+    const DIVISOR: u64 = 100 * ROWS as u64;
+    let rounded = size.saturating_mul(8 * u64::from(percent.min(MAX_PERCENT))).saturating_add(DIVISOR / 2) / DIVISOR;
+    usize::try_from(rounded).unwrap_or(MAX_WIDTH).clamp(1, MAX_WIDTH)
+}
+
+/// Builds signatures, and reuses its scratch space between files.
+#[derive(Debug, Default)]
+pub struct Builder {
+    /// A byte for each bit of the bitmap, with a flag for each tier that sets the bit. The tiers to keep can then be
+    /// chosen after a single pass over the file.
+    tiers: Vec<u8>,
+}
+
+impl Builder {
+    /// Returns the signature of `content`, with a bitmap of `percent` percent of its size.
+    ///
+    /// Polls `is_expired` about once per MB, and returns `None` once it returns true.
+    pub fn build(
+        &mut self,
+        content: &[u8],
+        sha256: &Digest,
+        is_archive: bool,
+        percent: u8,
+        is_expired: &dyn Fn() -> bool,
+    ) -> Option<Signature> {
+        self.tiers.clear();
+        self.tiers.resize(width(content.len() as u64, percent) * ROWS, 0);
+        let signature = mark(content, &mut self.tiers, is_expired).then(|| {
+            let last_tier = last_tier_that_fits(&self.tiers);
+            Signature { facts: Facts::of(content, sha256, is_archive), last_tier, bitmap: pack(&self.tiers, last_tier) }
+        });
+        if self.tiers.capacity() > MAX_RETAINED_BYTES {
+            self.tiers = Vec::new();
+        }
+        signature
+    }
+}
+
+/// Sets the flags of all grams of `content`. Returns `false` if the time ran out.
+fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool {
+    let bits = tiers.len();
+    for start in (0..content.len()).step_by(STRIDE) {
+        if start.is_multiple_of(CHECK_BYTES) && is_expired() {
+            return false;
+        }
+        if Window::repeats(&content[start..]) {
+            continue;
+        }
+        let window = Window::new(&content[start..]);
+        if !window.is_text() {
+            // Marking text grams here too is faster than skipping them, and sets no additional bit.
+            window.for_each_gram(|gram| {
+                let Key { tier, positions: [position, _] } = Key::binary(gram);
+                tiers[scale(position, bits)] |= 1_u8.wrapping_shl(tier.into());
+            });
+        }
+        window.for_each_text_gram(|gram| {
+            let [first, second] = Key::text(gram).positions;
+            tiers[scale(first, bits)] |= 1 << TEXT_TIER;
+            tiers[scale(second, bits)] |= 1 << TEXT_TIER;
+        });
+    }
+    true
+}
+
+/// Returns the highest tier with which the bitmap is not too full.
+fn last_tier_that_fits(tiers: &[u8]) -> u8 {
+    let set_bits = |last_tier: u8| -> usize {
+        let kept = flags_up_to(last_tier);
+        let count = |chunk: &[u8; 128]| chunk.iter().fold(0_u8, |sum, it| sum.wrapping_add(u8::from(it & kept != 0)));
+        tiers.as_chunks().0.iter().map(|chunk| usize::from(count(chunk))).sum()
+    };
+    let fits = |last_tier: &u8| set_bits(*last_tier) * 100 <= tiers.len() * MAX_FILL_PERCENT;
+    (TEXT_TIER + 1..=LAST_TIER).rev().find(fits).unwrap_or(TEXT_TIER)
+}
+
+fn pack(tiers: &[u8], last_tier: u8) -> Vec<u8> {
+    let kept = flags_up_to(last_tier);
+    let (groups, _) = tiers.as_chunks::<8>();
+    groups.iter().map(|group| bits::pack(group.map(|flags| u8::from(flags & kept != 0)))).collect()
+}
+
+fn flags_up_to(last_tier: u8) -> u8 {
+    u8::MAX >> (LAST_TIER - last_tier)
+}

@@ -118,6 +118,18 @@ impl FileIndex {
         }
     }
 
+    /// Removes a segment that was merged or has expired.
+    pub fn remove_segment(&mut self, segment: SegmentOrdinal) {
+        let Some(range) = self.segments.remove(&segment) else { return };
+        for row in self.rows[range].iter_mut().filter(|row| !row.gone) {
+            row.gone = true;
+            self.gone += 1;
+        }
+        if self.gone > self.rows.len() / 2 {
+            self.compact();
+        }
+    }
+
     /// Returns the number of known files that are not gone.
     pub fn len(&self) -> usize {
         self.rows.len() - self.gone
@@ -229,7 +241,7 @@ impl Diff<'_> {
 }
 
 /// Returns the keys of a key's ancestor directories, starting with the root (the empty key).
-fn ancestors(key: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(crate) fn ancestors(key: &[u8]) -> impl Iterator<Item = &[u8]> {
     let inner = key.iter().enumerate().filter(|&(_, &byte)| byte == b'/').map(|(end, _)| &key[..end]);
     std::iter::once(&[][..]).chain(inner)
 }

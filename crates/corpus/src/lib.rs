@@ -8,6 +8,9 @@
 //! Manifest ──FileEntry──► Source::open_file ──► File ──scan──► Source::is_unchanged
 //! ```
 //!
+//! A large corpus is listed by key range instead: [`reconcile`] compares the result of [`Source::list_span`] or
+//! [`Source::look_up`] with the entries of a catalog.
+//!
 //! Dragnet never modifies a corpus, but other processes may at any time. Every result therefore refers to a file *as it
 //! was listed*: the etag identifies that content, and a file with a different etag is a different file.
 //!
@@ -15,6 +18,7 @@
 //! [`FileIndex`]. [`Source`] supports local directories; buckets are handled by the scan worker.
 
 pub mod atime;
+mod catalog;
 mod ctimes;
 mod entry;
 mod error;
@@ -26,8 +30,12 @@ mod key;
 mod local;
 mod manifest;
 mod packer;
+mod reconcile;
+mod smallest;
 mod source;
+mod span;
 
+pub use catalog::{CatalogBlock, CatalogEntry, CatalogHeader, encode_catalog};
 pub use ctimes::{Ctime, Ctimes};
 pub use entry::FileEntry;
 pub use error::Error;
@@ -35,6 +43,10 @@ pub use glob::GlobFilter;
 pub use hashes::Hashes;
 pub use index::{Change, Diff, FileIndex, TouchedFile};
 pub use key::{display_key, is_deceptive, parse_key};
+pub use local::pseudo_fs::is_pseudo_fs;
 pub use manifest::Manifest;
 pub use packer::Packer;
+pub use reconcile::{Differences, reconcile};
+pub use smallest::{Selection, Smallest};
 pub use source::{Listing, ListingSummary, OpenError, Opener, Source};
+pub use span::{KeySpan, ListedFile, Presence, SpanListing, cuts};

@@ -5,7 +5,7 @@ use std::{fs::File, path::PathBuf};
 use types::{Exception, Mount, Skipped};
 use url::Url;
 
-use crate::{Error, FileEntry, local};
+use crate::{Error, FileEntry, KeySpan, Presence, SpanListing, local};
 
 /// The reason why a file could not be opened.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -109,6 +109,22 @@ impl Source {
         Listing { kind }
     }
 
+    /// Lists the start of `span` in byte order, and stops after `limit` directory entries of any type. `mounts` is as
+    /// for [`Listing::track_mounts`]. Fails like [`Listing::finish`].
+    pub fn list_span(&self, span: &KeySpan, limit: usize, mounts: &[Mount]) -> Result<SpanListing, Error> {
+        match &self.kind {
+            Kind::Local(dir) => dir.list_span(span, limit, mounts),
+        }
+    }
+
+    /// Returns what a listing would find at each key. Any key is safe to pass: a look-up never follows symbolic links
+    /// or leaves the corpus. Fails like [`Listing::finish`].
+    pub fn look_up(&self, keys: &[Vec<u8>], mounts: &[Mount]) -> Result<Vec<Presence>, Error> {
+        match &self.kind {
+            Kind::Local(dir) => dir.look_up(keys, mounts),
+        }
+    }
+
     /// Opens a file of the corpus for reading; see [`Opener::open_file`].
     pub fn open_file(&self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
         self.opener().open_file(entry, max_bytes)
@@ -186,6 +202,21 @@ impl Listing {
     pub fn track_mounts(&mut self, recorded: Vec<Mount>) {
         match &mut self.kind {
             ListingKind::Local(walk) => walk.track_mounts(recorded),
+        }
+    }
+
+    /// Ends the listing at the first directory with more than `max_names` entries, so that its names need not fit in
+    /// memory. [`Listing::is_too_large`] then returns `true`.
+    pub fn limit_directories(&mut self, max_names: usize) {
+        match &mut self.kind {
+            ListingKind::Local(walk) => walk.limit_directories(max_names),
+        }
+    }
+
+    /// Returns whether the listing ended early because of [`Listing::limit_directories`].
+    pub fn is_too_large(&self) -> bool {
+        match &self.kind {
+            ListingKind::Local(walk) => walk.is_too_large(),
         }
     }
 

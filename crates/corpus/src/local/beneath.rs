@@ -35,7 +35,7 @@ pub(super) fn open_in(dir: impl AsFd, name: &[u8], flags: OFlags) -> Result<Owne
     openat(dir, name, flags | OFlags::NOFOLLOW, Mode::empty())
 }
 
-fn validate_key(key: &[u8]) -> Result<(), Errno> {
+pub(super) fn validate_key(key: &[u8]) -> Result<(), Errno> {
     let is_valid = |part: &[u8]| !matches!(part, b"" | b"." | b"..") && !part.contains(&0);
     if key.split(|&byte| byte == b'/').all(is_valid) { Ok(()) } else { Err(Errno::INVAL) }
 }

@@ -5,8 +5,11 @@
 
 mod beneath;
 mod confined;
+mod look_up;
 mod mounts;
 pub(crate) mod pseudo_fs;
+mod span_walk;
+mod tree;
 mod walk;
 
 use std::{
@@ -23,7 +26,7 @@ use types::Exception;
 
 pub(crate) use walk::Walk;
 
-use crate::{Error, FileEntry, OpenError};
+use crate::{Error, FileEntry, ListedFile, OpenError};
 
 #[derive(Clone, Debug)]
 pub(crate) struct LocalDir {
@@ -42,7 +45,7 @@ impl LocalDir {
     }
 
     pub(crate) fn walk(&self) -> Walk {
-        Walk::new(self.clone())
+        Walk::new(self)
     }
 
     /// Opens the root directory. Do not keep the result for long: it would still refer to the old directory after a
@@ -142,6 +145,10 @@ fn matches_entry(entry: &FileEntry, stat: &Stat) -> bool {
 
 fn file_type(stat: &Stat) -> FileType {
     FileType::from_raw_mode(stat.st_mode)
+}
+
+fn listed_file(key: Vec<u8>, stat: &Stat) -> ListedFile {
+    ListedFile { entry: FileEntry { key, size: size(stat), etag: etag(stat) }, ctime: Some(ctime(stat)) }
 }
 
 fn etag(stat: &Stat) -> String {

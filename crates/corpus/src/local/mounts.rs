@@ -58,14 +58,17 @@ impl MountTracker {
     }
 
     /// Returns the mounts to record, and the keys of the directories whose volume seems to be unmounted.
-    pub(super) fn finish(self, root: &OwnedFd) -> (Vec<Mount>, Vec<Vec<u8>>) {
+    ///
+    /// A walk that does not call [`MountTracker::record_file`] passes a function that searches a directory for files.
+    pub(super) fn finish(&self, root: &OwnedFd, search: impl Fn(&[u8]) -> bool) -> (Vec<Mount>, Vec<Vec<u8>>) {
         let (mut mounts, mut unmounted) = (Vec::new(), Vec::new());
         for Visit { directory, has_files } in &self.visits {
             let key = &directory.identity.key;
+            let has_files = *has_files || search(key);
             if (!has_files && self.is_replaced(directory)) || directory.was_unmounted_since(root) {
                 unmounted.push(key.clone());
             }
-            let should_record = key.is_empty() || (directory.is_mount_point && *has_files);
+            let should_record = key.is_empty() || (directory.is_mount_point && has_files);
             if should_record && key.len() <= Mount::MAX_KEY_BYTES && mounts.len() < Mount::MAX_PER_CORPUS {
                 mounts.push(directory.identity.clone());
             }

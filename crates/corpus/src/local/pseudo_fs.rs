@@ -27,7 +27,7 @@ const MAGIC: &[u32] = &[
 ];
 
 /// Returns whether a directory is on a pseudo file system. Returns `false` if `fstatfs` fails.
-pub(crate) fn is_pseudo_fs(dir: impl AsFd) -> bool {
+pub fn is_pseudo_fs(dir: impl AsFd) -> bool {
     // The field's width depends on the architecture, but the values have 32 bits.
     #[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "a bit pattern, not a quantity")]
     fstatfs(dir).is_ok_and(|stat| MAGIC.contains(&(stat.f_type as u32)))

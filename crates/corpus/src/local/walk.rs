@@ -3,11 +3,16 @@
 use std::{ffi::CStr, os::fd::OwnedFd, vec};
 
 use rustix::{
-    fs::{AtFlags, Dir, FileType, OFlags, Stat, fstat, stat, statat},
+    fs::{AtFlags, Dir, FileType, Stat, statat},
     io::Errno,
 };
 
-use super::{LocalDir, beneath, etag, file_type, mounts::MountTracker, pseudo_fs, size};
+use super::{
+    LocalDir, etag, file_type,
+    mounts::MountTracker,
+    size,
+    tree::{NotEntered, Tree},
+};
 use crate::{Ctime, Error, FileEntry, ListingSummary};
 
 /// A depth-first directory walk. It yields a directory's files in name order, then descends into its subdirectories in
@@ -17,16 +22,14 @@ use crate::{Ctime, Error, FileEntry, ListingSummary};
 /// keeps the current directory's names and the keys of unvisited directories in memory.
 #[derive(Debug)]
 pub(crate) struct Walk {
-    dir: LocalDir,
-    /// The root's descriptor, or the error that prevents the walk.
-    root: Result<OwnedFd, Error>,
-    /// The root's device number.
-    device: Option<u64>,
+    /// The root, or the error that prevents the walk.
+    tree: Result<Tree, Error>,
     /// Stack of the keys of unvisited directories.
     pending: Vec<Vec<u8>>,
     current: Option<OpenDir>,
-    /// Device and inode numbers of the excluded directories.
-    excluded: Vec<(u64, u64)>,
+    /// Maximum number of entries in one directory, and whether a directory exceeded it and ended the walk.
+    max_names: usize,
+    is_too_large: bool,
     summary: ListingSummary,
     mounts: Option<MountTracker>,
     /// Change time of the file that was returned last.
@@ -43,31 +46,26 @@ struct OpenDir {
 }
 
 impl Walk {
-    pub(super) fn new(dir: LocalDir) -> Self {
-        let root = dir.open_root();
-        // Match by inode, so that links and alternative spellings cannot bypass the exclusion. Missing paths are
-        // ignored.
-        let stats = dir.exclude_dirs.iter().filter_map(|path| stat(path).ok());
-        let excluded: Vec<_> = stats.map(|stat| (stat.st_dev, stat.st_ino)).collect();
-        let is_excluded = |root: &OwnedFd| fstat(root).is_ok_and(|stat| excluded.contains(&(stat.st_dev, stat.st_ino)));
-        let root = match root {
-            Ok(root) if is_excluded(&root) => Err(Error::OwnState { path: dir.path.clone() }),
-            Ok(root) if pseudo_fs::is_pseudo_fs(&root) => Err(Error::PseudoFs { path: dir.path.clone() }),
-            root => root,
-        };
-        let pending = if root.is_ok() { vec![Vec::new()] } else { Vec::new() };
-        let device = root.as_ref().ok().and_then(|root| fstat(root).ok()).map(|stat| stat.st_dev);
+    pub(super) fn new(dir: &LocalDir) -> Self {
+        let tree = Tree::open(dir);
         Self {
-            dir,
-            root,
-            device,
-            pending,
+            pending: if tree.is_ok() { vec![Vec::new()] } else { Vec::new() },
+            tree,
             current: None,
-            excluded,
+            max_names: usize::MAX,
+            is_too_large: false,
             summary: ListingSummary::default(),
             mounts: None,
             ctime: None,
         }
+    }
+
+    pub(crate) fn limit_directories(&mut self, max_names: usize) {
+        self.max_names = max_names;
+    }
+
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.is_too_large
     }
 
     pub(crate) fn track_mounts(&mut self, recorded: Vec<types::Mount>) {
@@ -82,22 +80,17 @@ impl Walk {
         &self.summary
     }
 
-    /// Finishes the walk, checking that the path still leads to the directory that was walked. The check is needed
-    /// because a deleted directory looks empty through its descriptor, and a moved or unmounted directory no longer
-    /// represents the corpus.
+    /// Finishes the walk, checking that the path still leads to the directory that was walked.
     pub(crate) fn finish(mut self) -> Result<ListingSummary, Error> {
-        let walked = self.root?;
+        let tree = self.tree?;
         if let Some(mounts) = self.mounts {
-            (self.summary.mounts, self.summary.unmounted) = mounts.finish(&walked);
+            (self.summary.mounts, self.summary.unmounted) = mounts.finish(&tree.root, |_| false);
         }
-        let vanished = || Error::Vanished { path: self.dir.path.clone() };
-        let current = self.dir.open_root().map_err(|_| vanished())?;
-        match (fstat(&walked), fstat(&current)) {
-            (Ok(walked), Ok(current)) if (walked.st_dev, walked.st_ino) == (current.st_dev, current.st_ino) => {
-                Ok(self.summary)
-            }
-            _ => Err(vanished()),
+        if self.is_too_large {
+            // The status of the remaining files is unknown.
+            self.summary.unreadable.push(Vec::new());
         }
+        tree.ensure_current().map(|()| self.summary)
     }
 
     fn next_file(&mut self) -> Option<FileEntry> {
@@ -121,45 +114,38 @@ impl Walk {
 
     /// Opens a directory and reads its entries.
     fn enter(&mut self, key: Vec<u8>) -> Option<OpenDir> {
-        let root = self.root.as_ref().ok()?;
-        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-        let descriptor = match beneath::open(root, &key, flags) {
+        let descriptor = match self.tree.as_ref().ok()?.enter(&key) {
             Ok(descriptor) => descriptor,
-            // Removed, or replaced by a non-directory, so its files are gone.
-            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => {
+            Err(NotEntered::Vanished) => {
                 self.summary.skipped.vanished += 1;
                 return None;
             }
-            Err(_) => {
+            Err(NotEntered::Unreadable) => {
                 self.summary.skipped.unreadable += 1;
                 self.summary.unreadable.push(key);
                 return None;
             }
+            Err(NotEntered::Excluded) => {
+                self.summary.skipped.special += 1;
+                return None;
+            }
         };
-        if self.should_skip(&descriptor) {
-            self.summary.skipped.special += 1;
-            return None;
-        }
         if let Some(mounts) = &mut self.mounts {
             mounts.enter(&key, &descriptor);
         }
         let mut names = Vec::new();
         let mut subdirs = Vec::new();
         let read = self.read_names(&descriptor, &key, &mut names, &mut subdirs);
+        if self.is_too_large {
+            self.pending.clear();
+            return None;
+        }
         if read.is_err() {
             self.summary.skipped.unreadable += 1;
             self.mark_unreadable(&key);
         }
         names.sort_unstable();
         Some(OpenDir { descriptor, key, names: names.into_iter(), subdirs })
-    }
-
-    /// Returns whether a directory holds Dragnet's own state or is on a pseudo file system. `/proc` alone has millions
-    /// of files that change with every listing, and reading some files in `/sys` has side effects.
-    fn should_skip(&self, dir: &OwnedFd) -> bool {
-        let Ok(Stat { st_dev, st_ino, .. }) = fstat(dir) else { return false };
-        // Only a directory on another device can have a different file system type.
-        self.excluded.contains(&(st_dev, st_ino)) || (self.device != Some(st_dev) && pseudo_fs::is_pseudo_fs(dir))
     }
 
     fn read_names(
@@ -181,6 +167,10 @@ impl Walk {
                 FileType::RegularFile | FileType::Unknown => names.push(name.into()),
                 FileType::Directory => self.add_subdir(subdirs, key, name),
                 other => self.skip(other),
+            }
+            if names.len() + subdirs.len() > self.max_names {
+                self.is_too_large = true;
+                break;
             }
         }
         Ok(())

@@ -39,11 +39,20 @@ impl Manifest {
     /// Fails with [`Error::Format`] for another kind of object or a newer format, [`Error::Corrupt`] if it is corrupt,
     /// and [`Error::Digest`] for a different valid manifest.
     pub fn decode(expected: &Digest, bytes: &[u8]) -> Result<Self, Error> {
+        parse(&Self::unpack(expected, bytes)?).ok_or(Error::Corrupt { reason: "invalid file list" })
+    }
+
+    /// Verifies that a stored manifest has the `expected` digest, without the cost of decoding its files.
+    pub fn verify(expected: &Digest, bytes: &[u8]) -> Result<(), Error> {
+        Self::unpack(expected, bytes).map(drop)
+    }
+
+    fn unpack(expected: &Digest, bytes: &[u8]) -> Result<Vec<u8>, Error> {
         let (found, payload) = frame::unpack(KIND, MAX_PAYLOAD_BYTES, bytes)?;
         if found != *expected {
             return Err(Error::Digest { expected: *expected, found });
         }
-        parse(&payload).ok_or(Error::Corrupt { reason: "invalid file list" })
+        Ok(payload)
     }
 
     /// Returns the summary that the orchestrator stores for the segment.
@@ -72,7 +81,7 @@ impl Manifest {
     }
 }
 
-fn push_string(payload: &mut Vec<u8>, string: &[u8], max: usize) {
+pub(crate) fn push_string(payload: &mut Vec<u8>, string: &[u8], max: usize) {
     assert!(string.len() <= max, "a key or etag of {} bytes exceeds the limit of {max}", string.len());
     payload.extend_from_slice(&u16::try_from(string.len()).expect("both limits fit in a u16").to_le_bytes());
     payload.extend_from_slice(string);

@@ -11,4 +11,6 @@ mod mounts;
 #[cfg(test)]
 mod opening;
 #[cfg(test)]
+mod spans;
+#[cfg(test)]
 mod test_dir;

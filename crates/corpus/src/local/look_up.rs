@@ -1,0 +1,80 @@
+//! Looks up single files under the same rules as a listing.
+
+use std::{cell::OnceCell, os::fd::OwnedFd};
+
+use rustix::{
+    fs::{AtFlags, FileType, statat},
+    io::Errno,
+};
+use types::Mount;
+
+use super::{
+    LocalDir, beneath, file_type, listed_file,
+    mounts::MountTracker,
+    tree::{NotEntered, Tree},
+};
+use crate::{Error, FileEntry, Presence, index::ancestors};
+
+/// The directory that contains a key.
+struct Parent<'k> {
+    key: &'k [u8],
+    dir: Result<OwnedFd, NotEntered>,
+    mounts: MountTracker,
+    is_unmounted: OnceCell<bool>,
+}
+
+impl LocalDir {
+    pub(crate) fn look_up(&self, keys: &[Vec<u8>], mounts: &[Mount]) -> Result<Vec<Presence>, Error> {
+        let tree = Tree::open(self)?;
+        let (mut found, mut last) = (Vec::with_capacity(keys.len()), None::<Parent<'_>>);
+        for key in keys {
+            if key.len() > FileEntry::MAX_KEY_BYTES || beneath::validate_key(key).is_err() {
+                found.push(Presence::Absent);
+                continue;
+            }
+            let dir = ancestors(key).last().unwrap_or_default();
+            let parent = last.take().filter(|last| last.key == dir).unwrap_or_else(|| Parent::open(&tree, key, mounts));
+            found.push(match parent.stat(key) {
+                Presence::Absent if parent.is_unmounted(&tree) => Presence::Unknown,
+                presence => presence,
+            });
+            last = Some(parent);
+        }
+        tree.ensure_current()?;
+        Ok(found)
+    }
+}
+
+impl<'k> Parent<'k> {
+    /// Enters each directory above `file`, as a listing would.
+    fn open(tree: &Tree, file: &'k [u8], recorded: &[Mount]) -> Self {
+        let mut mounts = MountTracker::new(recorded.to_vec());
+        let mut dir = Err(NotEntered::Vanished);
+        for key in ancestors(file) {
+            dir = tree.enter(key);
+            let Ok(dir) = &dir else { break };
+            mounts.enter(key, dir);
+        }
+        Self { key: ancestors(file).last().unwrap_or_default(), dir, mounts, is_unmounted: OnceCell::new() }
+    }
+
+    fn stat(&self, key: &[u8]) -> Presence {
+        let name = key.rsplit(|byte| *byte == b'/').next().unwrap_or(key);
+        let stat = match &self.dir {
+            Ok(dir) => statat(dir, name, AtFlags::SYMLINK_NOFOLLOW),
+            Err(NotEntered::Vanished | NotEntered::Excluded) => return Presence::Absent,
+            Err(NotEntered::Unreadable) => return Presence::Unknown,
+        };
+        match stat {
+            Ok(stat) if file_type(&stat) == FileType::RegularFile => {
+                Presence::Present(listed_file(key.to_vec(), &stat))
+            }
+            Ok(_) | Err(Errno::NOENT | Errno::NAMETOOLONG) => Presence::Absent,
+            Err(_) => Presence::Unknown,
+        }
+    }
+
+    fn is_unmounted(&self, tree: &Tree) -> bool {
+        *self.is_unmounted.get_or_init(|| !self.mounts.finish(&tree.root, |key| tree.has_files(key)).1.is_empty())
+    }
+}

@@ -1,0 +1,107 @@
+//! Compares the files found in a key range with the stored ones, by merging two sorted lists.
+
+use std::collections::{BTreeMap, HashSet};
+
+use types::{FileOrdinal, SegmentOrdinal};
+
+use crate::{CatalogEntry, ListedFile, ListingSummary, TouchedFile, index::ancestors};
+
+/// The differences between stored and found files.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Differences {
+    /// Stored files that are unchanged, or whose status is unknown. Sorted by key.
+    pub kept: Vec<CatalogEntry>,
+    /// Files that are new or changed. Sorted by key.
+    pub new: Vec<ListedFile>,
+    /// Stored files that were deleted or changed.
+    pub gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>>,
+    /// The files in `kept` whose change time differs from the last verified one.
+    pub touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
+}
+
+/// Compares `known` with `found`, which must both be sorted and cover the same keys. The rules are those of
+/// [`crate::Diff`].
+pub fn reconcile(known: Vec<CatalogEntry>, found: Vec<ListedFile>, summary: &ListingSummary) -> Differences {
+    let unknown: HashSet<&[u8]> = summary.unreadable.iter().chain(&summary.unmounted).map(Vec::as_slice).collect();
+    let mut differences = Differences { kept: Vec::with_capacity(known.len()), ..Differences::default() };
+    let (mut known, mut versions) = (known.into_iter().peekable(), Vec::new());
+    for file in found {
+        while let Some(missing) = known.next_if(|stored| stored.key < file.entry.key) {
+            differences.add_missing(missing, &unknown);
+        }
+        versions.extend(std::iter::from_fn(|| known.next_if(|stored| stored.key == file.entry.key)));
+        differences.add_found(file, &mut versions);
+    }
+    known.for_each(|missing| differences.add_missing(missing, &unknown));
+    differences.gone.values_mut().for_each(|files| files.sort_unstable());
+    differences
+}
+
+impl Differences {
+    /// Classifies a file, and drains `versions`. A key has several stored versions if a job stopped between storing the
+    /// new one and reporting the old one as gone.
+    fn add_found(&mut self, file: ListedFile, versions: &mut Vec<CatalogEntry>) {
+        match versions.iter().rposition(|stored| stored.etag == file.entry.etag) {
+            Some(position) => {
+                let current = versions.remove(position);
+                if let Some(ctime) = file.ctime.filter(|ctime| Some(ctime.ns) != current.ctime_ns) {
+                    self.touched.entry(current.segment).or_default().push(TouchedFile { file: current.file, ctime });
+                }
+                self.kept.push(current);
+            }
+            None => self.new.push(file),
+        }
+        for replaced in versions.drain(..) {
+            self.gone.entry(replaced.segment).or_default().push(replaced.file);
+        }
+    }
+
+    fn add_missing(&mut self, missing: CatalogEntry, unknown: &HashSet<&[u8]>) {
+        if ancestors(&missing.key).any(|dir| unknown.contains(dir)) {
+            self.kept.push(missing);
+        } else {
+            self.gone.entry(missing.segment).or_default().push(missing.file);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Ctime, FileEntry};
+
+    fn found(key: &str, etag: &str, ns: i64) -> ListedFile {
+        let entry = FileEntry { key: key.into(), size: 1, etag: etag.to_owned() };
+        ListedFile { entry, ctime: Some(Ctime { ns, is_mtime: false }) }
+    }
+
+    fn known(key: &str, etag: &str, segment: u32, file: u32) -> CatalogEntry {
+        CatalogEntry::new(found(key, etag, 0).entry, SegmentOrdinal(segment), FileOrdinal(file), Some(0))
+    }
+
+    #[test]
+    fn classifies_every_kind_of_difference() {
+        let stored = vec![
+            known("changed", "1", 0, 4),
+            known("deleted", "1", 0, 3),
+            known("locked/file", "1", 0, 2),
+            known("same", "1", 0, 1),
+            known("touched", "1", 1, 0),
+            known("twice", "1", 0, 0),
+            known("twice", "1", 2, 0),
+            known("z", "1", 1, 1),
+        ];
+        let files = [("changed", "2", 0), ("new", "1", 0), ("same", "1", 0), ("touched", "1", 9), ("twice", "1", 0)];
+        let files = files.map(|(key, etag, ns)| found(key, etag, ns));
+        let summary = ListingSummary { unreadable: vec![b"locked".to_vec()], ..ListingSummary::default() };
+        let touched = TouchedFile { file: FileOrdinal(0), ctime: Ctime { ns: 9, is_mtime: false } };
+        let expected = Differences {
+            kept: [2, 3, 4, 6].map(|at| stored[at].clone()).into(),
+            new: files[..2].to_vec(),
+            gone: [(SegmentOrdinal(0), [0, 3, 4].map(FileOrdinal).into()), (SegmentOrdinal(1), vec![FileOrdinal(1)])]
+                .into(),
+            touched: [(SegmentOrdinal(1), vec![touched])].into(),
+        };
+        assert_eq!(reconcile(stored, files.into(), &summary), expected);
+    }
+}

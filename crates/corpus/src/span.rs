@@ -1,0 +1,101 @@
+//! Ranges of keys, and the result of listing one.
+
+use crate::{Ctime, FileEntry, ListingSummary};
+
+/// The keys from `start` up to but excluding `end`, in byte order. The default contains every key.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeySpan {
+    pub start: Vec<u8>,
+    pub end: Option<Vec<u8>>,
+}
+
+impl KeySpan {
+    pub fn contains(&self, key: &[u8]) -> bool {
+        key >= self.start.as_slice() && self.ends_after(key)
+    }
+
+    /// Returns whether `key` sorts before the end.
+    pub fn ends_after(&self, key: &[u8]) -> bool {
+        self.end.as_deref().is_none_or(|end| key < end)
+    }
+
+    /// Returns whether the span contains any key from `first` to `last`, inclusive.
+    pub fn overlaps(&self, first: &[u8], last: &[u8]) -> bool {
+        last >= self.start.as_slice() && self.ends_after(first)
+    }
+
+    /// Returns whether the span contains any key that starts with `prefix`.
+    pub fn overlaps_prefix(&self, prefix: &[u8]) -> bool {
+        self.contains(prefix) || self.start.starts_with(prefix)
+    }
+}
+
+/// A file that a listing or a look-up found.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ListedFile {
+    pub entry: FileEntry,
+    /// `None` for an object in a bucket.
+    pub ctime: Option<Ctime>,
+}
+
+/// The files at the start of a span.
+#[derive(Debug, Default)]
+pub struct SpanListing {
+    /// Sorted by key.
+    pub files: Vec<ListedFile>,
+    /// Empty if the whole span was listed. Otherwise the first key that was not listed, followed by ascending keys at
+    /// which the rest can be divided.
+    pub rest: Vec<Vec<u8>>,
+    pub summary: ListingSummary,
+}
+
+/// The result of looking up one key.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Presence {
+    Present(ListedFile),
+    /// A listing would not find a file with this key.
+    Absent,
+    /// The key is below a directory that is unreadable or seems to be unmounted.
+    Unknown,
+}
+
+/// Maximum number of keys that [`cuts`] returns.
+const MAX_CUTS: u64 = 64;
+
+/// Chooses keys that divide a sequence into parts of about `part` files, or larger parts if there would be more than
+/// 64. Each item is a key and the estimated number of files from there to the next item.
+pub fn cuts(items: Vec<(Vec<u8>, u64)>, part: u64) -> Vec<Vec<u8>> {
+    let total = items.iter().fold(0_u64, |total, (_, files)| total.saturating_add(*files));
+    let part = part.max(total.div_ceil(MAX_CUTS)).max(1);
+    let (mut cuts, mut files) = (Vec::new(), 0_u64);
+    for (key, weight) in items {
+        if files >= part {
+            cuts.push(key);
+            files = 0;
+        }
+        files = files.saturating_add(weight);
+    }
+    cuts
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn span_includes_its_start_and_excludes_its_end() {
+        let span = KeySpan { start: b"b/c".to_vec(), end: Some(b"d/".to_vec()) };
+        assert_eq!(["b/b", "b/c", "d.txt", "d/"].map(|key| span.contains(key.as_bytes())), [false, true, true, false]);
+        let prefixes = ["", "a/", "b/", "b/c/", "c/", "d/"].map(|prefix| span.overlaps_prefix(prefix.as_bytes()));
+        assert_eq!(prefixes, [true, false, true, true, true, false]);
+        assert!(span.overlaps(b"a", b"b/c") && !span.overlaps(b"a", b"b/b") && !span.overlaps(b"d/", b"z"));
+    }
+
+    #[test]
+    fn cuts_make_even_parts_and_are_limited() {
+        let items = |count: u16| (0..count).map(|key| (key.to_be_bytes().to_vec(), 10)).collect::<Vec<_>>();
+        assert_eq!(cuts(items(7), 30), [[0, 3], [0, 6]]);
+        assert_eq!(cuts(items(3), 30).len(), 0);
+        assert_eq!(cuts(items(6_400), 30).len(), 63);
+    }
+}

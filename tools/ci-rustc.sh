@@ -15,7 +15,7 @@ case ${CARGO_PKG_NAME:-} in
     alerts | authoring | bench | cli | client | crd | dragnet | feeds | operator | outbound | router | site | sql | web)
         exec "$@" -C opt-level=0
         ;;
-    admission | auth | dataset | enrichment | formats | kv-server | local-scan | orchestrator | protocol | scan-worker | \
+    admission | auth | dataset | discovery | enrichment | formats | kv-server | local-scan | orchestrator | protocol | scan-worker | \
         service | shadow | store | telemetry)
         exec "$@" -C opt-level=1 -C codegen-units=16
         ;;

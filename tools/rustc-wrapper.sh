@@ -14,7 +14,7 @@ esac
 # The tests of these packages are slow to optimize and mostly wait. Property tests and simulations, including those of
 # the orchestrator's library, spend their time in the test executable and need some optimization.
 case ${CARGO_PKG_NAME:-}/${CARGO_CRATE_NAME:-} in
-    admission/* | alerts/* | auth/* | authoring/* | bench/* | cli/* | client/* | crd/* | dataset/* | dragnet/* | \
+    admission/* | alerts/* | auth/* | authoring/* | bench/* | cli/* | client/* | crd/* | dataset/* | discovery/* | dragnet/* | \
         enrichment/* | feeds/* | formats/* | kv-server/* | operator/* | orchestrator/it | outbound/* | protocol/* | \
         router/* | scan-worker/* | service/* | shadow/* | site/* | sql/* | store/* | telemetry/* | web/*)
         exec "$@" -C opt-level=0 -C codegen-units=16

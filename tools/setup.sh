@@ -250,6 +250,7 @@ fi
 if [ "$for" = everything ]; then
     install_python_tools schemathesis web/tests/schemathesis/requirements.txt schemathesis
     install_python_tools validators crates/formats/tests/validators/requirements.txt "the validators of output formats"
+    install_python_tools moto dragnet/tests/moto/requirements.txt "moto, a mock of S3 and SQS"
     install_ecs
     check_java
     check_go

@@ -1,0 +1,87 @@
+//! The keys that the watching thread has reported and the cluster has not committed yet.
+
+use std::{
+    collections::{HashSet, VecDeque},
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+use tokio::sync::Notify;
+
+use crate::Changes;
+
+/// Maximum number of keys, which take about 20 MB at 100 bytes each. Further changes are left to a listing.
+pub(super) const MAX_KEYS: usize = 65_536;
+
+/// A bounded queue without duplicates, from one thread to one task.
+#[derive(Debug, Default)]
+pub(super) struct Backlog {
+    queue: Mutex<Queue>,
+    changed: Notify,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    order: VecDeque<Vec<u8>>,
+    keys: HashSet<Vec<u8>>,
+    relist: bool,
+}
+
+impl Backlog {
+    pub(super) fn push(&self, key: Vec<u8>) {
+        let mut queue = self.lock();
+        if queue.keys.len() >= MAX_KEYS {
+            queue.relist |= !queue.keys.contains(&key);
+        } else if queue.keys.insert(key.clone()) {
+            queue.order.push_back(key);
+        }
+        self.changed.notify_one();
+    }
+
+    /// Requests a full listing.
+    pub(super) fn relist(&self) {
+        self.lock().relist = true;
+        self.changed.notify_one();
+    }
+
+    /// Waits for changes, and removes the oldest `limit` keys.
+    pub(super) async fn take(&self, limit: usize) -> Changes {
+        loop {
+            let changes = self.take_now(limit);
+            if !changes.is_empty() {
+                return changes;
+            }
+            self.changed.notified().await;
+        }
+    }
+
+    fn take_now(&self, limit: usize) -> Changes {
+        let mut queue = self.lock();
+        let count = limit.min(queue.order.len());
+        let keys: Vec<_> = queue.order.drain(..count).collect();
+        for key in &keys {
+            queue.keys.remove(key);
+        }
+        Changes { keys, objects: Vec::new(), relist: std::mem::take(&mut queue.relist) }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn overflow_requests_a_listing() {
+        let backlog = Backlog::default();
+        (0..MAX_KEYS).chain(0..10).for_each(|number| backlog.push(number.to_string().into_bytes()));
+        assert_eq!(backlog.take_now(1), Changes { keys: vec![b"0".to_vec()], ..Changes::default() });
+        backlog.push(b"0".to_vec());
+        backlog.push(b"one too many".to_vec());
+        let rest = backlog.take_now(usize::MAX);
+        assert_eq!((rest.len(), rest.relist, rest.keys.last()), (MAX_KEYS, true, Some(&b"0".to_vec())));
+        assert!(backlog.take_now(1).is_empty());
+    }
+}

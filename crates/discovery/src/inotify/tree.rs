@@ -1,0 +1,163 @@
+//! The inotify watches on a directory and all directories below it.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ffi::OsStr,
+    fs, io,
+    os::{
+        fd::{AsRawFd as _, BorrowedFd, OwnedFd},
+        unix::{ffi::OsStrExt as _, fs::MetadataExt as _},
+    },
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicBool, Ordering},
+};
+
+use rustix::{
+    fs::{
+        Dir, FileType, Mode, OFlags,
+        inotify::{self, WatchFlags},
+    },
+    io::Errno,
+};
+
+use super::{Directory, Error};
+
+/// `MODIFY` is omitted because every write would cause an event.
+const EVENTS: WatchFlags = WatchFlags::CREATE
+    .union(WatchFlags::CLOSE_WRITE)
+    .union(WatchFlags::ATTRIB)
+    .union(WatchFlags::DELETE)
+    .union(WatchFlags::MOVE)
+    .union(WatchFlags::EXCL_UNLINK);
+
+/// A directory's device and inode.
+type DirId = (u64, u64);
+
+pub(super) struct Tree<'w> {
+    inotify: BorrowedFd<'w>,
+    /// The root as it is configured, which may contain symbolic links.
+    configured: &'w Path,
+    root: PathBuf,
+    root_id: DirId,
+    excluded: Vec<DirId>,
+    stop: &'w AtomicBool,
+    /// The key prefix of each watched directory. It is empty for the root, and otherwise ends in a slash.
+    prefixes: HashMap<i32, Vec<u8>>,
+    watches: BTreeMap<Vec<u8>, i32>,
+}
+
+impl<'w> Tree<'w> {
+    /// Watches the whole tree. Returns early if `stop` is set.
+    pub(super) fn new(inotify: BorrowedFd<'w>, directory: &'w Directory, stop: &'w AtomicBool) -> Result<Self, Error> {
+        let configured = directory.root.as_path();
+        let root = fs::canonicalize(configured).map_err(Error::Root)?;
+        let root_id = id_of(&root).map_err(Error::Root)?;
+        let excluded = directory.excluded.iter().filter_map(|dir| id_of(dir).ok()).collect();
+        let (prefixes, watches) = Default::default();
+        let mut tree = Self { inotify, configured, root, root_id, excluded, stop, prefixes, watches };
+        tree.add(Vec::new(), &mut drop)?;
+        tree.check_root()?;
+        Ok(tree)
+    }
+
+    /// Fails if the root was removed, replaced or unmounted. Not all of these cause an event.
+    pub(super) fn check_root(&self) -> Result<(), Error> {
+        let is_same = id_of(self.configured).map_err(Error::Root)? == self.root_id;
+        if is_same && self.watches.contains_key(&b""[..]) { Ok(()) } else { Err(Error::RootLost) }
+    }
+
+    /// Returns the key of an entry in a watched directory.
+    pub(super) fn key(&self, watch: i32, name: &[u8]) -> Option<Vec<u8>> {
+        Some([self.prefixes.get(&watch)?, name].concat())
+    }
+
+    pub(super) fn path(&self, key: &[u8]) -> PathBuf {
+        self.root.join(OsStr::from_bytes(key))
+    }
+
+    pub(super) fn contains(&self, prefix: &[u8]) -> bool {
+        self.watches.contains_key(prefix)
+    }
+
+    /// Watches a directory and those below it, and passes the keys of their files to `found`.
+    pub(super) fn add(&mut self, prefix: Vec<u8>, found: &mut dyn FnMut(Vec<u8>)) -> Result<(), Error> {
+        let mut pending = vec![prefix];
+        while let Some(prefix) = pending.pop().filter(|_| !self.stop.load(Ordering::Relaxed)) {
+            // The watch comes first, so that every file is either read here or causes an event.
+            let Some(dir) = self.watch(&prefix)? else { continue };
+            corpus::atime::preserve(&dir);
+            for entry in Dir::new(dir).map_err(|errno| Error::Io(errno.into()))?.map_while(Result::ok) {
+                let name = entry.file_name().to_bytes();
+                let key = [&prefix, name].concat();
+                match entry.file_type() {
+                    _ if matches!(name, b"." | b"..") => {}
+                    FileType::RegularFile => found(key),
+                    // Some file systems do not report types.
+                    FileType::Unknown if !self.path(&key).is_dir() => found(key),
+                    FileType::Directory | FileType::Unknown => pending.push([key, vec![b'/']].concat()),
+                    _ => {}
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Watches one directory. Returns `None` if it is gone, or if a listing would skip it too.
+    fn watch(&mut self, prefix: &[u8]) -> Result<Option<OwnedFd>, Error> {
+        // `NOFOLLOW` has no effect on a path that ends in a slash.
+        let path: PathBuf = self.path(prefix).components().collect();
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let dir = match rustix::fs::open(&path, flags, Mode::empty()) {
+            Ok(dir) => dir,
+            Err(errno) if prefix.is_empty() => return Err(Error::Root(errno.into())),
+            Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP | Errno::ACCESS | Errno::NAMETOOLONG) => return Ok(None),
+            Err(errno) => return Err(Error::Io(errno.into())),
+        };
+        if corpus::is_pseudo_fs(&dir) || id_of(&proc_path(&dir)).is_ok_and(|id| self.excluded.contains(&id)) {
+            return Ok(None);
+        }
+        let watch = inotify::add_watch(self.inotify, proc_path(&dir), EVENTS).map_err(|errno| match errno {
+            Errno::NOSPC => Error::WatchLimit { watched: self.prefixes.len() },
+            errno => Error::Io(errno.into()),
+        })?;
+        // A directory has one watch, even if it was renamed or is mounted twice.
+        if let Some(previous) = self.prefixes.insert(watch, prefix.to_vec()) {
+            self.remove_prefix(&previous, watch);
+        }
+        self.watches.insert(prefix.to_vec(), watch);
+        Ok(Some(dir))
+    }
+
+    /// Stops watching a directory and those below it.
+    pub(super) fn remove(&mut self, prefix: &[u8]) {
+        let below = self.watches.range(prefix.to_vec()..).take_while(|(key, _)| key.starts_with(prefix));
+        for watch in below.map(|(_, watch)| *watch).collect::<Vec<_>>() {
+            // This fails if the directory was deleted meanwhile.
+            let _ = inotify::remove_watch(self.inotify, watch);
+            self.forget(watch);
+        }
+    }
+
+    /// Forgets a watch that the kernel has removed.
+    pub(super) fn forget(&mut self, watch: i32) {
+        if let Some(prefix) = self.prefixes.remove(&watch) {
+            self.remove_prefix(&prefix, watch);
+        }
+    }
+
+    /// Removes a prefix, unless it now belongs to a new directory of the same name.
+    fn remove_prefix(&mut self, prefix: &[u8], watch: i32) {
+        if self.watches.get(prefix) == Some(&watch) {
+            self.watches.remove(prefix);
+        }
+    }
+}
+
+fn id_of(dir: &Path) -> io::Result<DirId> {
+    fs::metadata(dir).map(|metadata| (metadata.dev(), metadata.ino()))
+}
+
+/// Returns a path to an open directory, because inotify accepts only paths.
+fn proc_path(dir: &OwnedFd) -> PathBuf {
+    format!("/proc/self/fd/{}", dir.as_raw_fd()).into()
+}

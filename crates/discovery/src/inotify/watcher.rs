@@ -1,0 +1,131 @@
+//! Turns inotify events into keys. Runs on its own thread, and blocks.
+
+use std::{
+    collections::HashSet,
+    fs,
+    mem::MaybeUninit,
+    os::{fd::AsFd as _, unix::fs::MetadataExt as _},
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use rustix::{
+    event::{PollFd, PollFlags, Timespec, poll},
+    fs::inotify::{self, CreateFlags, ReadFlags, Reader},
+    io::Errno,
+};
+use tokio::time::Instant;
+
+use super::{
+    Directory, Error,
+    backlog::{Backlog, MAX_KEYS},
+    tree::Tree,
+};
+
+/// Interval between checks of the root, the stop flag and the unsettled files.
+const TICK: Duration = Duration::from_millis(250);
+/// Time for which an unsettled file must stay unchanged before it is reported.
+const QUIET_PERIOD: Duration = Duration::from_millis(500);
+const BUFFER_BYTES: usize = 64 << 10;
+
+/// Watches the tree until `stop` is set. Calls `started` once every directory is watched.
+pub(super) fn run(
+    directory: &Directory,
+    backlog: &Backlog,
+    stop: &AtomicBool,
+    started: impl FnOnce(),
+) -> Result<(), Error> {
+    let inotify =
+        inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).map_err(|errno| Error::Init(errno.into()))?;
+    let tree = Tree::new(inotify.as_fd(), directory, stop)?;
+    let mut watcher = Watcher { tree, backlog, unsettled: HashSet::new() };
+    // Changes before this point have caused no events.
+    backlog.relist();
+    started();
+    let mut buffer = vec![MaybeUninit::uninit(); BUFFER_BYTES];
+    let mut events = Reader::new(&inotify, &mut buffer);
+    let (timeout, mut checked_at) = (Timespec { tv_sec: 0, tv_nsec: TICK.subsec_nanos().into() }, Instant::now());
+    while !stop.load(Ordering::Relaxed) {
+        match events.next() {
+            Ok(event) => watcher.handle(event.wd(), event.events(), event.file_name().map(|name| name.to_bytes()))?,
+            Err(Errno::AGAIN | Errno::INTR) => {
+                // The next read reports any lasting error.
+                let _ = poll(&mut [PollFd::new(&inotify, PollFlags::IN)], Some(&timeout));
+            }
+            Err(errno) => return Err(Error::Io(errno.into())),
+        }
+        if checked_at.elapsed() >= TICK {
+            watcher.tree.check_root()?;
+            watcher.report_settled();
+            checked_at = Instant::now();
+        }
+    }
+    Ok(())
+}
+
+struct Watcher<'w> {
+    tree: Tree<'w>,
+    backlog: &'w Backlog,
+    /// Files that may still be open for writing. Each is reported when it is closed, or after the quiet period,
+    /// because no close follows `link` or `utimes`.
+    unsettled: HashSet<Vec<u8>>,
+}
+
+impl Watcher<'_> {
+    fn handle(&mut self, watch: i32, flags: ReadFlags, name: Option<&[u8]>) -> Result<(), Error> {
+        if flags.contains(ReadFlags::QUEUE_OVERFLOW) {
+            return Err(Error::Overflow);
+        }
+        if flags.contains(ReadFlags::IGNORED) {
+            self.tree.forget(watch);
+        }
+        let Some(key) = name.and_then(|name| self.tree.key(watch, name)) else { return Ok(()) };
+        if flags.contains(ReadFlags::ISDIR) {
+            return self.handle_directory([key, vec![b'/']].concat(), flags);
+        }
+        if flags.intersects(ReadFlags::CREATE | ReadFlags::ATTRIB) {
+            defer(&mut self.unsettled, self.backlog, key);
+        } else {
+            self.unsettled.remove(&key);
+            self.backlog.push(key);
+        }
+        Ok(())
+    }
+
+    fn handle_directory(&mut self, prefix: Vec<u8>, flags: ReadFlags) -> Result<(), Error> {
+        // A change of permissions may have made the directory readable.
+        let is_new = flags.intersects(ReadFlags::CREATE | ReadFlags::MOVED_TO)
+            || (flags.contains(ReadFlags::ATTRIB) && !self.tree.contains(&prefix));
+        if is_new {
+            self.tree.add(prefix, &mut |key| defer(&mut self.unsettled, self.backlog, key))?;
+        } else if flags.contains(ReadFlags::MOVED_FROM) {
+            // Only a listing can find the keys that are now gone.
+            self.tree.remove(&prefix);
+            self.backlog.relist();
+        }
+        Ok(())
+    }
+
+    fn report_settled(&mut self) {
+        for key in self.unsettled.extract_if(|key| !changed_recently(&self.tree.path(key))) {
+            self.backlog.push(key);
+        }
+    }
+}
+
+fn defer(unsettled: &mut HashSet<Vec<u8>>, backlog: &Backlog, key: Vec<u8>) {
+    if unsettled.len() < MAX_KEYS {
+        unsettled.insert(key);
+    } else {
+        backlog.relist();
+    }
+}
+
+fn changed_recently(path: &Path) -> bool {
+    let Ok(metadata) = fs::symlink_metadata(path) else { return false };
+    let changed = Duration::from_secs(metadata.ctime().unsigned_abs())
+        .saturating_add(Duration::from_nanos(metadata.ctime_nsec().unsigned_abs()));
+    // The change time is in the future if a file server's clock is ahead.
+    SystemTime::now().duration_since(UNIX_EPOCH).is_ok_and(|now| now.abs_diff(changed) < QUIET_PERIOD)
+}

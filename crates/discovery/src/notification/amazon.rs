@@ -1,0 +1,57 @@
+//! S3 event notifications, sent directly, through SNS or through EventBridge.
+
+use percent_encoding::percent_decode_str;
+use serde_json::Value;
+
+use super::{Error, Handshake, Notification, code, json, text};
+
+/// Prefixes of the events that can change an object. Others are ignored, in particular MinIO's `ObjectAccessed`, which
+/// each look-up would trigger again.
+const RECORD_EVENTS: [&str; 5] =
+    ["ObjectCreated", "ObjectRemoved", "ObjectRestore", "LifecycleExpiration", "ObjectLifecycle"];
+const EVENT_BRIDGE_EVENTS: [&str; 3] = ["Object Created", "Object Deleted", "Object Restore Completed"];
+
+pub(super) fn read_records(notification: &mut Notification, event: &Value) -> Result<(), Error> {
+    for record in event["Records"].as_array().ok_or(Error::Field("Records"))? {
+        let name = text(record, "eventName")?.trim_start_matches("s3:");
+        if RECORD_EVENTS.iter().any(|prefix| name.starts_with(prefix)) {
+            add_encoded(notification, text(record, "s3.bucket.name")?, text(record, "s3.object.key")?);
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn read_event_bridge(notification: &mut Notification, event: &Value) -> Result<(), Error> {
+    if EVENT_BRIDGE_EVENTS.contains(&text(event, "detail-type")?) {
+        add_encoded(notification, text(event, "detail.bucket.name")?, text(event, "detail.object.key")?);
+    }
+    Ok(())
+}
+
+/// Reads an SNS envelope. Its signature is not verified, because the transport has authenticated the sender.
+pub(super) fn read_sns(notification: &mut Notification, event: &Value, envelopes: u8) -> Result<(), Error> {
+    match text(event, "Type")? {
+        "Notification" => {
+            let message = json(text(event, "Message")?.as_bytes()).map_err(|_| Error::Field("Message"))?;
+            notification.read(&message, envelopes + 1)
+        }
+        "SubscriptionConfirmation" => {
+            let (topic, code) = (code(event, "TopicArn")?, code(event, "Token")?);
+            notification.handshake = Some(Handshake::Sns { topic, code });
+            Ok(())
+        }
+        "UnsubscribeConfirmation" => Ok(()),
+        _ => Err(Error::Field("Type")),
+    }
+}
+
+/// Adds a key both as it is and form-decoded.
+///
+/// Amazon sends `a b+c` as `a+b%2Bc`, while some compatible servers send it unchanged. A message does not show which
+/// applies, and a wrong name costs only a look-up.
+fn add_encoded(notification: &mut Notification, bucket: &str, key: &str) {
+    notification.add(bucket, key);
+    if let Ok(decoded) = percent_decode_str(&key.replace('+', " ")).decode_utf8() {
+        notification.add(bucket, &decoded);
+    }
+}

@@ -1,0 +1,20 @@
+//! Google Cloud Storage notifications from a Pub/Sub push subscription.
+
+use serde_json::Value;
+
+use super::{Error, Notification, text};
+
+/// Reads a wrapped Pub/Sub message. Takes the bucket and object name from the message attributes, which are present
+/// for every payload format.
+pub(super) fn read_push(notification: &mut Notification, event: &Value) -> Result<(), Error> {
+    if text(event, "message.attributes.eventType")? != "OBJECT_METADATA_UPDATE" {
+        notification.add(text(event, "message.attributes.bucketId")?, text(event, "message.attributes.objectId")?);
+    }
+    Ok(())
+}
+
+/// Reads an object resource, which is the whole body if the subscription unwraps payloads.
+pub(super) fn read_object(notification: &mut Notification, object: &Value) -> Result<(), Error> {
+    notification.add(text(object, "bucket")?, text(object, "name")?);
+    Ok(())
+}

@@ -2,14 +2,15 @@
 
 use serde::{Deserialize, Serialize};
 use types::{
-    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, Exception, FileOrdinal, LeaseId, RuleFailures, RulesetId,
-    RulesetKey, RulesetVersion, SegmentArchives, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant,
-    Timestamp,
+    CorpusId, CorpusKey, CorpusSelection, CorpusSpec, Digest, EventSource, Exception, FileOrdinal, LeaseId,
+    RuleFailures, RulesetId, RulesetKey, RulesetVersion, SegmentArchives, SegmentDescriptor, SegmentOrdinal, SessionId,
+    Skipped, Tenant, Timestamp,
 };
 
 use crate::{
-    ALERTS_FORMAT, APPROVALS_FORMAT, AlertCommand, ApprovalCommand, CELLS_FORMAT, CellCommand, FeedCommand, Priority,
-    Reasons, RulesetState, SetTriage, Share, TRIAGE_FORMAT, TokenCommand,
+    ALERTS_FORMAT, APPROVALS_FORMAT, AlertCommand, ApprovalCommand, CELLS_FORMAT, CellCommand, CompactionCommand,
+    FeedCommand, IndexReport, IndexResult, NewRange, Priority, Reasons, RulesetState, SetTriage, Share, TRIAGE_FORMAT,
+    TokenCommand,
 };
 
 /// Maximum number of grants per command. The limit keeps the ID slots that are used within one log entry from
@@ -17,7 +18,10 @@ use crate::{
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
-pub const NEWEST_FORMAT: u32 = 10;
+pub const NEWEST_FORMAT: u32 = 11;
+
+/// The log format that introduced key ranges, look-ups, compaction and content indexes.
+pub const SCALE_FORMAT: u32 = 11;
 
 /// The log format that introduced corpora with archives on, their results and their rescans.
 pub const ARCHIVES_FORMAT: u32 = 7;
@@ -77,13 +81,14 @@ pub enum Command {
         /// is counted.
         results: Vec<RulesetResult>,
     },
-    /// Adds segments found by a running listing. They can be scanned immediately.
+    /// Adds segments found by a running listing or look-up. They can be scanned immediately.
     AppendSegments {
         lease: LeaseId,
         segments: Vec<SegmentDescriptor>,
         /// Files that the listing found to be deleted or changed.
         gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     },
+    /// Ends a listing, a range listing or a look-up.
     SettleListing {
         lease: LeaseId,
         result: ListingResult,
@@ -157,6 +162,19 @@ pub enum Command {
     Feeds(FeedCommand),
     /// Only records that every member reads format 10, so that a tenant with destinations or feeds can be imported.
     EnableAlerts,
+    /// Makes a full listing due. If one is in progress, another follows it. Format 11.
+    Relist {
+        corpus: CorpusId,
+    },
+    /// Ends an index job. Format 11.
+    SettleIndex {
+        lease: LeaseId,
+        result: IndexResult,
+    },
+    /// Ends a compaction, or removes files that are long gone. Format 11.
+    Compaction(CompactionCommand),
+    /// Only records that every member reads format 11, so that a tenant that uses it can be imported.
+    EnableScale,
 }
 
 /// The scope of a rescan.
@@ -192,6 +210,30 @@ impl Command {
     /// support its format.
     pub fn format(&self) -> u32 {
         match self {
+            Self::Relist { .. }
+            | Self::SettleIndex { .. }
+            | Self::Compaction(_)
+            | Self::EnableScale
+            | Self::SettleListing {
+                result: ListingResult::Split { .. } | ListingResult::Ranges { .. } | ListingResult::LookedUp,
+                ..
+            } => SCALE_FORMAT,
+            Self::PutCorpus { spec, .. } | Self::Approvals(ApprovalCommand::PutCorpus { spec, .. })
+                if spec.has_scale_settings() =>
+            {
+                SCALE_FORMAT
+            }
+            Self::GrantLeases { grants }
+                if grants.iter().any(|it| !matches!(it.work, Work::Scan { .. } | Work::List { .. })) =>
+            {
+                SCALE_FORMAT
+            }
+            Self::SettleAttempt { results, .. } if results.iter().any(|it| it.outcome.has_index()) => SCALE_FORMAT,
+            Self::SettleCompact { outcome, others, .. }
+                if outcome.has_index() || others.iter().any(|it| it.outcome.has_index()) =>
+            {
+                SCALE_FORMAT
+            }
             Self::Alerts(_) | Self::Feeds(_) | Self::EnableAlerts => ALERTS_FORMAT,
             Self::SetTriage(_) | Self::Tokens(_) | Self::EnableTriage => TRIAGE_FORMAT,
             Self::Cell(_) => CELLS_FORMAT,
@@ -261,6 +303,10 @@ impl Command {
             | Self::Alerts(_)
             | Self::Feeds(_)
             | Self::EnableAlerts
+            | Self::Relist { .. }
+            | Self::SettleIndex { .. }
+            | Self::Compaction(_)
+            | Self::EnableScale
             | Self::Rescan { .. }
             | Self::Repair { .. }
             | Self::RescanArchives { .. }
@@ -279,7 +325,8 @@ impl Command {
         match self {
             Self::PutCorpus { key: _, spec } => {
                 let patterns = spec.include.iter().chain(&spec.exclude).map(|pattern| 4 + pattern.len());
-                BASE_BYTES + spec.url.len() + spec.datasets.len() * 64 + patterns.sum::<usize>()
+                let events = spec.events.as_ref().map_or(0, |_| EventSource::MAX_QUEUE_URL_BYTES);
+                BASE_BYTES + spec.url.len() + events + spec.datasets.len() * 64 + patterns.sum::<usize>()
             }
             Self::PutRuleset { units, corpora, .. } => {
                 let names = match corpora {
@@ -294,15 +341,10 @@ impl Command {
             Self::Tokens(command) => BASE_BYTES + command.estimated_size(),
             Self::Alerts(command) => BASE_BYTES + command.estimated_size(),
             Self::Feeds(command) => BASE_BYTES + command.estimated_size(),
+            Self::Compaction(command) => BASE_BYTES + command.estimated_size(),
             Self::OpenSession { worker } => BASE_BYTES + worker.len(),
             Self::EndSessions { sessions } => BASE_BYTES + sessions.len() * 32,
-            Self::GrantLeases { grants } => {
-                let targets = |grant: &Grant| match &grant.work {
-                    Work::Scan { targets, .. } => targets.len(),
-                    Work::List { .. } => 0,
-                };
-                grants.iter().map(|grant| 96 + targets(grant) * 32).sum()
-            }
+            Self::GrantLeases { grants } => grants.iter().map(|grant| 96 + grant.work.estimated_size()).sum(),
             Self::GrantSegments { grants } => grants.iter().map(|grant| 96 + grant.rulesets.len() * 3).sum(),
             Self::SettleCompact { lease: _, outcome, others } => {
                 BASE_BYTES + outcome.estimated_size() + others.iter().map(RulesetResult::estimated_size).sum::<usize>()
@@ -314,17 +356,17 @@ impl Command {
                 let gone = gone.iter().map(|(_, files)| 16 + files.len() * 5);
                 BASE_BYTES + segments.len() * 80 + gone.sum::<usize>()
             }
-            Self::SettleListing { result: ListingResult::Failed { reason }, .. } => BASE_BYTES + reason.len(),
-            Self::SettleListing { result: ListingResult::DoneWithMounts { mounts, .. }, .. } => {
-                BASE_BYTES + mounts.iter().map(|mount| 48 + 2 * mount.key.len()).sum::<usize>()
-            }
+            Self::SettleListing { result, .. } => BASE_BYTES + result.estimated_size(),
+            Self::SettleIndex { result: IndexResult::Failed { reason }, .. } => BASE_BYTES + reason.len(),
             Self::Rescan { hunts, scope: _ } | Self::RecordEnded { hunts } => BASE_BYTES + hunts.len() * 12,
             Self::Repair { rescan, .. } => BASE_BYTES + rescan.iter().map(|(_, it)| 8 + it.len() * 5).sum::<usize>(),
             Self::RescanArchives { segments, .. } => {
                 BASE_BYTES + segments.iter().map(|(_, files)| 8 + files.len() * 3).sum::<usize>()
             }
             Self::DeleteExpired { hunts, versions } => BASE_BYTES + (hunts.len() + versions.len()) * 12,
-            Self::SettleListing { .. }
+            Self::SettleIndex { .. }
+            | Self::Relist { .. }
+            | Self::EnableScale
             | Self::SetRulesetState { .. }
             | Self::DeleteCorpus { .. }
             | Self::SetShare { .. }
@@ -350,6 +392,10 @@ impl AttemptResult {
         matches!(self, Self::Done(done) if done.archives.is_some())
     }
 
+    fn has_index(&self) -> bool {
+        matches!(self, Self::Done(done) if done.index_excluded > 0 || done.index.is_some())
+    }
+
     fn has_reasons(&self) -> bool {
         matches!(self, Self::Done(done) if !done.reasons.is_empty())
     }
@@ -359,7 +405,8 @@ impl AttemptResult {
             Self::Done(done) => {
                 let named: usize = done.rule_failures.rules.iter().map(|(rule, error)| rule.len() + error.len()).sum();
                 let archives = done.archives.as_ref().map_or(0, estimated_archives_size);
-                96 + done.excepted.len() * 20 + named + done.reasons.estimated_size() + archives
+                let index = if self.has_index() { 48 } else { 0 };
+                96 + index + done.excepted.len() * 20 + named + done.reasons.estimated_size() + archives
             }
             Self::Failed { reason } | Self::TransientFailure { reason } => 64 + reason.len(),
         }
@@ -400,12 +447,39 @@ pub enum Work {
     },
     /// Lists a corpus to find new, changed and deleted files.
     List { corpus: CorpusId },
+    /// Lists adjacent key ranges of a corpus. Format 11.
+    ListRange {
+        corpus: CorpusId,
+        start: Vec<u8>,
+        /// The first key that is not listed, or `None` for the end of the corpus.
+        end: Option<Vec<u8>>,
+    },
+    /// Looks up the files that events have named. The keys are not in the log. Format 11.
+    LookUp { corpus: CorpusId },
+    /// Merges segments, which are in ascending order. Format 11.
+    Compact { corpus: CorpusId, sources: Vec<SegmentOrdinal> },
+    /// Builds the content index of a segment. Format 11.
+    Index { corpus: CorpusId, segment: SegmentOrdinal },
 }
 
 impl Work {
     pub fn corpus(&self) -> CorpusId {
-        let (Self::Scan { corpus, .. } | Self::List { corpus }) = self;
+        let (Self::Scan { corpus, .. }
+        | Self::List { corpus }
+        | Self::ListRange { corpus, .. }
+        | Self::LookUp { corpus }
+        | Self::Compact { corpus, .. }
+        | Self::Index { corpus, .. }) = self;
         *corpus
+    }
+
+    fn estimated_size(&self) -> usize {
+        match self {
+            Self::Scan { targets, .. } => targets.len() * 32,
+            Self::ListRange { start, end, .. } => 16 + 2 * (start.len() + end.as_ref().map_or(0, Vec::len)),
+            Self::Compact { sources, .. } => 16 + sources.len() * 5,
+            Self::List { .. } | Self::LookUp { .. } | Self::Index { .. } => 0,
+        }
     }
 }
 
@@ -459,20 +533,53 @@ pub struct ScanDone {
     /// The segment's archives, or `None` if archives were not opened. Format 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archives: Option<SegmentArchives>,
+    /// Number of clean files that were not read because the content index excluded them. Format 11.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub index_excluded: u32,
+    /// Set if the job wrote the segment's content index or found it unusable. Format 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub index: Option<IndexReport>,
+}
+
+fn is_zero(count: &u32) -> bool {
+    *count == 0
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListingResult {
     /// A complete listing that leaves the recorded mounts as they are. `skipped.filtered` is 0.
-    Done {
-        skipped: Skipped,
-    },
+    Done { skipped: Skipped },
     /// A complete listing that replaces the recorded mounts. Format 6.
-    DoneWithMounts {
-        skipped: Skipped,
+    DoneWithMounts { skipped: Skipped, mounts: Vec<types::Mount> },
+    /// The failure of a listing, a range listing or a look-up.
+    Failed { reason: String },
+    /// The corpus is too large for one job, and continues with pending ranges. Format 11.
+    Split {
+        /// The start of each range but the first, ascending.
+        boundaries: Vec<Vec<u8>>,
+    },
+    /// A range listing succeeded. Format 11.
+    Ranges {
+        /// The ranges that replace the job's own, ascending.
+        ranges: Vec<NewRange>,
+        /// The root, and the mount points in the listed ranges.
         mounts: Vec<types::Mount>,
     },
-    Failed {
-        reason: String,
-    },
+    /// A look-up succeeded. Format 11.
+    LookedUp,
+}
+
+impl ListingResult {
+    fn estimated_size(&self) -> usize {
+        let size_of = |mounts: &[types::Mount]| mounts.iter().map(|mount| 48 + 2 * mount.key.len()).sum::<usize>();
+        match self {
+            Self::Done { .. } | Self::LookedUp => 0,
+            Self::DoneWithMounts { mounts, .. } => size_of(mounts),
+            Self::Failed { reason } => reason.len(),
+            Self::Split { boundaries } => boundaries.iter().map(|key| 3 + 2 * key.len()).sum(),
+            Self::Ranges { ranges, mounts } => {
+                size_of(mounts) + ranges.iter().map(|range| 192 + 2 * range.start.len()).sum::<usize>()
+            }
+        }
+    }
 }

@@ -32,7 +32,11 @@ impl Command {
                 segment: *segment,
                 rulesets: targets.iter().map(|target| target.ruleset).collect(),
             }),
-            Work::List { .. } => None,
+            Work::List { .. }
+            | Work::ListRange { .. }
+            | Work::LookUp { .. }
+            | Work::Compact { .. }
+            | Work::Index { .. } => None,
         });
         let commands = [
             (Self::GrantLeases { grants: listings.clone() }, listings),

@@ -12,26 +12,47 @@ use types::{
     Skipped, Timestamp,
 };
 
+use crate::{Compaction, Discovery, IndexState, compaction::Expiry};
+
 /// A corpus: its segments and listing status.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Corpus {
     pub key: CorpusKey,
     pub spec: CorpusSpec,
     pub created_at: Timestamp,
-    /// The segments. They are in a separate `Arc`, because leases change a corpus far more often than segments arrive.
-    /// Otherwise such a change would copy megabytes of segments whenever a snapshot shares the state.
+    /// The live segments, by ascending ordinal. They are in a separate `Arc`, because leases change a corpus far more
+    /// often than segments arrive. Otherwise such a change would copy megabytes whenever a snapshot shares the state.
     segments: Arc<Vec<SegmentDescriptor>>,
     manifests: Arc<BTreeSet<Digest>>,
-    /// Total number of files ever stored.
+    /// Number of files in the live segments, including gone files.
     pub files: u64,
     /// Total size of those files as reported by workers. Saturates at `u64::MAX`.
     pub bytes: u64,
     /// Files that listings found to be deleted or changed, by segment.
     gone: BTreeMap<SegmentOrdinal, RoaringBitmap>,
     pub gone_files: u64,
-    /// Segments that are currently leased.
+    /// Segments that a scan or a compaction has leased.
     pub(crate) leased: RoaringBitmap,
     pub listing: Listing,
+    /// The ordinals of segments that were merged or have expired. They are never reused. Format 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    dropped: Arc<RoaringBitmap>,
+    /// Format 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub compaction: Compaction,
+    /// How long gone files have been gone, for the segments that retention has examined. Format 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub(crate) expiry: Arc<BTreeMap<SegmentOrdinal, Expiry>>,
+    /// Format 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub discovery: Discovery,
+    /// Format 11.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub index: IndexState,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
@@ -74,20 +95,63 @@ impl Corpus {
             gone_files: 0,
             leased: RoaringBitmap::new(),
             listing: Listing { due_at: now, ..Listing::default() },
+            dropped: Arc::default(),
+            compaction: Compaction::default(),
+            expiry: Arc::default(),
+            discovery: Discovery::default(),
+            index: IndexState::default(),
         }
     }
 
-    pub fn segments(&self) -> &[SegmentDescriptor] {
-        &self.segments
+    /// Returns the live segments, by ascending ordinal.
+    pub fn segments(&self) -> impl Iterator<Item = (SegmentOrdinal, &SegmentDescriptor)> {
+        self.segments_from(SegmentOrdinal(0))
     }
 
+    /// Returns the live segments whose ordinal is at least `first`.
+    pub fn segments_from(&self, first: SegmentOrdinal) -> impl Iterator<Item = (SegmentOrdinal, &SegmentDescriptor)> {
+        let mut ordinals = self.live();
+        ordinals.remove_range(..first.0);
+        let descriptors = self.segments.get(self.live_before(first)..).unwrap_or_default();
+        ordinals.into_iter().map(SegmentOrdinal).zip(descriptors)
+    }
+
+    /// Returns a segment, or `None` if it was dropped or does not exist yet.
     pub fn segment(&self, ordinal: SegmentOrdinal) -> Option<&SegmentDescriptor> {
-        self.segments.get(ordinal.0 as usize)
+        if self.dropped.contains(ordinal.0) { None } else { self.segments.get(self.live_before(ordinal)) }
     }
 
-    /// Returns the ordinal for the next segment, which equals the number of segments.
+    /// Returns the number of live segments.
+    pub fn segment_count(&self) -> u32 {
+        u32::try_from(self.segments.len()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the ordinal for the next segment.
     pub fn next_ordinal(&self) -> SegmentOrdinal {
-        SegmentOrdinal(u32::try_from(self.segments.len()).unwrap_or(u32::MAX))
+        SegmentOrdinal(u32::try_from(self.segments.len() as u64 + self.dropped.len()).unwrap_or(u32::MAX))
+    }
+
+    /// Returns the ordinals of the live segments.
+    pub fn live(&self) -> RoaringBitmap {
+        let mut live = RoaringBitmap::new();
+        live.insert_range(0..self.next_ordinal().0);
+        live - &*self.dropped
+    }
+
+    /// Returns the ordinals of the segments that were merged or have expired.
+    pub fn dropped(&self) -> &RoaringBitmap {
+        &self.dropped
+    }
+
+    /// Counts the ordinals below `ordinal` that were not dropped.
+    fn live_before(&self, ordinal: SegmentOrdinal) -> usize {
+        let dropped = ordinal.0.checked_sub(1).map_or(0, |last| self.dropped.rank(last));
+        usize::try_from(u64::from(ordinal.0) - dropped).unwrap_or(usize::MAX)
+    }
+
+    /// Returns the number of running scans.
+    pub fn scan_jobs(&self) -> u64 {
+        self.leased.len() - u64::from(self.compaction.sources)
     }
 
     pub fn gone(&self) -> impl Iterator<Item = (SegmentOrdinal, &RoaringBitmap)> {
@@ -97,6 +161,10 @@ impl Corpus {
     /// Returns a segment's deleted or changed files, in ascending order.
     pub fn gone_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = FileOrdinal> {
         self.gone.get(&segment).into_iter().flatten().map(FileOrdinal)
+    }
+
+    pub(crate) fn gone_bitmap(&self, segment: SegmentOrdinal) -> Option<&RoaringBitmap> {
+        self.gone.get(&segment)
     }
 
     /// Returns whether a listing found the file gone or changed.
@@ -117,7 +185,7 @@ impl Corpus {
 
     /// Appends a segment unless one with the same manifest exists, which makes repeated proposals idempotent.
     pub(crate) fn append(&mut self, segment: SegmentDescriptor) -> bool {
-        let has_capacity = self.segments.len() < u32::MAX as usize;
+        let has_capacity = self.next_ordinal().0 < u32::MAX;
         if !has_capacity || self.manifests.contains(&segment.manifest) {
             return false;
         }
@@ -134,6 +202,43 @@ impl Corpus {
             self.gone_files += 1;
         }
     }
+
+    /// Uses up the next ordinal without adding a segment.
+    pub(crate) fn skip_ordinal(&mut self) {
+        let ordinal = self.next_ordinal();
+        Arc::make_mut(&mut self.dropped).insert(ordinal.0);
+    }
+
+    /// Removes live segments with everything that the corpus records about them. `ordinals` must be ascending.
+    pub(crate) fn drop_segments(&mut self, ordinals: &[SegmentOrdinal]) {
+        let positions: Vec<_> = ordinals.iter().map(|ordinal| self.live_before(*ordinal)).collect();
+        let Some(&first) = positions.first() else { return };
+        let was_saturated = self.bytes == u64::MAX;
+        // Merges mostly concern recent segments, so only the end of the list moves.
+        let segments = Arc::make_mut(&mut self.segments);
+        for (position, segment) in (first..).zip(segments.split_off(first)) {
+            if positions.binary_search(&position).is_err() {
+                segments.push(segment);
+                continue;
+            }
+            self.files -= u64::from(segment.files);
+            self.bytes = self.bytes.saturating_sub(segment.bytes);
+            Arc::make_mut(&mut self.manifests).remove(&segment.manifest);
+        }
+        if was_saturated {
+            self.bytes = segments.iter().map(|segment| segment.bytes).fold(0, u64::saturating_add);
+        }
+        for ordinal in ordinals {
+            Arc::make_mut(&mut self.dropped).insert(ordinal.0);
+            self.gone_files -= self.gone.remove(ordinal).map_or(0, |files| files.len());
+            if self.expiry.contains_key(ordinal) {
+                Arc::make_mut(&mut self.expiry).remove(ordinal);
+            }
+            self.compaction.forget(*ordinal);
+            self.discovery.forget(*ordinal);
+            self.index.forget(*ordinal);
+        }
+    }
 }
 
 /// Conversions for a move to another cell.
@@ -142,7 +247,21 @@ impl Corpus {
     /// would change a different chunk of it.
     pub(crate) fn exported(&self) -> Self {
         let listing = Listing { lease: None, ..self.listing.clone() };
-        Self { manifests: Arc::default(), leased: RoaringBitmap::new(), listing, ..self.clone() }
+        Self {
+            manifests: Arc::default(),
+            leased: RoaringBitmap::new(),
+            listing,
+            compaction: Compaction { lease: None, sources: 0, ..self.compaction.clone() },
+            discovery: self.discovery.exported(),
+            index: self.index.exported(),
+            ..self.clone()
+        }
+    }
+
+    /// Returns whether the corpus has anything that only log format 11 can represent.
+    pub(crate) fn needs_scale_format(&self) -> bool {
+        let is_plain = self.dropped.is_empty() && self.expiry.is_empty() && is_default(&self.compaction);
+        self.spec.has_scale_settings() || !is_plain || !is_default(&self.discovery) || !is_default(&self.index)
     }
 
     /// Reverses [`Self::exported`].
@@ -152,8 +271,12 @@ impl Corpus {
 
     /// Checks that an exported corpus is consistent.
     pub(crate) fn check_exported(&self) -> Result<(), &'static str> {
-        if !self.manifests.is_empty() || !self.leased.is_empty() || self.listing.lease.is_some() {
+        if *self != self.exported() {
             return Err("it has leases or derived data");
+        }
+        let next = self.next_ordinal();
+        if next.0 == u32::MAX || self.dropped.max().is_some_and(|last| last >= next.0) {
+            return Err("its dropped segments are out of range");
         }
         let sizes = || self.segments.iter().map(|segment| segment.files as usize);
         if !sizes().all(|files| (1..=MAX_SEGMENT_FILES).contains(&files))
@@ -169,6 +292,9 @@ impl Corpus {
         if !self.gone().all(exist) || self.gone.values().map(RoaringBitmap::len).sum::<u64>() != self.gone_files {
             return Err("its deleted files do not add up");
         }
-        Ok(())
+        if !self.expiry.iter().all(|(segment, it)| self.gone.get(segment).is_some_and(|gone| it.is_within(gone))) {
+            return Err("files that are not deleted have expired");
+        }
+        self.discovery.check_exported(next)
     }
 }

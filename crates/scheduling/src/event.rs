@@ -75,6 +75,7 @@ pub enum Event {
         first: SegmentOrdinal,
         count: u32,
     },
+    /// A full listing completed, or one of its jobs failed.
     ListingSettled {
         corpus: CorpusId,
     },
@@ -108,6 +109,22 @@ pub enum Event {
     /// A replay is queued. `findings` counts them before the filters by rule, tag and severity.
     ReplayQueued {
         findings: u64,
+    },
+    /// A compaction replaced `sources` segments with `segment`, and left out `omitted` expired files.
+    SegmentsMerged {
+        corpus: CorpusId,
+        segment: SegmentOrdinal,
+        sources: u32,
+        omitted: u32,
+    },
+    /// Retention dropped segments whose files were all gone.
+    SegmentsDropped {
+        corpus: CorpusId,
+        segments: u32,
+        files: u64,
+    },
+    CompactionFailed {
+        corpus: CorpusId,
     },
     #[serde(rename = "Refused")]
     Rejected {

@@ -22,13 +22,17 @@ mod approval;
 mod archive_rescans;
 mod attempts;
 mod audit;
+mod backoff;
 mod cell;
 mod command;
 mod compact;
+mod compaction;
 mod corpus;
 mod coverage;
+mod discovery;
 mod event;
 mod feed;
+mod index;
 pub mod invariants;
 mod lease;
 pub mod location;
@@ -58,21 +62,30 @@ pub use attempts::Attempts;
 pub use audit::{
     AUDIT_ARCHIVE_FORMAT, AUDIT_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditPosition, AuditRecord,
 };
+pub use backoff::Backoff;
 pub use cell::{
     CELLS_FORMAT, CellCommand, DRAIN_TIMEOUT_MS, FREEZE_TIMEOUT_MS, MoveStep, Phase, Redirect, Site, Tenancy,
 };
 pub use command::{
     ARCHIVES_FORMAT, AttemptResult, Command, Grant, ListingResult, MAX_GRANTS_PER_COMMAND, NEWEST_FORMAT, RescanScope,
-    RulesetResult, ScanDone, SegmentGrant, Stamp, Target, Work,
+    RulesetResult, SCALE_FORMAT, ScanDone, SegmentGrant, Stamp, Target, Work,
+};
+pub use compaction::{
+    Compaction, CompactionCommand, CompactionJob, CompactionResult, MAX_MERGE_SOURCES, MergeInput, MergePlanner,
+    MergeSource, MergeTarget, MergedResult,
 };
 pub use corpus::Corpus;
 pub use coverage::{Coverage, FindingsObject, Hunt};
+pub use discovery::{
+    Discovery, KeyRange, ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange, RangeView,
+};
 pub use event::{Event, Rejection};
 pub use feed::{
     AppliedRevision, BlockKind, BlockedRevision, Feed, FeedCommand, FeedUpdate, MAX_FEED_REASON_CHARS, MAX_FEEDS,
 };
+pub use index::{IndexReport, IndexResult, IndexState};
 pub use lease::{Lease, Session};
-pub use planner::{FreeSlots, Planner, Reservations};
+pub use planner::{Capabilities, FreeSlots, Planner, Reservations};
 pub use reasons::Reasons;
 pub use recheck::{DueRechecks, Rechecks};
 pub use ruleset::{Priority, Ruleset, RulesetState, Version};

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, ser::SerializeMap as _};
+use types::SegmentOrdinal;
 
 /// A key of a [`PagedMap`].
 pub(crate) trait Key: Copy + Ord {
@@ -24,9 +25,21 @@ impl Key for u64 {
     }
 }
 
+impl Key for SegmentOrdinal {
+    fn page(self) -> Self {
+        Self(self.0 >> 10 << 10)
+    }
+}
+
 /// A map of copy-on-write pages, none of which is empty. It is serialized as a plain map.
 #[derive(Clone, PartialEq)]
 pub(crate) struct PagedMap<K, V>(BTreeMap<K, Arc<BTreeMap<K, V>>>);
+
+impl<K, V> Default for PagedMap<K, V> {
+    fn default() -> Self {
+        Self(BTreeMap::new())
+    }
+}
 
 impl<K: Key, V: Clone> PagedMap<K, V> {
     pub(crate) fn new() -> Self {
@@ -35,6 +48,10 @@ impl<K: Key, V: Clone> PagedMap<K, V> {
 
     pub(crate) fn len(&self) -> usize {
         self.0.values().map(|page| page.len()).sum()
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     pub(crate) fn get(&self, key: K) -> Option<&V> {

@@ -36,6 +36,17 @@ impl Reasons {
         self.0.iter().map(|(reason, files)| (reason.as_str(), files))
     }
 
+    /// Adds the reasons of a segment that is being merged, under the files' new ordinals. The limit on distinct reasons
+    /// does not apply, because a merge adds no text to the state.
+    pub(crate) fn absorb(&mut self, other: &Self, renumber: impl Fn(FileOrdinal) -> Option<FileOrdinal>) {
+        for (reason, files) in other.iter() {
+            let mut files = files.iter().copied().filter_map(&renumber).peekable();
+            if files.peek().is_some() {
+                self.0.entry(reason.to_owned()).or_default().extend(files);
+            }
+        }
+    }
+
     /// Estimates the bytes in a log entry.
     pub(crate) fn estimated_size(&self) -> usize {
         self.iter().map(|(reason, files)| 8 + reason.len() + files.len() * 3).sum()

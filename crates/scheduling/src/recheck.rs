@@ -49,9 +49,10 @@ struct Recheck {
     list_at: Timestamp,
 }
 
-/// A running listing, and the state of its corpus's missing files when the listing started.
+/// A full listing in progress, and the state of its corpus's missing files when the listing started.
 #[derive(Debug)]
 struct Listing {
+    /// The first job. A corpus with key ranges needs more.
     lease: LeaseId,
     /// Segments that had missing files.
     missing: RoaringBitmap,
@@ -66,7 +67,13 @@ impl Rechecks {
             && let Some(Work::List { corpus }) = state.lease(*lease).map(|lease| &lease.work)
         {
             self.listing_started(state, *corpus, *lease);
+        } else if let Event::LeaseGranted { lease, .. } = event
+            && let Some(Work::ListRange { corpus, .. }) = state.lease(*lease).map(|lease| &lease.work)
+            && !self.listings.contains_key(corpus)
+        {
+            self.listing_started(state, *corpus, *lease);
         } else if let Event::ListingSettled { corpus } | Event::CorpusDeleted { corpus } = event
+            && state.corpus(*corpus).is_none_or(|corpus| corpus.discovery.pending_ranges() == 0)
             && let Some(listing) = self.listings.remove(corpus)
             && state.corpus(*corpus).is_some_and(|corpus| corpus.listing.failed == 0)
         {
@@ -91,7 +98,7 @@ impl Rechecks {
                 continue;
             }
             // A failed listing is repeated with a backoff of its own.
-            let is_idle = corpus.listing.lease.is_none() && corpus.listing.failed == 0;
+            let is_idle = !corpus.is_listing() && corpus.listing.failed == 0;
             let is_due = self.corpora.get(&id).is_none_or(|recheck| now >= recheck.list_at);
             if is_idle && is_due && state.awaits_confirmation(id) {
                 due.list.insert(id);
@@ -113,7 +120,7 @@ impl Rechecks {
     /// started.
     ///
     /// The scan and the listing may have hit the same short outage, so the next listing decides whether these files are
-    /// gone.
+    /// gone. Range listings are left alone, because their new catalog already lacks the files that they report.
     pub fn defer_recent(&self, state: &State, lease: LeaseId, gone: &mut [(SegmentOrdinal, Vec<FileOrdinal>)]) {
         let Some(Work::List { corpus: id }) = state.lease(lease).map(|lease| &lease.work) else { return };
         let listing = self.listings.get(id).filter(|listing| listing.lease == lease);

@@ -35,6 +35,8 @@ pub struct HuntView {
     pub stored_bytes: u64,
     /// Invariant: `stored_files == outcomes.total() + pending_files`.
     pub outcomes: OutcomeCounts,
+    /// Files among `outcomes.clean` that were not read, because the content index excluded them.
+    pub index_excluded: u64,
     pub pending_files: u64,
     /// Files among `outcomes.gone` that no listing has confirmed as gone. 0 for a superseded version.
     pub missing_files: u64,
@@ -173,7 +175,7 @@ impl State {
             let tenant = &corpus.key.tenant;
             let demand =
                 demands.entry(tenant).or_insert_with(|| Demand { share: self.share(tenant), leased: 0, grantable: 0 });
-            demand.leased += corpus.leased.len();
+            demand.leased += corpus.scan_jobs();
             demand.grantable +=
                 CorpusBacklog::new(self, now, id, corpus).classes.iter().map(roaring::RoaringBitmap::len).sum::<u64>();
         }
@@ -194,7 +196,10 @@ impl State {
 
     /// Counts the listings that are due at `now` and not running.
     pub fn listings_due(&self, now: Timestamp) -> u64 {
-        let due = |corpus: &Corpus| corpus.listing.lease.is_none() && corpus.listing.due_at <= now;
+        let due = |corpus: &Corpus| {
+            let is_running = corpus.listing.lease.is_some() || !corpus.discovery.jobs.is_empty();
+            !is_running && (corpus.is_listing() || corpus.listing.due_at <= now)
+        };
         self.corpora().filter(|(id, corpus)| due(corpus) && self.is_schedulable(*id)).count() as u64
     }
 
@@ -246,10 +251,11 @@ impl State {
                             corpus_id,
                             ruleset_id,
                             state,
-                            stored_files: corpus.files,
-                            stored_bytes: corpus.bytes,
+                            stored_files: hunt.stored_files(corpus),
+                            stored_bytes: hunt.stored_bytes(corpus),
                             outcomes: hunt.outcomes,
-                            pending_files: corpus.files - hunt.outcomes.total(),
+                            index_excluded: hunt.index_excluded,
+                            pending_files: hunt.stored_files(corpus) - hunt.outcomes.total(),
                             missing_files,
                             done_bytes: hunt.bytes,
                             scanned_bytes: hunt.scanned_bytes,
@@ -306,7 +312,7 @@ impl State {
     ///
     /// Runs in O(rulesets).
     pub(crate) fn is_pending(&self, corpus: CorpusId, segment: SegmentOrdinal) -> bool {
-        let Some(stored) = self.corpus(corpus) else { return false };
+        let Some(stored) = self.corpus(corpus).filter(|it| it.segment(segment).is_some()) else { return false };
         self.coverage_of(corpus).any(|(id, coverage)| {
             self.ruleset(id).is_some_and(|ruleset| {
                 coverage.is_pending(segment, ruleset.current().number) && self.hunts_in(ruleset, stored)
@@ -317,15 +323,15 @@ impl State {
     /// Counts a tenant's leased segments.
     pub fn jobs_of(&self, tenant: &Tenant) -> u64 {
         let corpora = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
-        corpora.map(|(_, corpus)| corpus.leased.len()).sum()
+        corpora.map(|(_, corpus)| corpus.scan_jobs()).sum()
     }
 
     /// Counts running jobs, and the pending segments of the tenants whose jobs may start.
     pub fn backlog(&self) -> Backlog {
         let mut backlog = Backlog::default();
         for (id, corpus) in self.corpora() {
-            backlog.leased_segments += corpus.leased.len();
-            backlog.listings += u64::from(corpus.listing.lease.is_some());
+            backlog.leased_segments += corpus.scan_jobs();
+            backlog.listings += u64::from(corpus.listing.lease.is_some()) + corpus.discovery.jobs.len() as u64;
             if !self.is_corpus_active(id) {
                 continue;
             }
@@ -334,7 +340,7 @@ impl State {
                 if let Some(ruleset) = self.ruleset(ruleset)
                     && self.hunts_in(ruleset, corpus)
                 {
-                    pending |= coverage.pending(ruleset.current().number, corpus.next_ordinal());
+                    pending |= coverage.pending(ruleset.current().number, corpus);
                 }
             }
             pending -= &corpus.leased;

@@ -181,6 +181,12 @@ impl Alerts {
         self.history.keys()
     }
 
+    /// Returns the segments of a corpus that have a history, possibly with duplicates.
+    pub(crate) fn segments_with_history(&self, corpus: &Name) -> impl Iterator<Item = SegmentOrdinal> {
+        let hunts = self.history.iter().filter(move |(hunt, _)| hunt.corpus == *corpus);
+        hunts.flat_map(|(_, segments)| segments.keys().copied())
+    }
+
     pub(crate) fn set_history(&mut self, hunt: &HuntKey, segment: SegmentOrdinal, history: SegmentHistory) {
         if !history.is_empty() {
             Arc::make_mut(self.history.entry(hunt.clone()).or_default()).insert(segment, history);

@@ -125,7 +125,7 @@ impl Coverage {
         }
     }
 
-    fn incomplete_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = FileOrdinal> {
+    pub(super) fn incomplete_of(&self, segment: SegmentOrdinal) -> impl Iterator<Item = FileOrdinal> {
         self.archives_of(segment).into_iter().flat_map(SegmentArchives::incomplete).map(|(file, _)| file)
     }
 }

@@ -4,6 +4,7 @@
 //! such as findings, exceptions and failed attempts.
 
 mod archives;
+mod compaction;
 mod missing;
 mod slice;
 mod transfer;
@@ -17,7 +18,7 @@ use types::{
     SegmentArchives, SegmentDescriptor, SegmentOrdinal, Timestamp,
 };
 
-use crate::{Attempts, Corpus, Reasons, ScanDone, attempts::AttemptTable};
+use crate::{Attempts, Corpus, Reasons, ScanDone, attempts::AttemptTable, paged::PagedMap};
 pub(crate) use archives::ArchiveRescan;
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
@@ -70,6 +71,13 @@ pub struct Coverage {
     /// The incomplete archives to rescan, for some of the segments in `marked_for_rescan`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     archive_rescans: BTreeMap<SegmentOrdinal, ArchiveRescan>,
+    /// Merged segments without a result that belong to the sweep, although their ordinal is at least `first_fresh`.
+    /// Format 11.
+    #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
+    backdated: RoaringBitmap,
+    /// For each segment, the number of clean files that the content index excluded. No entry is 0. Format 11.
+    #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
+    index_excluded: PagedMap<SegmentOrdinal, u32>,
 }
 
 /// Identifies the object that holds a segment's findings. Its key includes the lease, so an attempt that lost its lease
@@ -100,6 +108,16 @@ pub struct Hunt {
     pub rule_failures: RuleFailures,
     #[serde(default, skip_serializing_if = "is_off")]
     pub archives: ArchiveTotals,
+    /// Files among `outcomes.clean` that were not read, because the content index excluded them. Format 11.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub index_excluded: u64,
+    /// Files that retention removed from the corpus after this hunt was superseded. Its receipt still counts them as
+    /// stored, because the results that it counted have been replaced and cannot be subtracted. Format 11.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub expired_files: u64,
+    /// Total size of those files. Format 11.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub expired_bytes: u64,
 }
 
 impl Hunt {
@@ -108,12 +126,22 @@ impl Hunt {
     }
 
     fn is_complete(&self, corpus: &Corpus) -> bool {
-        corpus.listing.last_done_at.is_some() && self.outcomes.total() == corpus.files
+        corpus.listing.last_done_at.is_some() && self.outcomes.total() == self.stored_files(corpus)
+    }
+
+    /// Returns the number of files that the hunt's receipt accounts for.
+    pub fn stored_files(&self, corpus: &Corpus) -> u64 {
+        corpus.files.saturating_add(self.expired_files)
+    }
+
+    /// Returns the total size of the [stored files](Self::stored_files).
+    pub fn stored_bytes(&self, corpus: &Corpus) -> u64 {
+        corpus.bytes.saturating_add(self.expired_bytes)
     }
 }
 
-fn is_zero(number: &u32) -> bool {
-    *number == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 fn is_empty<T>(by_segment: &BTreeMap<SegmentOrdinal, T>) -> bool {
@@ -177,11 +205,9 @@ impl Coverage {
         self.attempts.get(segment)
     }
 
-    /// Returns which of the first `segments` segments are pending for `version`, including those that are leased or in
-    /// backoff.
-    pub fn pending(&self, version: RulesetVersion, segments: SegmentOrdinal) -> RoaringBitmap {
-        let mut pending = RoaringBitmap::new();
-        pending.insert_range(0..segments.0);
+    /// Returns the segments that are pending for `version`, including those that are leased or in backoff.
+    pub fn pending(&self, version: RulesetVersion, corpus: &Corpus) -> RoaringBitmap {
+        let mut pending = corpus.live();
         if let Some(done) = self.done.get(&version) {
             pending -= done;
         }
@@ -189,12 +215,40 @@ impl Coverage {
     }
 
     /// Returns whether no segment is [pending](Self::pending), without building a bitmap.
-    pub(crate) fn has_no_pending(&self, version: RulesetVersion, segments: SegmentOrdinal) -> bool {
+    pub(crate) fn has_no_pending(&self, version: RulesetVersion, corpus: &Corpus) -> bool {
         let done = self.done.get(&version).map_or(0, RoaringBitmap::len);
-        done == u64::from(segments.0) && self.marked_for_rescan.is_empty()
+        done == u64::from(corpus.segment_count()) && self.marked_for_rescan.is_empty()
     }
 
-    /// Returns whether the segment is [pending](Self::pending) for `version`.
+    /// Returns whether a segment's files arrived after the hunt started, and the ruleset has never scanned them.
+    pub fn is_fresh(&self, segment: SegmentOrdinal) -> bool {
+        segment >= self.first_fresh && !self.backdated.contains(segment.0) && self.done_version(segment).is_none()
+    }
+
+    /// Returns the `segments` that are [fresh](Self::is_fresh).
+    pub(crate) fn fresh(&self, segments: &RoaringBitmap) -> RoaringBitmap {
+        if segments.max().is_none_or(|last| last < self.first_fresh.0) {
+            return RoaringBitmap::new();
+        }
+        let mut fresh = segments - &self.backdated;
+        fresh.remove_range(..self.first_fresh.0);
+        self.done.values().fold(fresh, |fresh, done| fresh - done)
+    }
+
+    /// Returns the number of the segment's clean files that the content index excluded.
+    pub fn index_excluded_of(&self, segment: SegmentOrdinal) -> u32 {
+        self.index_excluded.get(segment).copied().unwrap_or_default()
+    }
+
+    fn set_index_excluded(&mut self, segment: SegmentOrdinal, files: u32) {
+        if files > 0 {
+            self.index_excluded.insert(segment, files);
+        } else if self.index_excluded.get(segment).is_some() {
+            self.index_excluded.remove(segment);
+        }
+    }
+
+    /// Returns whether a live segment is [pending](Self::pending) for `version`.
     pub(crate) fn is_pending(&self, segment: SegmentOrdinal, version: RulesetVersion) -> bool {
         self.marked_for_rescan.contains(segment.0)
             || !self.done.get(&version).is_some_and(|done| done.contains(segment.0))
@@ -290,6 +344,8 @@ impl Coverage {
         self.reasons = Arc::default();
         self.archives = Arc::default();
         self.archive_rescans.clear();
+        self.backdated.clear();
+        self.index_excluded = PagedMap::default();
         self.attempts = AttemptTable::default();
         self.abandoned.clear();
         self.first_fresh = corpus.next_ordinal(); // so that the rescan does not delay new files
@@ -330,7 +386,15 @@ impl Coverage {
             self.adjust_totals(SegmentOrdinal(segment), version, corpus, false);
         }
         self.marked_for_rescan |= &segments;
-        if was_saturated && let Some(hunt) = self.hunts.get_mut(&version) {
+        if was_saturated {
+            self.recount_bytes(version, corpus);
+        }
+        u32::try_from(segments.len()).unwrap_or(u32::MAX)
+    }
+
+    /// Recomputes a hunt's bytes. Subtracting from a saturated total would give a wrong result.
+    fn recount_bytes(&mut self, version: RulesetVersion, corpus: &Corpus) {
+        if let Some(hunt) = self.hunts.get_mut(&version) {
             let counted = self
                 .done
                 .get(&version)
@@ -340,7 +404,6 @@ impl Coverage {
             let bytes = counted.filter_map(|segment| Some(corpus.segment(SegmentOrdinal(segment))?.bytes));
             hunt.bytes = bytes.fold(0, u64::saturating_add);
         }
-        u32::try_from(segments.len()).unwrap_or(u32::MAX)
     }
 
     /// Cancels a segment's rescan and adds its existing result back to the totals.
@@ -353,6 +416,7 @@ impl Coverage {
 
     /// Adds a done segment's result to its hunt's totals, or subtracts it if `add` is false.
     fn adjust_totals(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus, add: bool) {
+        let index_excluded = u64::from(self.index_excluded_of(segment));
         let (Some(hunt), Some(descriptor)) = (self.hunts.get_mut(&version), corpus.segment(segment)) else { return };
         let (matched, findings) = self.findings.get(&segment).map_or((0, 0), |found| (found.files, found.findings));
         let excepted: Vec<_> = self.excepted.get(&segment).into_iter().flat_map(BTreeMap::values).copied().collect();
@@ -369,6 +433,7 @@ impl Coverage {
             hunt.bytes = hunt.bytes.saturating_add(descriptor.bytes);
             hunt.findings += u64::from(findings);
             hunt.rule_failures.files += rule_failures;
+            hunt.index_excluded += index_excluded;
         } else {
             hunt.archives.subtract(&archives);
             outcomes.for_each(|(outcome, files)| hunt.outcomes.subtract(outcome, files));
@@ -376,6 +441,7 @@ impl Coverage {
             hunt.bytes = hunt.bytes.saturating_sub(descriptor.bytes);
             hunt.findings -= u64::from(findings);
             hunt.rule_failures.subtract(rule_failures);
+            hunt.index_excluded -= index_excluded;
         }
     }
 
@@ -392,16 +458,23 @@ impl Coverage {
         lease: LeaseId,
         done: &ScanDone,
     ) {
-        let &ScanDone { matched, findings, ref excepted, scanned_bytes, ref reasons, ref rule_failures, ref archives } =
-            done;
+        let &ScanDone { matched, findings, scanned_bytes, .. } = done;
+        let ScanDone { excepted, reasons, rule_failures, archives, .. } = done;
+        let clean = u64::from(segment.files) - u64::from(matched) - excepted.len() as u64;
+        // A rescan at the same version repeats only some files, so the others remain excluded.
+        let earlier = self.index_excluded.get(ordinal).filter(|_| self.done_version(ordinal) == Some(version));
+        let earlier = earlier.map_or(0, |files| u32::try_from(clean).unwrap_or(u32::MAX).min(*files));
+        let index_excluded = done.index_excluded.max(earlier);
+        self.set_index_excluded(ordinal, index_excluded);
         self.move_to(ordinal, version);
+        self.backdated.remove(ordinal.0);
         self.attempts.remove(ordinal);
         self.abandoned.remove(&ordinal);
         self.marked_for_rescan.remove(ordinal.0);
         self.archive_rescans.remove(&ordinal);
 
         let hunt = self.hunts.entry(version).or_default();
-        let clean = u64::from(segment.files) - u64::from(matched) - excepted.len() as u64;
+        hunt.index_excluded += u64::from(index_excluded);
         hunt.outcomes.add(Outcome::Matched, u64::from(matched));
         hunt.outcomes.add(Outcome::Clean, clean);
         for (_, exception) in excepted {

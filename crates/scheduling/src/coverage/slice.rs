@@ -6,7 +6,7 @@ use roaring::RoaringBitmap;
 use types::SegmentOrdinal;
 
 use super::{Coverage, Hunt};
-use crate::{Attempts, Corpus};
+use crate::{Attempts, Corpus, paged::PagedMap};
 
 /// Segments, each with its new ordinal.
 pub(crate) trait Renumbering: Iterator<Item = (SegmentOrdinal, SegmentOrdinal)> + Clone {}
@@ -37,8 +37,13 @@ impl Coverage {
             reasons: Arc::new(copy_rows(&self.reasons, segments.clone())),
             opens_archives: self.opens_archives,
             archives: Arc::new(copy_rows(&self.archives, segments.clone())),
-            archive_rescans: copy_rows(&self.archive_rescans, segments),
+            archive_rescans: copy_rows(&self.archive_rescans, segments.clone()),
+            backdated: copy_bits(&self.backdated, segments.clone()),
+            index_excluded: PagedMap::default(),
         };
+        for (segment, position) in segments {
+            sliced.set_index_excluded(position, self.index_excluded_of(segment));
+        }
         for (version, done) in sliced.done.clone() {
             for segment in done - &sliced.marked_for_rescan {
                 sliced.adjust_totals(SegmentOrdinal(segment), version, corpus, true);

@@ -20,6 +20,13 @@ impl Coverage {
         changed
     }
 
+    /// Returns whether the coverage has anything that only log format 11 can represent.
+    pub(crate) fn needs_scale_format(&self) -> bool {
+        !self.backdated.is_empty()
+            || !self.index_excluded.is_empty()
+            || self.hunts.values().any(|hunt| hunt.index_excluded > 0 || hunt.expired_files > 0)
+    }
+
     /// Checks that the results fit the corpus and the ruleset, and that the receipts add up.
     pub(crate) fn check(&self, corpus: &Corpus, ruleset: &Ruleset) -> Result<(), &'static str> {
         self.check_segments(corpus)?;
@@ -39,10 +46,12 @@ impl Coverage {
             // A superseded hunt also counts results that have been replaced.
             let fits = |(total, sum): (u64, u64)| if version == current { total == sum } else { total >= sum };
             let files = outcomes(&hunt.outcomes).map(u128::from).sum::<u128>();
-            if files > u128::from(corpus.files) || !totals(hunt).zip(totals(&sum)).all(fits) {
+            if files > u128::from(hunt.stored_files(corpus)) || !totals(hunt).zip(totals(&sum)).all(fits) {
                 return Err("a receipt does not add up");
             }
-            if version == current && (hunt.archives != sum.archives || self.progress_changed(version, corpus)) {
+            let has_expired = hunt.expired_files > 0 || hunt.expired_bytes > 0;
+            let is_stale = has_expired || hunt.archives != sum.archives || self.progress_changed(version, corpus);
+            if version == current && is_stale {
                 return Err("a receipt does not match its results");
             }
         }
@@ -50,9 +59,9 @@ impl Coverage {
     }
 
     fn check_segments(&self, corpus: &Corpus) -> Result<(), &'static str> {
-        let mut done = RoaringBitmap::new();
+        let (mut done, live) = (RoaringBitmap::new(), corpus.live());
         for segments in self.done.values() {
-            if segments.max().is_none_or(|last| last >= corpus.next_ordinal().0) || !done.is_disjoint(segments) {
+            if segments.is_empty() || !segments.is_subset(&live) || !done.is_disjoint(segments) {
                 return Err("done segments are unknown or repeated");
             }
             done |= segments;
@@ -65,14 +74,20 @@ impl Coverage {
         {
             return Err("a segment that is not done has a result");
         }
+        if !self.backdated.is_subset(&live) || !self.backdated.is_disjoint(&done) {
+            return Err("backdated segments are unknown or done");
+        }
         let fits = |segment: &SegmentOrdinal| {
             let Some(descriptor) = corpus.segment(*segment) else { return false };
             let (files, excepted) = (u64::from(descriptor.files), self.excepted.get(segment));
             let matched = self.findings_of(*segment).map_or(0, |found| u64::from(found.files));
-            matched + excepted.map_or(0, |it| it.len() as u64) <= files
+            matched + excepted.map_or(0, |it| it.len() as u64) + u64::from(self.index_excluded_of(*segment)) <= files
                 && excepted.and_then(BTreeMap::last_key_value).is_none_or(|(file, _)| file.0 < descriptor.files)
                 && self.rule_failures_of(*segment) <= files
         };
+        if !self.index_excluded.iter().all(|(segment, _)| done.contains(segment.0) && fits(&segment)) {
+            return Err("the index excluded files that are not clean");
+        }
         match self.findings.keys().chain(self.excepted.keys()).chain(self.rule_failures.keys()).all(fits) {
             true => Ok(()),
             false => Err("a result has more files than its segment"),
@@ -95,6 +110,7 @@ impl Coverage {
                 sum.outcomes.clean -= 1;
                 sum.outcomes.add(Outcome::Excepted(exception), 1);
             }
+            sum.index_excluded += u64::from(self.index_excluded_of(segment));
             sum.rule_failures.files += self.rule_failures_of(segment);
             self.archives_of(segment).into_iter().for_each(|archives| sum.archives.merge(&archives.totals()));
         }
@@ -107,7 +123,8 @@ fn outcomes(counts: &OutcomeCounts) -> impl Iterator<Item = u64> {
 }
 
 fn totals(hunt: &Hunt) -> impl Iterator<Item = u64> {
-    outcomes(&hunt.outcomes).chain([u64::from(hunt.segments), hunt.findings, hunt.rule_failures.files])
+    let others = [u64::from(hunt.segments), hunt.findings, hunt.rule_failures.files, hunt.index_excluded];
+    outcomes(&hunt.outcomes).chain(others)
 }
 
 /// Returns the segments whose entries differ or exist in only one of the maps.

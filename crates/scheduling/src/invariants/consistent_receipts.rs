@@ -10,14 +10,18 @@ pub(super) fn check(step: &Step<'_>) {
         assert_eq!(hunt.stored_files, hunt.outcomes.total() + hunt.pending_files);
         let corpus = step.after.corpus(hunt.corpus_id).expect("the hunt's corpus exists");
         let ruleset = step.after.ruleset(hunt.ruleset_id).expect("the hunt's ruleset exists");
-        let files: u64 = corpus.segments().iter().map(|segment| u64::from(segment.files)).sum();
-        assert_eq!(hunt.stored_files, files);
+        let coverage = step.after.coverage(hunt.corpus_id, hunt.ruleset_id).expect("the hunt's coverage exists");
+        let expired = coverage.hunt(hunt.version.number).expect("the hunt's totals exist").expired_files;
+        let files: u64 = corpus.segments().map(|(_, segment)| u64::from(segment.files)).sum();
+        assert_eq!(hunt.stored_files, files + expired);
+        assert!(hunt.index_excluded <= hunt.outcomes.clean, "the index excluded files that are not clean");
         if hunt.version.number != ruleset.current().number {
             continue; // its segments may since have been scanned at a later version
         }
-        let coverage = step.after.coverage(hunt.corpus_id, hunt.ruleset_id).expect("the hunt's coverage exists");
-        let segments = coverage.pending(hunt.version.number, corpus.next_ordinal());
-        let pending: u64 = segments.iter().map(|ordinal| u64::from(corpus.segments()[ordinal as usize].files)).sum();
+        assert_eq!(expired, 0, "the current receipt counts files that left the corpus");
+        let segments = coverage.pending(hunt.version.number, corpus);
+        let pending = corpus.segments().filter(|(ordinal, _)| segments.contains(ordinal.0));
+        let pending: u64 = pending.map(|(_, segment)| u64::from(segment.files)).sum();
         assert_eq!(hunt.pending_files, pending);
         assert_eq!(hunt.caught_up_at.is_some(), pending == 0 && hunt.missing_files == 0 && hunt.listed_once);
         let mut archives = ArchiveTotals::new(coverage.opens_archives());

@@ -1,21 +1,35 @@
-//! Invariant: each segment and listing has at most one lease, which belongs to a live session.
-
-use std::collections::BTreeSet;
+//! Invariant: no two leases scan or merge the same segment or may store the same key, and each belongs to a live
+//! session.
 
 use super::Step;
 use crate::Work;
 
 pub(super) fn check(step: &Step<'_>) {
-    let mut leased = BTreeSet::new();
-    for (id, lease) in step.after.leases() {
-        let what = match &lease.work {
-            Work::Scan { corpus, segment, .. } => (*corpus, Some(*segment)),
-            Work::List { corpus } => (*corpus, None),
-        };
-        assert!(leased.insert(what), "{what:?} is leased twice");
+    let leases: Vec<_> = step.after.leases().collect();
+    for (at, (id, lease)) in leases.iter().enumerate() {
+        for (_, earlier) in leases[..at].iter().filter(|(_, it)| it.work.corpus() == lease.work.corpus()) {
+            assert!(!excludes(&earlier.work, &lease.work), "{:?} started beside {:?}", lease.work, earlier.work);
+        }
         let session = step.after.session(lease.session).expect("the lease's session is live");
-        assert!(session.leases.contains(&id));
+        assert!(session.leases.contains(id));
     }
-    let scans = leased.iter().filter(|(_, segment)| segment.is_some()).count() as u64;
+    let scans = leases.iter().filter(|(_, lease)| matches!(lease.work, Work::Scan { .. })).count() as u64;
     assert_eq!(step.after.backlog().leased_segments, scans);
+}
+
+/// Returns whether a running job must keep a later one in the same corpus from starting.
+fn excludes(earlier: &Work, later: &Work) -> bool {
+    match (earlier, later) {
+        (Work::Scan { segment, .. }, Work::Scan { segment: other, .. })
+        | (Work::Index { segment, .. }, Work::Index { segment: other, .. }) => segment == other,
+        (Work::Scan { segment, .. }, Work::Compact { sources, .. })
+        | (Work::Compact { sources, .. }, Work::Scan { segment, .. }) => sources.contains(segment),
+        (Work::ListRange { start, end, .. }, Work::ListRange { start: other, end: other_end, .. }) => {
+            end.as_ref().is_none_or(|end| other < end) && other_end.as_ref().is_none_or(|end| start < end)
+        }
+        (Work::Scan { .. } | Work::Index { .. }, _)
+        | (_, Work::Scan { .. } | Work::Index { .. })
+        | (Work::ListRange { .. }, Work::LookUp { .. }) => false,
+        _ => true,
+    }
 }

@@ -7,6 +7,7 @@ mod fenced_tenants;
 mod monotonic_attempts;
 mod monotonic_lease_ids;
 mod no_repeated_grants;
+mod stable_merges;
 mod valid_plans;
 
 use types::Timestamp;
@@ -44,6 +45,7 @@ impl Invariants {
         no_repeated_grants::check(step);
         consistent_receipts::check(step);
         monotonic_attempts::check(step);
+        stable_merges::check(step);
         valid_plans::check(step);
         self.fencing.check(step);
     }

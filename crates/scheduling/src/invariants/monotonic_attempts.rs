@@ -5,15 +5,13 @@ use crate::Event;
 
 pub(super) fn check(step: &Step<'_>) {
     for (corpus, _) in step.before.corpora() {
-        if step.after.corpus(corpus).is_none() {
-            continue;
-        }
+        let Some(dropped) = step.after.corpus(corpus).map(|corpus| corpus.dropped()) else { continue };
         for (ruleset, coverage) in step.before.coverage_of(corpus) {
             let Some(after) = step.after.coverage(corpus, ruleset) else {
                 assert!(step.events.contains(&Event::HuntDeleted { corpus, ruleset }));
                 continue;
             };
-            for (segment, before) in coverage.attempts() {
+            for (segment, before) in coverage.attempts().filter(|(segment, _)| !dropped.contains(segment.0)) {
                 let done = step.events.iter().any(|event| {
                     matches!(event, Event::SegmentDone { corpus: c, segment: s, ruleset: r, .. }
                         if (*c, *s, *r) == (corpus, segment, ruleset))

@@ -3,19 +3,27 @@
 use types::SessionId;
 
 use super::Step;
-use crate::{Command, Event, FreeSlots, Planner, Reservations, Stamp};
+use crate::{Capabilities, Command, Event, FreeSlots, NEWEST_FORMAT, Planner, Reservations, Stamp};
 
 const SLOTS: u32 = 3;
 
 /// Checks that the state accepts every planned grant, and that the plan fills as many slots as it can.
+///
+/// Every other plan is for a worker that runs all kinds of job. Only its validity is checked.
 pub(super) fn check(step: &Step<'_>) {
     let Some((session, _)) = step.after.sessions().next() else {
         return;
     };
     let ended = SessionId { index: u64::MAX, slot: 0 };
     let free = [ended, session].map(|session| FreeSlots { session, slots: SLOTS });
-    let grants = Planner::default().plan(step.after, &Reservations::default(), step.now, &free);
-    if let Some(grantable) = step.grantable {
+    let (mut planner, is_capable) = (Planner::default(), step.stamp.index.is_multiple_of(2));
+    if is_capable {
+        planner.set_format(NEWEST_FORMAT);
+        planner.set_capabilities(session, Capabilities { incremental: true, index_format: 1 });
+        planner.want_look_ups(step.after.corpora().map(|(id, _)| id).filter(|id| id.0 % 2 == 0).collect());
+    }
+    let grants = planner.plan(step.after, &Reservations::default(), step.now, &free);
+    if let Some(grantable) = step.grantable.filter(|_| !is_capable) {
         assert_eq!(grants.len(), grantable.min(SLOTS as usize));
     }
     let stamp = Stamp { index: step.stamp.index + 1, at: step.now, first_slot: 0 };

@@ -4,7 +4,7 @@ use types::{CorpusId, CorpusKey, CorpusSpec, Tenant};
 
 use super::Model;
 use crate::{
-    Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Rejection, Work,
+    Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Rejection,
     approval::{OUTSIDE_PREFIXES, RESUMED, SUSPENDED},
     location::{enclosing, normalize},
 };
@@ -57,7 +57,7 @@ impl Model {
             if self.clearance(id) != Some(Clearance::Suspended) {
                 events.extend(self.resume(id));
             } else if self.suspended.insert(id) {
-                events.extend(self.end_leases(|(Work::Scan { corpus, .. } | Work::List { corpus })| *corpus == id));
+                events.extend(self.end_leases(|work| work.corpus() == id));
                 self.corpora.get_mut(&id).expect("a corpus with an author exists").last_error =
                     Some(SUSPENDED.to_owned());
                 events.push(Event::CorpusSuspended { corpus: id });

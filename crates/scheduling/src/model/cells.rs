@@ -75,7 +75,9 @@ impl Model {
             Command::Tokens(command) => fence(command.tenant()),
             Command::Alerts(command) => fence(&command.key().tenant),
             Command::Feeds(command) => fence(&command.key().tenant),
-            Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } => of_corpus(corpus),
+            Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } | Command::Relist { corpus } => {
+                of_corpus(corpus)
+            }
             _ => None,
         };
         match command {
@@ -90,6 +92,12 @@ impl Model {
             _ => {}
         }
         whole.map_or(Ok(first), Err)
+    }
+
+    /// Returns whether the tenancy of a corpus rejects writes.
+    pub(super) fn is_fenced(&self, corpus: CorpusId) -> bool {
+        let writable = [Phase::Serving, Phase::Exporting, Phase::Draining];
+        self.cell.fence(&self.corpora[&corpus].key.tenant, &writable).is_some()
     }
 
     /// Returns whether the tenancy of a corpus stops its jobs from starting.

@@ -2,16 +2,16 @@
 
 use types::{
     CorpusId, CorpusKey, CorpusSpec, Exception, FileOrdinal, LeaseId, MAX_DATASETS, NodeId, RulesetId, RulesetKey,
-    RulesetVersion, SegmentDescriptor, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
+    RulesetVersion, SegmentOrdinal, SessionId, Skipped, Tenant, Timestamp,
 };
 
 use super::{
     CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SegmentKey, SessionRow, Validity, VersionRow,
-    all_segments, all_versions, archives,
+    all_segments, all_versions, archives, ranges::Keys,
 };
 use crate::{
-    AttemptResult, Command, Event, Grant, ListingResult, Rejection, RescanScope, RulesetResult, RulesetState, ScanDone,
-    SegmentGrant, Share, Stamp, Target, Version, Work, coverage::ArchiveRescan, ruleset::Push,
+    AttemptResult, Command, CompactionCommand, Event, Grant, Rejection, RescanScope, RulesetResult, RulesetState,
+    SCALE_FORMAT, ScanDone, SegmentGrant, Share, Stamp, Target, Version, Work, coverage::ArchiveRescan, ruleset::Push,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -26,6 +26,7 @@ impl Model {
             Ok(fenced) => fenced.map(|rejection| Event::Rejected { rejection }),
             Err(rejection) => return vec![Event::Rejected { rejection }],
         };
+        let format = command.format();
         let events = match command {
             Command::Cell(command) => self.apply_cell(stamp, command),
             Command::SetTriage(command) => self.set_triage(command),
@@ -34,6 +35,13 @@ impl Model {
             Command::Alerts(command) => self.apply_alert(stamp, command),
             Command::Feeds(command) => self.apply_feed(stamp, command),
             Command::EnableAlerts => self.enable_alerts(),
+            Command::EnableScale => Ok(Vec::new()),
+            Command::Relist { corpus } => self.relist(corpus),
+            Command::SettleIndex { lease, result } => self.settle_index(lease, result),
+            Command::Compaction(CompactionCommand::Settle { lease, result }) => self.settle_merge(lease, result),
+            Command::Compaction(CompactionCommand::Expire { corpora, before }) => {
+                Ok(corpora.into_iter().filter_map(|corpus| self.expire(corpus, before)).collect())
+            }
             Command::PutCorpus { key, spec } => self.put_corpus(key, spec),
             Command::DeleteCorpus { key } => Ok(self.delete_corpus(&key)),
             Command::PutRuleset { key, digest, units, corpora, source_bytes, priority: _ } => {
@@ -84,6 +92,9 @@ impl Model {
                 Ok(hunts.into_iter().chain(versions.collect::<Vec<_>>()).collect())
             }
         };
+        if events.is_ok() && format == SCALE_FORMAT {
+            (self.triage.is_enabled, self.alerts.is_enabled, self.is_scale_enabled) = (true, true, true);
+        }
         let events = events.map(|events| [events, self.update_suspensions()].concat());
         let ended = std::mem::take(&mut self.ended);
         self.ended = ended.into_iter().filter(|((corpus, ruleset), _)| self.has_ended(*corpus, *ruleset)).collect();
@@ -104,17 +115,15 @@ impl Model {
         if has_duplicates || spec.datasets.len() > MAX_DATASETS {
             return Err(malformed(&format!("a corpus names at most {MAX_DATASETS} datasets, each once")));
         }
+        spec.events.iter().try_for_each(|events| events.check(&spec.url)).map_err(|what| malformed(&what))?;
+        spec.index.iter().try_for_each(|index| index.check()).map_err(|what| malformed(&what))?;
         let now = self.now;
-        if let Some((id, row)) = self.corpora.iter_mut().find(|(_, row)| row.key == key) {
+        if let Some((&id, row)) = self.corpora.iter().find(|(_, row)| row.key == key) {
             if row.spec.url != spec.url {
                 return Err(Rejection::UrlImmutable { url: spec.url });
             }
-            let soonest = now.plus_ms(spec.listing_interval_ms);
-            if soonest < row.due_at {
-                row.due_at = soonest;
-            }
-            row.spec = spec;
-            return Ok(vec![Event::CorpusPut { corpus: *id, created: false }]);
+            self.change_spec(id, spec);
+            return Ok(vec![Event::CorpusPut { corpus: id, created: false }]);
         }
         self.corpora_created += 1;
         let id = CorpusId(self.corpora_created);
@@ -128,6 +137,11 @@ impl Model {
             failed: 0,
             last_error: None,
             mounts: Vec::new(),
+            next_ordinal: SegmentOrdinal(0),
+            merges: 0,
+            merge_error: None,
+            discovery: Default::default(),
+            index: Default::default(),
         };
         self.corpora.insert(id, row);
         Ok(vec![Event::CorpusPut { corpus: id, created: true }])
@@ -137,13 +151,14 @@ impl Model {
         let Some(id) = self.corpora.iter().find(|(_, row)| row.key == *key).map(|(id, _)| *id) else {
             return Vec::new();
         };
-        let mut events = self.end_leases(|work| match work {
-            Work::Scan { corpus, .. } | Work::List { corpus } => *corpus == id,
-        });
+        let mut events = self.end_leases(|work| work.corpus() == id);
         self.corpora.remove(&id);
         self.segments.retain(|(corpus, _), _| *corpus != id);
         self.manifests.retain(|(corpus, _)| *corpus != id);
         self.gone.retain(|(corpus, ..)| *corpus != id);
+        self.expiry.retain(|(corpus, _), _| *corpus != id);
+        self.merge_backoffs.retain(|(corpus, _), _| *corpus != id);
+        self.backdated.retain(|(corpus, ..)| *corpus != id);
         self.hunts.retain(|(corpus, ..), _| *corpus != id);
         self.results.retain(|(corpus, ..), _| *corpus != id);
         self.attempts.retain(|(corpus, ..), _| *corpus != id);
@@ -237,6 +252,7 @@ impl Model {
         self.changed.insert((corpus, ruleset));
         self.reset_at.insert((corpus, ruleset), until);
         self.first_fresh.insert((corpus, ruleset), self.next_ordinal(corpus));
+        self.backdated.retain(|(c, r, _)| (*c, *r) != (corpus, ruleset));
         self.remember_exceptions(corpus, ruleset);
         let mut events = self.end_leases(|work| is_scan_for(work, corpus, ruleset));
         self.attempts.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
@@ -299,6 +315,7 @@ impl Model {
         self.reset_at.remove(&(corpus, ruleset));
         self.opens_archives.remove(&(corpus, ruleset));
         self.first_fresh.remove(&(corpus, ruleset));
+        self.backdated.retain(|(c, r, _)| (*c, *r) != (corpus, ruleset));
         self.alerts.history.retain(|(c, r, _), _| (*c, *r) != (corpus, ruleset));
         Some(Event::HuntDeleted { corpus, ruleset })
     }
@@ -310,11 +327,9 @@ impl Model {
             let last = self.last_result(key).filter(|last| last.version == version);
             last.is_some_and(|last| last.done.findings > 0 || !matches!(last.validity, Validity::Discarded { .. }))
         };
-        let is_leased = self.leases.values().any(|row| match &row.work {
-            Work::Scan { targets, .. } => {
-                targets.iter().any(|t| t.ruleset == ruleset && (t.to == version || t.from == Some(version)))
-            }
-            Work::List { .. } => false,
+        let is_leased = self.leases.values().any(|row| {
+            let uses = |t: &Target| t.ruleset == ruleset && (t.to == version || t.from == Some(version));
+            matches!(&row.work, Work::Scan { targets, .. } if targets.iter().any(uses))
         });
         if version == self.current(ruleset)
             || is_leased
@@ -347,17 +362,29 @@ impl Model {
             let lost: Vec<_> = self.leases.extract_if(.., |_, row| row.session == *session).collect();
             for (id, lease) in lost {
                 events.push(Event::LeaseEnded { lease: id, session: *session });
-                if let Work::Scan { corpus, segment, targets } = lease.work {
-                    for target in targets {
-                        let row = self.attempts.entry((corpus, target.ruleset, segment)).or_default();
-                        row.lost += 1;
-                        if row.lost == 10 {
-                            events.extend(self.abandon(id, corpus, segment, target));
-                        }
+                events.extend(self.lose_job(id, lease.work));
+            }
+            events.push(Event::SessionEnded { session: *session });
+        }
+        events
+    }
+
+    /// Counts the loss of a job's worker.
+    fn lose_job(&mut self, lease: LeaseId, work: Work) -> Vec<Event> {
+        let mut events = Vec::new();
+        match work {
+            Work::Scan { corpus, segment, targets } => {
+                for target in targets {
+                    let row = self.attempts.entry((corpus, target.ruleset, segment)).or_default();
+                    row.lost += 1;
+                    if row.lost == 10 {
+                        events.extend(self.abandon(lease, corpus, segment, target));
                     }
                 }
             }
-            events.push(Event::SessionEnded { session: *session });
+            Work::Compact { corpus, sources } => events.push(self.fail_merge(corpus, &sources, "the worker was lost")),
+            Work::Index { corpus, segment } => self.fail_index(corpus, segment, "the worker was lost"),
+            Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. } => {}
         }
         events
     }
@@ -385,14 +412,17 @@ impl Model {
         if !self.sessions.contains_key(&session) {
             return Err(Rejection::SessionNotLive);
         }
+        if !matches!(work, Work::Scan { .. } | Work::Index { .. }) {
+            self.check_exclusions(&work)?;
+        }
         let attempt = match &work {
-            Work::List { corpus } => {
-                let row = self.corpora.get(corpus).ok_or(Rejection::UnknownCorpus)?;
-                if self.listing_lease(*corpus).is_some() || self.suspended.contains(corpus) {
-                    return Err(Rejection::NotPending);
-                }
-                row.failed + 1
+            Work::List { corpus } => self.corpora[corpus].failed + 1,
+            Work::ListRange { corpus, start, end } => {
+                self.start_ranges(*corpus, Keys { start, end: end.as_deref() })?
             }
+            Work::LookUp { corpus } => self.corpora[corpus].discovery.look_up_backoff.failures + 1,
+            Work::Compact { corpus, sources } => self.start_merge(*corpus, sources)?,
+            Work::Index { corpus, segment } => self.check_index(*corpus, *segment)?,
             Work::Scan { corpus, segment, targets } => {
                 self.check_job(*corpus, *segment, targets)?;
                 let mut attempt = 0;
@@ -404,7 +434,9 @@ impl Model {
                 attempt
             }
         };
-        self.leases.insert(id, LeaseRow { session, work, attempt, granted_at: self.now });
+        let through = self.next_ordinal(work.corpus());
+        self.leases
+            .insert(id, LeaseRow { session, work, attempt, granted_at: self.now, through, appended: Vec::new() });
         Ok(())
     }
 
@@ -484,7 +516,8 @@ impl Model {
                     }
                     None => {
                         self.queue_alerts((corpus, target.ruleset, segment), target.to, id, done);
-                        self.commit_result(id, corpus, segment, target, done.clone())
+                        done.index.into_iter().for_each(|report| self.record_index(corpus, segment, report));
+                        self.commit_result(corpus, segment, target.ruleset, ResultRow::new(target.to, id, done.clone()))
                     }
                     Some(what) => {
                         let reason = format!("the worker's settlement does not add up: {what}");
@@ -507,6 +540,8 @@ impl Model {
             Some("excepted files are not ascending ordinals of the segment")
         } else if u128::from(done.matched) + done.excepted.len() as u128 > u128::from(files) {
             Some("more outcomes than files")
+        } else if done.index_excluded > files - done.matched - count(done.excepted.iter()) {
+            Some("the index excluded files that are not clean")
         } else if done.rule_failures.files > u64::from(files) {
             Some("rules without an answer about more files than there are")
         } else if done.matched > done.findings {
@@ -518,17 +553,20 @@ impl Model {
 
     fn commit_result(
         &mut self,
-        lease: LeaseId,
         corpus: CorpusId,
         segment: SegmentOrdinal,
-        target: Target,
-        done: ScanDone,
+        ruleset: RulesetId,
+        mut row: ResultRow,
     ) -> Vec<Event> {
-        let Target { ruleset, to: version, .. } = target;
-        self.attempts.remove(&(corpus, ruleset, segment));
+        let (key, version) = ((corpus, ruleset, segment), row.version);
+        self.attempts.remove(&key);
+        self.backdated.remove(&key);
+        // A rescan repeats only some files, so those that the index excluded before remain excluded.
+        let clean = self.segments[&(corpus, segment)].files - row.done.matched - count(row.done.excepted.iter());
+        let earlier = self.result_row(key).filter(|it| it.version == version).map_or(0, |it| it.done.index_excluded);
+        row.done.index_excluded = row.done.index_excluded.max(earlier.min(clean));
         // A replaced row of the same version now counts only toward the scanned bytes.
-        let row = ResultRow { version, lease, done, validity: Validity::Valid, archive_rescan: None };
-        self.results.entry((corpus, ruleset, segment)).or_default().push(row);
+        self.results.entry(key).or_default().push(row);
         self.changed.insert((corpus, ruleset));
         self.update_caught_up_of((corpus, ruleset, version)); // this may complete a superseded version
         vec![Event::SegmentDone { corpus, segment, ruleset, version }]
@@ -559,97 +597,30 @@ impl Model {
     fn abandon(&mut self, lease: LeaseId, corpus: CorpusId, segment: SegmentOrdinal, target: Target) -> Vec<Event> {
         let previous = self.result_row((corpus, target.ruleset, segment));
         let previous = previous.filter(|row| row.validity == Validity::PendingRescan && row.version == target.to);
-        if let Some((lease, done)) = previous.map(|row| (row.lease, row.done.clone())) {
+        if let Some(previous) = previous {
             // Restore the previous result. Nothing was scanned for it.
-            return self.commit_result(lease, corpus, segment, target, ScanDone { scanned_bytes: 0, ..done });
+            let done = ScanDone { scanned_bytes: 0, ..previous.done.clone() };
+            let row =
+                ResultRow { is_abandoned: previous.is_abandoned, ..ResultRow::new(target.to, previous.lease, done) };
+            return self.commit_result(corpus, segment, target.ruleset, row);
         }
         let files = self.segments[&(corpus, segment)].files;
         let excepted = (0..files).map(|file| (FileOrdinal(file), Exception::Abandoned)).collect();
         let done = ScanDone { excepted, ..ScanDone::default() };
         self.queue_alerts((corpus, target.ruleset, segment), target.to, lease, &done);
-        let mut events = self.commit_result(lease, corpus, segment, target, done);
+        let row = ResultRow { is_abandoned: true, ..ResultRow::new(target.to, lease, done) };
+        let mut events = self.commit_result(corpus, segment, target.ruleset, row);
         events.push(Event::SegmentAbandoned { corpus, segment, ruleset: target.ruleset, version: target.to });
         events
-    }
-
-    /// Returns the corpus of a live listing lease.
-    fn listed_corpus(&self, lease: LeaseId) -> Result<CorpusId> {
-        match self.leases.get(&lease).ok_or(Rejection::LeaseNotLive)?.work {
-            Work::List { corpus } => Ok(corpus),
-            Work::Scan { .. } => Err(Rejection::WrongWork),
-        }
-    }
-
-    fn append_segments(
-        &mut self,
-        lease: LeaseId,
-        segments: Vec<SegmentDescriptor>,
-        gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
-    ) -> Result<Vec<Event>> {
-        let corpus = self.listed_corpus(lease)?;
-        if !segments.iter().all(|segment| (1..=4096).contains(&segment.files)) {
-            return Err(malformed("a segment has 1 to 4096 files"));
-        }
-        let first = self.next_ordinal(corpus).0;
-        let mut next = first;
-        for descriptor in segments {
-            if self.manifests.insert((corpus, descriptor.manifest)) {
-                self.segments.insert((corpus, SegmentOrdinal(next)), descriptor);
-                next += 1;
-            }
-        }
-        for (segment, files) in gone {
-            let stored = self.segments.get(&(corpus, segment)).map_or(0, |descriptor| descriptor.files);
-            self.gone.extend(files.into_iter().filter(|file| file.0 < stored).map(|file| (corpus, segment, file)));
-        }
-        self.mark_hunts_changed(corpus);
-        Ok(vec![Event::SegmentsAppended { corpus, first: SegmentOrdinal(first), count: next - first }])
-    }
-
-    /// Marks all hunts in the corpus as changed, since they may have new pending work.
-    fn mark_hunts_changed(&mut self, corpus: CorpusId) {
-        self.changed.extend(self.rulesets.keys().map(|ruleset| (corpus, *ruleset)));
-    }
-
-    fn settle_listing(&mut self, lease: LeaseId, result: ListingResult) -> Result<Vec<Event>> {
-        let corpus = self.listed_corpus(lease)?;
-        let events = self.end_leases(|work| *work == Work::List { corpus });
-        let now = self.now;
-        if let Some(row) = self.corpora.get_mut(&corpus) {
-            if let ListingResult::DoneWithMounts { mounts, .. } = &result {
-                row.mounts.clone_from(mounts);
-            }
-            match result {
-                ListingResult::Done { skipped } | ListingResult::DoneWithMounts { skipped, .. } => {
-                    row.skipped = skipped;
-                    row.last_done_at = Some(now);
-                    row.due_at = now.plus_ms(row.spec.listing_interval_ms);
-                    row.failed = 0;
-                    row.last_error = None;
-                }
-                ListingResult::Failed { reason } => {
-                    let seconds = [1, 2, 4, 8, 16].get(row.failed as usize).copied().unwrap_or(32);
-                    row.due_at = now.plus_ms(seconds * 1_000);
-                    row.failed += 1;
-                    row.last_error = Some(reason.chars().take(500).collect());
-                }
-            }
-        }
-        self.mark_hunts_changed(corpus);
-        Ok(events.into_iter().chain([Event::ListingSettled { corpus }]).collect())
     }
 }
 
 fn is_scan_for(work: &Work, wanted: CorpusId, ruleset: RulesetId) -> bool {
-    match work {
-        Work::Scan { corpus, targets, .. } => {
-            *corpus == wanted && targets.iter().any(|target| target.ruleset == ruleset)
-        }
-        Work::List { .. } => false,
-    }
+    let Work::Scan { corpus, targets, .. } = work else { return false };
+    *corpus == wanted && targets.iter().any(|target| target.ruleset == ruleset)
 }
 
-fn count<T>(items: impl Iterator<Item = T>) -> u32 {
+pub(super) fn count<T>(items: impl Iterator<Item = T>) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }
 

@@ -5,10 +5,12 @@ use std::{
     fmt::{Debug, Display},
 };
 
-use types::RuleFailures;
+use types::{RuleFailures, SegmentOrdinal};
 
-use super::{Model, alerts::history_rows, cells::CellRows};
-use crate::{HuntView, State};
+use super::{
+    Model, alerts::history_rows, cells::CellRows, discovery::DiscoveryRow, expiry::expiry_rows, indexes::IndexRows,
+};
+use crate::{HuntView, State, Work};
 
 /// Maximum length of each side of a reported difference, so that several fit in one message.
 const MAX_VALUE_CHARS: usize = 300;
@@ -55,6 +57,8 @@ impl Model {
         let mut differences = Differences::default();
         differences.compare("time", &state.now(), &self.now);
         self.compare_corpora(state, &mut differences);
+        self.compare_compaction(state, &mut differences);
+        self.compare_discovery(state, &mut differences);
         self.compare_rulesets(state, &mut differences);
         self.compare_results(state, &mut differences);
         self.compare_leases(state, &mut differences);
@@ -135,7 +139,7 @@ impl Model {
         let rows = self.corpora.iter().map(|(id, row)| {
             let times = (row.created_at, row.due_at, row.last_done_at);
             let listed = (self.listing_lease(*id), row.skipped, row.failed, row.last_error.clone(), &row.mounts);
-            let gone = self.gone.iter().filter(|(corpus, ..)| corpus == id).count() as u64;
+            let gone = self.gone_files(*id);
             (*id, (row.key.clone(), row.spec.clone(), times, listed, self.files(*id), self.bytes(*id), gone))
         });
         differences.compare_all("corpus", corpora, rows);
@@ -144,7 +148,7 @@ impl Model {
         differences.compare_all("clearance", clearances, self.corpora.keys().map(|id| (*id, self.clearance(*id))));
         for (id, corpus) in state.corpora() {
             differences.compare(format_args!("id of {:?}", corpus.key), &state.corpus_id(&corpus.key), &Some(id));
-            let is_same = corpus.segments().iter().eq(self.segments_of(id).map(|(_, segment)| segment));
+            let is_same = corpus.segments().eq(self.segments_of(id));
             differences.compare(format_args!("segments of corpus {id:?} equal the appended ones"), &is_same, &true);
             let gone = corpus.gone().flat_map(|(segment, files)| files.iter().map(move |file| (segment, file)));
             let rows = self.gone.iter().filter(|(corpus, ..)| *corpus == id);
@@ -154,6 +158,43 @@ impl Model {
                 &is_same,
                 &true,
             );
+        }
+    }
+
+    fn compare_compaction(&self, state: &State, differences: &mut Differences) {
+        let corpora = state.corpora().map(|(id, corpus)| {
+            let status = &corpus.compaction;
+            (id, (corpus.next_ordinal(), status.lease, status.merges, &status.last_error))
+        });
+        let rows = self.corpora.iter();
+        let rows = rows.map(|(id, row)| (*id, (row.next_ordinal, self.merge_lease(*id), row.merges, &row.merge_error)));
+        differences.compare_all("compaction of corpus", corpora, rows);
+        let backoffs = state.corpora().flat_map(|(id, corpus)| {
+            corpus.compaction.backoffs.iter().map(move |(segment, it)| ((id, *segment), (it.failures, it.until)))
+        });
+        differences.compare_all("merge backoff", backoffs, self.merge_backoffs.iter().map(|(key, row)| (*key, *row)));
+        let expiry =
+            state.corpora().flat_map(|(id, it)| expiry_rows(it).map(move |(segment, row)| ((id, segment), row)));
+        let expiry: BTreeMap<_, _> = expiry.collect();
+        differences.compare_all("expiry", expiry.iter(), self.expiry.iter());
+    }
+
+    fn compare_discovery(&self, state: &State, differences: &mut Differences) {
+        for (id, corpus) in state.corpora() {
+            let (Some(row), discovery) = (self.corpora.get(&id), &corpus.discovery) else { continue };
+            differences.compare(format_args!("discovery of {id:?}"), &DiscoveryRow::of(discovery), &row.discovery);
+            differences.compare(format_args!("indexes of {id:?}"), &IndexRows::of(corpus), &row.index);
+            let pending = row.discovery.ranges.values().filter(|range| range.pending).count();
+            differences.compare(format_args!("pending ranges of {id:?}"), &(discovery.pending as usize), &pending);
+            let look_up = self.leases_in(id).find(|(_, work)| matches!(work, Work::LookUp { .. })).map(|it| it.0);
+            differences.compare(format_args!("look-up of {id:?}"), &discovery.look_up, &look_up);
+            let jobs = discovery.jobs.iter().map(|(lease, job)| {
+                (*lease, (job.through, job.appended.iter().map(SegmentOrdinal).collect::<Vec<_>>()))
+            });
+            let rows = self.leases_in(id).filter(|(_, work)| matches!(work, Work::ListRange { .. }));
+            let rows =
+                rows.map(|(lease, _)| (lease, (self.leases[&lease].through, self.leases[&lease].appended.clone())));
+            differences.compare_all("range listing", jobs, rows);
         }
     }
 
@@ -197,6 +238,19 @@ impl Model {
                         format_args!("archives {key:?}"),
                         &(coverage.archives_of(segment), coverage.archive_rescan_of(segment)),
                         &(archives, result.and_then(|row| row.archive_rescan.as_ref())),
+                    );
+                    differences.compare(
+                        format_args!("freshness, abandonment and excluded files {key:?}"),
+                        &(
+                            coverage.is_fresh(segment),
+                            coverage.abandon_reason(segment).is_some(),
+                            coverage.index_excluded_of(segment),
+                        ),
+                        &(
+                            self.is_fresh(key),
+                            result.is_some_and(|row| row.is_abandoned),
+                            result.map_or(0, |row| row.done.index_excluded),
+                        ),
                     );
                     let excepted: Vec<_> = result.map(|row| row.done.excepted.clone()).unwrap_or_default();
                     let actual = (

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use types::{ArchiveTotals, CorpusId, Exception, Outcome, RuleFailures, RulesetId, SegmentOrdinal, Timestamp};
+use types::{
+    ArchiveTotals, CorpusId, Exception, Outcome, RuleFailures, RulesetId, SegmentDescriptor, SegmentOrdinal, Timestamp,
+};
 
 use super::{HuntKey, HuntRow, Model, ResultRow, Totals, Validity, all_hunts, all_segments};
 use crate::{HuntState, HuntView, RulesetState, ScanDone};
@@ -31,14 +33,10 @@ impl Model {
         };
         let mut totals = hunt.before.clone();
         for (segment, row) in self.results_of(key) {
-            let descriptor = self.segments[&(corpus_id, segment)];
-            outcomes_of(&row.done, descriptor.files).for_each(|(outcome, files)| totals.outcomes.add(outcome, files));
-            totals.bytes = totals.bytes.saturating_add(descriptor.bytes);
-            totals.findings += u64::from(row.done.findings);
-            totals.rule_failures += row.done.rule_failures.files;
-            row.done.archives.iter().for_each(|archives| totals.archives.merge(&archives.totals()));
+            totals.add(&row.done, &self.segments[&(corpus_id, segment)]);
         }
-        let Totals { outcomes, bytes: done_bytes, scanned_bytes, findings, rule_failures, archives } = totals;
+        let Totals { outcomes, bytes: done_bytes, scanned_bytes, findings, rule_failures, index_excluded, archives } =
+            totals;
         HuntView {
             ruleset: ruleset.key.clone(),
             version: self.versions[&(ruleset_id, number)].version.clone(),
@@ -46,8 +44,8 @@ impl Model {
             corpus_id,
             ruleset_id,
             state,
-            stored_files: self.files(corpus_id),
-            stored_bytes: self.bytes(corpus_id),
+            stored_files: self.files(corpus_id) + hunt.expired_files,
+            stored_bytes: self.bytes(corpus_id).saturating_add(hunt.expired_bytes),
             outcomes,
             pending_files: self.pending_files(key, hunt),
             done_bytes,
@@ -57,6 +55,7 @@ impl Model {
             findings,
             rule_failures: RuleFailures { files: rule_failures, ..RuleFailures::default() },
             archives,
+            index_excluded,
             listed_once: corpus.last_done_at.is_some(),
             skipped: corpus.skipped,
             listing_error: corpus.last_error.clone(),
@@ -92,7 +91,8 @@ impl Model {
     fn pending_files(&self, key: HuntKey, hunt: &HuntRow) -> u64 {
         let done_segments: BTreeSet<_> = self.results_of(key).map(|(segment, _)| segment).collect();
         let pending = self.segments_of(key.0).filter(|(segment, _)| !done_segments.contains(segment));
-        pending.map(|(_, segment)| u64::from(segment.files)).sum::<u64>() - hunt.before.outcomes.total()
+        pending.map(|(_, segment)| u64::from(segment.files)).sum::<u64>() + hunt.expired_files
+            - hunt.before.outcomes.total()
     }
 
     pub(super) fn results_since(&self, corpus: CorpusId, ruleset: RulesetId) -> Timestamp {
@@ -135,7 +135,8 @@ impl Model {
     pub(super) fn update_caught_up_of(&mut self, key: HuntKey) {
         let Some(hunt) = self.hunts.get(&key) else { return };
         let open = self.find_pending_segment(key, hunt.search_from);
-        let is_done = open.is_none() || hunt.before.outcomes.total() > 0 && self.pending_files(key, hunt) == 0;
+        let has_all_rows = hunt.before.outcomes.total() == 0 && hunt.expired_files == 0;
+        let is_done = if has_all_rows { open.is_none() } else { self.pending_files(key, hunt) == 0 };
         let has_caught_up = is_done && self.corpora[&key.0].last_done_at.is_some();
         let since = hunt.caught_up_at.unwrap_or(self.now);
         if let Some(hunt) = self.hunts.get_mut(&key) {
@@ -167,13 +168,28 @@ impl HuntRow {
             caught_up_at: None,
             is_deleted: false,
             before: Totals { archives: ArchiveTotals::new(opens_archives), ..Totals::default() },
+            expired_files: 0,
+            expired_bytes: 0,
             search_from: SegmentOrdinal(0),
         }
     }
 }
 
-fn counts(row: &ResultRow) -> bool {
-    matches!(row.validity, Validity::Valid | Validity::Discarded { counts: true })
+impl Totals {
+    /// Adds a segment's result, apart from its scanned bytes.
+    pub(super) fn add(&mut self, done: &ScanDone, segment: &SegmentDescriptor) {
+        outcomes_of(done, segment.files).for_each(|(outcome, files)| self.outcomes.add(outcome, files));
+        self.bytes = self.bytes.saturating_add(segment.bytes);
+        self.findings += u64::from(done.findings);
+        self.rule_failures += done.rule_failures.files;
+        self.index_excluded += u64::from(done.index_excluded);
+        done.archives.iter().for_each(|archives| self.archives.merge(&archives.totals()));
+    }
+}
+
+/// Returns whether a row counts toward its hunt's totals.
+pub(super) fn counts(row: &ResultRow) -> bool {
+    !row.is_in_totals && matches!(row.validity, Validity::Valid | Validity::Discarded { counts: true })
 }
 
 /// Returns the outcome counts for a segment of `files` files.

@@ -4,9 +4,10 @@ use types::{ArchiveTotals, FileOrdinal, LeaseId, RuleFailures, RulesetVersion, S
 
 use super::{
     CorpusRow, HuntRow, LeaseRow, Model, ResultRow, RulesetRow, SessionRow, Totals, Validity, VersionRow,
-    alerts::AlertTables, cells::CellRows, hunts::outcomes_of, triage::TriageTables,
+    alerts::AlertTables, cells::CellRows, discovery::DiscoveryRow, expiry::expiry_rows, indexes::IndexRows,
+    triage::TriageTables,
 };
-use crate::{Clearance, Corpus, Coverage, Hunt, ScanDone, State};
+use crate::{Clearance, Corpus, Coverage, Hunt, SCALE_FORMAT, ScanDone, State};
 
 impl Model {
     /// Builds a model that is equivalent to `state`. For a superseded version, the model has the totals, but it has
@@ -24,19 +25,22 @@ impl Model {
             }
         }
         for (id, corpus) in state.corpora() {
-            for (ordinal, segment) in (0..).map(SegmentOrdinal).zip(corpus.segments()) {
+            for (ordinal, segment) in corpus.segments() {
                 model.segments.insert((id, ordinal), *segment);
                 model.manifests.insert((id, segment.manifest));
             }
             let gone = corpus.gone().flat_map(|(segment, files)| files.iter().map(move |file| (segment, file)));
             model.gone.extend(gone.map(|(segment, file)| (id, segment, FileOrdinal(file))));
+            model.expiry.extend(expiry_rows(corpus).map(|(segment, row)| ((id, segment), row)));
+            let backoffs = corpus.compaction.backoffs.iter();
+            model.merge_backoffs.extend(backoffs.map(|(segment, it)| ((id, *segment), (it.failures, it.until))));
             model.corpora.insert(id, corpus_row(corpus));
             model.is_curated.extend(state.clearance(id).map(|clearance| (id, *clearance == Clearance::Curated)));
             model.suspended.extend(state.is_suspended(id).then_some(id));
             for (ruleset, coverage) in state.coverage_of(id) {
                 let current = model.current(ruleset);
                 for (version, hunt) in coverage.hunts() {
-                    let row = hunt_row(corpus, coverage, version, hunt, version == current);
+                    let row = hunt_row(hunt, version == current);
                     model.hunts.insert((id, ruleset, version), row);
                 }
                 if let Some(first) = coverage.first_started_at() {
@@ -46,9 +50,11 @@ impl Model {
                 model.opens_archives.insert((id, ruleset), coverage.opens_archives());
                 model.first_fresh.insert((id, ruleset), coverage.first_fresh);
                 model.reset_at.insert((id, ruleset), coverage.reset_at());
-                for segment in (0..corpus.next_ordinal().0).map(SegmentOrdinal) {
+                for (segment, _) in corpus.segments() {
                     let segment_key = (id, ruleset, segment);
-                    model.results.extend(result_row(coverage, segment).map(|row| (segment_key, vec![row])));
+                    model.results.extend(result_row(coverage, segment, current).map(|row| (segment_key, vec![row])));
+                    let is_new = segment >= coverage.first_fresh && coverage.done_version(segment).is_none();
+                    model.backdated.extend((is_new && !coverage.is_fresh(segment)).then_some(segment_key));
                 }
                 let attempts = coverage.attempts().map(|(segment, attempts)| ((id, ruleset, segment), attempts));
                 model.attempts.extend(attempts);
@@ -61,7 +67,10 @@ impl Model {
         for (id, lease) in state.leases() {
             let (session, work, attempt, granted_at) =
                 (lease.session, lease.work.clone(), lease.attempt, lease.granted_at);
-            model.leases.insert(id, LeaseRow { session, work, attempt, granted_at });
+            let job = state.corpus(work.corpus()).and_then(|corpus| corpus.discovery.jobs.get(&id));
+            let through = job.map(|job| job.through).unwrap_or_default();
+            let appended = job.into_iter().flat_map(|job| &job.appended).map(SegmentOrdinal).collect();
+            model.leases.insert(id, LeaseRow { session, work, attempt, granted_at, through, appended });
         }
         model.shares = state.shares().map(|(tenant, share)| (tenant.clone(), share)).collect();
         model.approvals = state.approvals().map(|(key, approval)| (key.clone(), approval.clone())).collect();
@@ -70,6 +79,7 @@ impl Model {
         let restricted =
             state.tenants().into_iter().filter_map(|it| Some((it.clone(), state.allowed_prefixes(it)?.to_vec())));
         model.prefixes = restricted.collect();
+        model.is_scale_enabled = state.format() >= SCALE_FORMAT;
         model.cell = CellRows::from_state(state);
         model.triage = TriageTables::from_state(state);
         model.alerts = AlertTables::from_state(state);
@@ -89,11 +99,16 @@ fn corpus_row(corpus: &Corpus) -> CorpusRow {
         failed: listing.failed,
         last_error: listing.last_error.clone(),
         mounts: listing.mounts.clone(),
+        next_ordinal: corpus.next_ordinal(),
+        merges: corpus.compaction.merges,
+        merge_error: corpus.compaction.last_error.clone(),
+        discovery: DiscoveryRow::of(&corpus.discovery),
+        index: IndexRows::of(corpus),
     }
 }
 
 /// Returns a segment's result or, during a full rescan, the findings that remain visible.
-fn result_row(coverage: &Coverage, segment: SegmentOrdinal) -> Option<ResultRow> {
+fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVersion) -> Option<ResultRow> {
     let found = coverage.findings_of(segment);
     let (version, validity) = match (coverage.done_version(segment), found) {
         (Some(version), _) if coverage.is_marked_for_rescan(segment) => (version, Validity::PendingRescan),
@@ -105,32 +120,35 @@ fn result_row(coverage: &Coverage, segment: SegmentOrdinal) -> Option<ResultRow>
         matched: found.map_or(0, |found| found.files),
         findings: found.map_or(0, |found| found.findings),
         excepted: coverage.excepted_of(segment).collect(),
-        scanned_bytes: 0,
+        index_excluded: coverage.index_excluded_of(segment),
         archives: coverage.archives_of(segment).cloned(),
         reasons: coverage.reasons_of(segment).cloned().unwrap_or_default(),
         rule_failures: RuleFailures { files: coverage.rule_failures_of(segment), ..RuleFailures::default() },
+        ..ScanDone::default()
     };
     let lease = found.map_or(LeaseId { index: 0, slot: 0 }, |found| found.lease);
-    Some(ResultRow { version, lease, done, validity, archive_rescan: coverage.archive_rescan_of(segment).cloned() })
+    Some(ResultRow {
+        validity,
+        archive_rescan: coverage.archive_rescan_of(segment).cloned(),
+        is_abandoned: coverage.abandon_reason(segment).is_some(),
+        is_in_totals: version != current,
+        ..ResultRow::new(version, lease, done)
+    })
 }
 
-fn hunt_row(corpus: &Corpus, coverage: &Coverage, version: RulesetVersion, hunt: &Hunt, is_current: bool) -> HuntRow {
+fn hunt_row(hunt: &Hunt, is_current: bool) -> HuntRow {
     let archives = if is_current { ArchiveTotals::new(hunt.archives.enabled) } else { hunt.archives.clone() };
     let mut before = Totals { scanned_bytes: hunt.scanned_bytes, archives, ..Totals::default() };
     if !is_current {
         (before.outcomes, before.bytes) = (hunt.outcomes, hunt.bytes);
         (before.findings, before.rule_failures) = (hunt.findings, hunt.rule_failures.files);
-        // Subtract the segments that have a row, so that they are not counted twice.
-        for segment in coverage.done_at(version).into_iter().flatten().map(SegmentOrdinal) {
-            let rows = result_row(coverage, segment).filter(|row| row.validity == Validity::Valid);
-            let (Some(row), Some(descriptor)) = (rows, corpus.segment(segment)) else { continue };
-            let outcomes = outcomes_of(&row.done, descriptor.files);
-            outcomes.for_each(|(outcome, files)| before.outcomes.subtract(outcome, files));
-            before.bytes = before.bytes.saturating_sub(descriptor.bytes);
-            before.findings -= u64::from(row.done.findings);
-            before.rule_failures -= row.done.rule_failures.files;
-            row.done.archives.iter().for_each(|archives| before.archives.subtract(&archives.totals()));
-        }
+        before.index_excluded = hunt.index_excluded;
     }
-    HuntRow { caught_up_at: hunt.caught_up_at, before, ..HuntRow::new(hunt.started_at, hunt.archives.enabled) }
+    HuntRow {
+        caught_up_at: hunt.caught_up_at,
+        before,
+        expired_files: hunt.expired_files,
+        expired_bytes: hunt.expired_bytes,
+        ..HuntRow::new(hunt.started_at, hunt.archives.enabled)
+    }
 }

@@ -13,11 +13,17 @@ mod archives;
 mod cells;
 mod commands;
 mod compare;
+mod discovery;
+mod expiry;
 mod feeds;
 mod hunts;
+mod indexes;
 mod init;
+mod listings;
+mod merges;
 mod moves;
 mod outbox;
+mod ranges;
 mod slice;
 mod triage;
 
@@ -43,6 +49,11 @@ pub(crate) struct CorpusRow {
     failed: u32,
     last_error: Option<String>,
     mounts: Vec<types::Mount>,
+    pub(crate) next_ordinal: SegmentOrdinal,
+    merges: u64,
+    merge_error: Option<String>,
+    discovery: discovery::DiscoveryRow,
+    index: indexes::IndexRows,
 }
 
 pub(crate) struct RulesetRow {
@@ -62,8 +73,12 @@ struct HuntRow {
     caught_up_at: Option<Timestamp>,
     /// Whether the hunt was deleted and is hidden from views.
     is_deleted: bool,
-    /// Totals of the results that were replaced before the model was initialized.
+    /// Totals of the results that have no row, because they were replaced before the model was initialized or their
+    /// segment was dropped.
     before: Totals,
+    /// Files that left the corpus after the hunt was superseded. Its receipt still counts them.
+    expired_files: u64,
+    expired_bytes: u64,
     /// The last segment found without a result. The next search starts here, because the next segment without a result
     /// is usually nearby.
     search_from: SegmentOrdinal,
@@ -76,6 +91,7 @@ struct Totals {
     scanned_bytes: u64,
     findings: u64,
     rule_failures: u64,
+    index_excluded: u64,
     archives: ArchiveTotals,
 }
 
@@ -85,6 +101,16 @@ struct ResultRow {
     done: ScanDone,
     validity: Validity,
     archive_rescan: Option<ArchiveRescan>,
+    is_abandoned: bool,
+    /// Whether [`HuntRow::before`] already counts the result, which is only the case in a superseded hunt.
+    is_in_totals: bool,
+}
+
+impl ResultRow {
+    fn new(version: RulesetVersion, lease: LeaseId, done: ScanDone) -> Self {
+        let validity = Validity::Valid;
+        Self { version, lease, done, validity, archive_rescan: None, is_abandoned: false, is_in_totals: false }
+    }
 }
 
 /// The validity of a result after rescan requests.
@@ -110,6 +136,10 @@ pub(crate) struct LeaseRow {
     pub(crate) work: Work,
     attempt: u32,
     granted_at: Timestamp,
+    /// The corpus's next ordinal at the grant. Only range listings use it.
+    through: SegmentOrdinal,
+    /// The segments that a range listing has appended.
+    appended: Vec<SegmentOrdinal>,
 }
 
 type HuntKey = (CorpusId, RulesetId, RulesetVersion);
@@ -127,6 +157,9 @@ pub struct Model {
     pub(crate) segments: BTreeMap<(CorpusId, SegmentOrdinal), SegmentDescriptor>,
     manifests: BTreeSet<(CorpusId, Digest)>,
     gone: BTreeSet<(CorpusId, SegmentOrdinal, FileOrdinal)>,
+    expiry: BTreeMap<(CorpusId, SegmentOrdinal), expiry::ExpiryRow>,
+    /// For each source of a failed merge, the number of failures and the end of its backoff.
+    merge_backoffs: BTreeMap<(CorpusId, SegmentOrdinal), (u32, Timestamp)>,
     pub(crate) rulesets: BTreeMap<RulesetId, RulesetRow>,
     /// Number of rulesets ever created.
     rulesets_created: u32,
@@ -142,6 +175,8 @@ pub struct Model {
     opens_archives: BTreeMap<(CorpusId, RulesetId), bool>,
     /// For each such ruleset, the first segment that arrived after the hunt or its last full rescan began.
     first_fresh: BTreeMap<(CorpusId, RulesetId), SegmentOrdinal>,
+    /// Merged segments without a result whose sources were not fresh.
+    backdated: BTreeSet<SegmentKey>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
     pub(crate) shares: BTreeMap<Tenant, Share>,
@@ -153,6 +188,8 @@ pub struct Model {
     ended: BTreeMap<(CorpusId, RulesetId), Timestamp>,
     /// The allowed prefixes of each restricted tenant.
     prefixes: BTreeMap<Tenant, Vec<String>>,
+    /// Whether a command of log format 11 has been applied.
+    is_scale_enabled: bool,
     cell: cells::CellRows,
     triage: triage::TriageTables,
     alerts: alerts::AlertTables,
@@ -162,6 +199,10 @@ pub struct Model {
 
 /// Queries, all computed from the rows.
 impl Model {
+    fn corpus_row(&mut self, corpus: CorpusId) -> &mut CorpusRow {
+        self.corpora.get_mut(&corpus).expect("the corpus exists")
+    }
+
     fn current(&self, ruleset: RulesetId) -> RulesetVersion {
         self.current_row(ruleset).version.number
     }
@@ -171,17 +212,31 @@ impl Model {
         versions.next_back().expect("a ruleset has a version").1
     }
 
-    fn segments_of(&self, corpus: CorpusId) -> impl DoubleEndedIterator<Item = (SegmentOrdinal, &SegmentDescriptor)> {
+    pub(crate) fn segments_of(
+        &self,
+        corpus: CorpusId,
+    ) -> impl DoubleEndedIterator<Item = (SegmentOrdinal, &SegmentDescriptor)> {
         let all = (corpus, SegmentOrdinal(0))..=(corpus, SegmentOrdinal(u32::MAX));
         self.segments.range(all).map(|((_, ordinal), descriptor)| (*ordinal, descriptor))
     }
 
     fn next_ordinal(&self, corpus: CorpusId) -> SegmentOrdinal {
-        SegmentOrdinal(self.segments_of(corpus).next_back().map_or(0, |(last, _)| last.0 + 1))
+        self.corpora[&corpus].next_ordinal
+    }
+
+    /// Returns whether a segment's files arrived after the hunt began and have no result yet.
+    fn is_fresh(&self, key @ (corpus, ruleset, segment): SegmentKey) -> bool {
+        segment >= self.first_fresh[&(corpus, ruleset)]
+            && !self.backdated.contains(&key)
+            && self.result_row(key).is_none()
     }
 
     fn files(&self, corpus: CorpusId) -> u64 {
         self.segments_of(corpus).map(|(_, segment)| u64::from(segment.files)).sum()
+    }
+
+    fn gone_files(&self, corpus: CorpusId) -> u64 {
+        self.gone.iter().filter(|(owner, ..)| *owner == corpus).count() as u64
     }
 
     fn bytes(&self, corpus: CorpusId) -> u64 {
@@ -203,10 +258,18 @@ impl Model {
     }
 
     fn leased_segments(&self) -> impl Iterator<Item = (CorpusId, SegmentOrdinal)> {
-        self.leases.values().filter_map(|row| match &row.work {
-            Work::Scan { corpus, segment, .. } => Some((*corpus, *segment)),
-            Work::List { .. } => None,
+        self.leases.values().flat_map(|row| {
+            let segments = match &row.work {
+                Work::Scan { segment, .. } => std::slice::from_ref(segment),
+                Work::Compact { sources, .. } => sources.as_slice(),
+                Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. } | Work::Index { .. } => &[],
+            };
+            segments.iter().map(move |segment| (row.work.corpus(), *segment))
         })
+    }
+
+    pub(crate) fn leases_in(&self, corpus: CorpusId) -> impl Iterator<Item = (LeaseId, &Work)> {
+        self.leases.iter().map(|(id, row)| (*id, &row.work)).filter(move |(_, work)| work.corpus() == corpus)
     }
 
     pub(crate) fn listing_lease(&self, corpus: CorpusId) -> Option<LeaseId> {
@@ -234,12 +297,15 @@ impl Model {
 
     fn backlog(&self) -> Backlog {
         let leased: BTreeSet<_> = self.leased_segments().collect();
-        let mut backlog = Backlog { leased_segments: leased.len() as u64, ..Backlog::default() };
+        let scans = self.leases.values().filter(|row| matches!(row.work, Work::Scan { .. }));
+        let mut backlog = Backlog { leased_segments: scans.count() as u64, ..Backlog::default() };
         for (corpus, segment) in self.segments.keys().filter(|segment| !leased.contains(segment)) {
             let is_pending = self.rulesets.keys().any(|ruleset| self.is_pending(*corpus, *ruleset, *segment));
             backlog.pending_segments += u64::from(is_pending && !self.is_halted(*corpus));
         }
-        backlog.listings = self.leases.values().filter(|row| matches!(row.work, Work::List { .. })).count() as u64;
+        backlog.listings =
+            self.leases.values().filter(|row| matches!(row.work, Work::List { .. } | Work::ListRange { .. })).count()
+                as u64;
         backlog
     }
 
@@ -248,6 +314,11 @@ impl Model {
         self.has_hunted(corpus, ruleset)
             && self.rulesets[&ruleset].state != RulesetState::Paused
             && !self.hunts_in(ruleset, corpus)
+    }
+
+    /// Returns the rulesets that have hunted in a corpus.
+    fn hunted_rulesets(&self, corpus: CorpusId) -> Vec<RulesetId> {
+        self.rulesets.keys().copied().filter(|ruleset| self.has_hunted(corpus, *ruleset)).collect()
     }
 
     fn has_hunted(&self, corpus: CorpusId, ruleset: RulesetId) -> bool {

@@ -7,8 +7,8 @@ use types::{Digest, Tenant};
 
 use super::{Model, commands::malformed};
 use crate::{
-    ALERTS_FORMAT, Chunk, Event, ImportError, MoveStep, Phase, Redirect, Rejection, Staging, Stamp, State,
-    StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Work, state::conflict,
+    ALERTS_FORMAT, Chunk, Event, ImportError, MoveStep, Phase, Redirect, Rejection, SCALE_FORMAT, Staging, Stamp,
+    State, StateManifest, TRIAGE_FORMAT, Tenancy, TenantState, Work, state::conflict,
 };
 
 type Result<T> = std::result::Result<T, Rejection>;
@@ -38,7 +38,7 @@ impl Model {
                 });
             }
             (_, _, Phase::Draining) => {
-                self.end_leases(|work| matches!(work, Work::List { corpus } if own.contains(corpus)))
+                self.end_leases(|work| !matches!(work, Work::Scan { .. }) && own.contains(&work.corpus()))
             }
             (_, _, Phase::Frozen) if self.leases.values().any(|row| own.contains(&row.work.corpus())) => {
                 return Err(Rejection::TenancyConflict { what: format!("tenant {tenant} still has running jobs") });
@@ -89,7 +89,8 @@ impl Model {
         match TenantState::assemble(manifest, chunk) {
             Ok(copy)
                 if copy.0.format == TRIAGE_FORMAT && !self.triage.is_enabled
-                    || copy.0.format == ALERTS_FORMAT && !self.alerts.is_enabled =>
+                    || copy.0.format == ALERTS_FORMAT && !self.alerts.is_enabled
+                    || copy.0.format == SCALE_FORMAT && !self.is_scale_enabled =>
             {
                 Err(malformed(&ImportError::Undecodable.to_string()))
             }
@@ -117,6 +118,9 @@ impl Model {
         self.segments.extend(new.segments);
         self.manifests.extend(new.manifests);
         self.gone.extend(new.gone);
+        self.expiry.extend(new.expiry);
+        self.merge_backoffs.extend(new.merge_backoffs);
+        self.backdated.extend(new.backdated);
         self.rulesets.extend(new.rulesets);
         self.versions.extend(new.versions);
         self.hunts.extend(new.hunts);

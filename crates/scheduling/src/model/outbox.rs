@@ -13,7 +13,7 @@ use crate::{
 impl Model {
     /// Queues the alerts of a result that is about to be committed.
     pub(super) fn queue_alerts(&mut self, key: SegmentKey, version: RulesetVersion, lease: LeaseId, done: &ScanDone) {
-        let (corpus, ruleset, segment) = key;
+        let (corpus, _, segment) = key;
         let tenant = self.corpora[&corpus].key.tenant.clone();
         if !self.alerts.tenants.contains_key(&tenant) {
             return;
@@ -21,7 +21,7 @@ impl Model {
         let mut history = self.alerts.history.remove(&key).unwrap_or_default();
         let mut before = std::mem::take(&mut history.discarded);
         before.extend(self.result_row(key).into_iter().flat_map(|row| row.done.excepted.clone()));
-        let live = self.result_row(key).is_none() && segment >= self.first_fresh[&(corpus, ruleset)];
+        let live = self.is_fresh(key);
         let reported: BTreeSet<_> = before.iter().filter(|it| it.1 != Exception::Gone).map(|it| it.0).collect();
         let mut unscanned = done.excepted.clone();
         unscanned.retain(|(file, exception)| !reported.contains(file) && (live || *exception != Exception::Gone));

@@ -8,8 +8,8 @@ use std::cmp::Reverse;
 use roaring::RoaringBitmap;
 use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 
-use super::Reservations;
-use crate::{Corpus, Coverage, Priority, State, Target, Work, WorkClass};
+use super::{Reservations, Selectivity};
+use crate::{Corpus, Priority, State, Target, Work, WorkClass};
 
 /// Number of segments at the start of a corpus that a sweep postpones to its end, where it scans them from largest to
 /// smallest. A sweep thus ends with small segments, so no worker is left with a large segment while the other workers
@@ -29,9 +29,9 @@ pub(super) struct BacklogCache {
 }
 
 impl BacklogCache {
-    pub(super) fn new(state: &State, now: Timestamp) -> Self {
+    pub(super) fn new(state: &State, now: Timestamp, selectivity: &Selectivity) -> Self {
         let mut corpora: Vec<_> =
-            state.corpora().map(|(id, corpus)| CorpusBacklog::new(state, now, id, corpus)).collect();
+            state.corpora().map(|(id, corpus)| CorpusBacklog::deferring(state, now, id, corpus, selectivity)).collect();
         let until = corpora.iter().map(|pending| pending.until).min().unwrap_or(Timestamp(u64::MAX));
         corpora.retain(|pending| !pending.rulesets.is_empty());
         Self { corpora, since: now, until }
@@ -49,6 +49,8 @@ pub(crate) struct CorpusBacklog {
     corpus: CorpusId,
     /// The rulesets with pending segments and their current versions, sorted.
     rulesets: Vec<(RulesetId, RulesetVersion)>,
+    /// The rulesets among those that are weak and not urgent.
+    weak: Vec<RulesetId>,
     /// Pending segments by class. A segment that qualifies for several classes appears only in the class with the
     /// highest priority. Segments that were granted or completed after this backlog was computed are removed lazily.
     pub(crate) classes: [RoaringBitmap; CLASSES],
@@ -61,9 +63,15 @@ pub(crate) struct CorpusBacklog {
 impl CorpusBacklog {
     /// Computes a corpus's pending work, excluding segments that are leased or in backoff at `now`.
     pub(crate) fn new(state: &State, now: Timestamp, id: CorpusId, corpus: &Corpus) -> Self {
+        Self::deferring(state, now, id, corpus, &Selectivity::default())
+    }
+
+    /// Like [`Self::new`], but defers the sweeps of weak rulesets.
+    fn deferring(state: &State, now: Timestamp, id: CorpusId, corpus: &Corpus, selectivity: &Selectivity) -> Self {
         let mut pending = Self {
             corpus: id,
             rulesets: Vec::new(),
+            weak: Vec::new(),
             classes: Default::default(),
             last: Vec::new(),
             until: Timestamp(u64::MAX),
@@ -71,16 +79,16 @@ impl CorpusBacklog {
         if !state.is_schedulable(id) {
             return pending;
         }
+        let mut weak_sweep = RoaringBitmap::new();
         for (ruleset_id, coverage) in state.coverage_of(id) {
             let Some(ruleset) = state.ruleset(ruleset_id).filter(|ruleset| state.hunts_in(ruleset, corpus)) else {
                 continue;
             };
             let version = ruleset.current().number;
-            let stored = corpus.next_ordinal();
-            if coverage.has_no_pending(version, stored) {
+            if coverage.has_no_pending(version, corpus) {
                 continue; // most hunts are caught up, and a count shows that without building a bitmap
             }
-            let mut segments = coverage.pending(version, stored);
+            let mut segments = coverage.pending(version, corpus);
             segments -= &corpus.leased;
             for (waiting, end) in coverage.attempts.backing_off(now) {
                 segments.remove(waiting.0);
@@ -89,16 +97,19 @@ impl CorpusBacklog {
             if segments.is_empty() {
                 continue;
             }
+            let is_weak = ruleset.priority != Priority::Urgent && selectivity.is_weak(id, ruleset_id, version);
+            pending.weak.extend(is_weak.then_some(ruleset_id));
             match ruleset.priority {
                 Priority::Urgent => *pending.class_mut(WorkClass::Urgent) |= &segments,
                 Priority::Background => *pending.class_mut(WorkClass::Background) |= &segments,
                 Priority::Sweep => {
-                    *pending.class_mut(WorkClass::Fresh) |= fresh(coverage, &segments, stored);
-                    *pending.class_mut(WorkClass::Sweep) |= &segments;
+                    *pending.class_mut(WorkClass::Fresh) |= coverage.fresh(&segments);
+                    *(if is_weak { &mut weak_sweep } else { pending.class_mut(WorkClass::Sweep) }) |= &segments;
                 }
             }
             pending.rulesets.push((ruleset_id, version));
         }
+        pending.add_weak_sweep(weak_sweep, corpus);
         let mut before = RoaringBitmap::new();
         for class in &mut pending.classes {
             *class -= &before;
@@ -108,6 +119,16 @@ impl CorpusBacklog {
         pending.last = pending.classes[WorkClass::Sweep as usize].range(..SWEEP_TAIL_SEGMENTS).collect();
         pending.last.sort_by_key(|ordinal| Reverse(bytes(ordinal))); // stable, so equal sizes stay oldest first
         pending
+    }
+
+    /// Adds the segments that weak rulesets sweep. Indexed ones wait while any other sweep is pending.
+    fn add_weak_sweep(&mut self, mut segments: RoaringBitmap, corpus: &Corpus) {
+        if !segments.is_empty() && !self.class_mut(WorkClass::Sweep).is_empty() {
+            let deferred = &segments & corpus.index.at_least(0);
+            segments -= &deferred;
+            *self.class_mut(WorkClass::Background) |= deferred;
+        }
+        *self.class_mut(WorkClass::Sweep) |= segments;
     }
 
     fn class_mut(&mut self, class: WorkClass) -> &mut RoaringBitmap {
@@ -199,7 +220,12 @@ impl<'a> Candidates<'a> {
 
     pub(super) fn take(&mut self, class: usize) -> Option<Work> {
         let segment = self.next[class]?;
-        let targets = self.backlog.targets(self.state, segment, self.now).collect();
+        let mut targets: Vec<_> = self.backlog.targets(self.state, segment, self.now).collect();
+        let is_selective = |target: &Target| !self.backlog.weak.contains(&target.ruleset);
+        let may_defer = class != WorkClass::Fresh as usize && self.corpus.index.format_of(segment).is_some();
+        if may_defer && targets.iter().any(is_selective) {
+            targets.retain(is_selective);
+        }
         self.advance(class);
         Some(Work::Scan { corpus: self.backlog.corpus, segment, targets })
     }
@@ -220,18 +246,4 @@ impl<'a> Candidates<'a> {
             self.backlog.classes[class].remove(ordinal); // an event invalidates the cache if it is pending again
         }
     }
-}
-
-/// Returns the `segments` that arrived after the hunt started and that the ruleset has never scanned. A new version of
-/// the ruleset does not move these segments back into the sweep.
-fn fresh(coverage: &Coverage, segments: &RoaringBitmap, stored: SegmentOrdinal) -> RoaringBitmap {
-    if coverage.first_fresh >= stored {
-        return RoaringBitmap::new();
-    }
-    let mut fresh = segments.clone();
-    fresh.remove_range(0..coverage.first_fresh.0);
-    for done in coverage.done_bitmaps() {
-        fresh -= done;
-    }
-    fresh
 }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::{CorpusId, SessionId, Tenant};
 
-use super::{FreeSlots, Listings, Planner, SCAN_SHARE_PERIOD, TenantWork, interleave_sessions};
+use super::{FreeSlots, Listings, Planner, SCAN_SHARE_PERIOD, TenantWork, count_since_scan, interleave_sessions};
 use crate::{Grant, MAX_GRANTS_PER_COMMAND, State, Work};
 
 type ByTenant = BTreeMap<Tenant, Vec<FreeSlots>>;
@@ -34,14 +34,15 @@ impl Planner {
 
     /// Fills dedicated slots in the same order as shared ones: listings first, with a minimum share for scans.
     ///
-    /// `tenant_work` is sorted by tenant. The callback `avoids` returns whether a corpus should go to another worker.
+    /// `tenant_work` is sorted by tenant. The callback `avoids` returns whether a corpus's scans, or the given
+    /// job, should go to another worker.
     pub(super) fn plan_dedicated(
         &mut self,
         state: &State,
         dedicated: &ByTenant,
         tenant_work: &mut [TenantWork<'_>],
         listings: &mut Listings<'_>,
-        avoids: impl Fn(SessionId, CorpusId) -> bool,
+        avoids: impl Fn(SessionId, CorpusId, Option<&Work>) -> bool,
     ) -> Vec<Grant> {
         let mut grants = Vec::new();
         for (tenant, free) in dedicated {
@@ -52,12 +53,12 @@ impl Planner {
                 if without_work.contains(&session) {
                     continue;
                 }
-                let is_eligible = |corpus| !avoids(session, corpus);
+                let is_eligible = |work: &Work| !avoids(session, work.corpus(), Some(work));
                 let listing_first = round_robin.dedicated_listings + 1 < SCAN_SHARE_PERIOD;
                 let mut scan = || {
                     let own = &mut tenant_work[own?];
                     for candidates in &mut own.corpora {
-                        candidates.is_hidden = !is_eligible(candidates.corpus().0);
+                        candidates.is_hidden = avoids(session, candidates.corpus().0, None);
                     }
                     if !own.is_waiting() {
                         return None;
@@ -66,17 +67,14 @@ impl Planner {
                     round_robin.next(&mut own.corpora)
                 };
                 let work = match listing_first {
-                    true => listings.next_of(tenant, is_eligible).or_else(scan),
-                    false => scan().or_else(|| listings.next_of(tenant, is_eligible)),
+                    true => listings.next_of(tenant, session, is_eligible).or_else(scan),
+                    false => scan().or_else(|| listings.next_of(tenant, session, is_eligible)),
                 };
                 let Some(work) = work else {
                     without_work.insert(session);
                     continue;
                 };
-                round_robin.dedicated_listings = match work {
-                    Work::List { .. } => SCAN_SHARE_PERIOD.min(round_robin.dedicated_listings + 1),
-                    Work::Scan { .. } => 0,
-                };
+                round_robin.dedicated_listings = count_since_scan(round_robin.dedicated_listings, &work);
                 grants.push(Grant { session, work });
             }
         }

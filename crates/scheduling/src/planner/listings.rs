@@ -1,50 +1,54 @@
-//! Selects the listings that are due.
+//! Orders the listings, look-ups and compactions that are due. This module calls all of them listings.
 //!
 //! Listings go first, because all other work depends on them. They can take hours, so while other tenants are waiting,
 //! a tenant's listings are limited to its share of the workers.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use types::{CorpusId, Tenant, Timestamp};
+use types::{CorpusId, SessionId, Tenant, Timestamp};
 
-use super::Reservations;
-use crate::{State, Work};
+use super::due::{DueJobs, Round};
+use crate::Work;
 
 #[derive(Debug, Default)]
 pub(super) struct Listings<'a> {
-    /// Most overdue first.
-    due: VecDeque<(CorpusId, &'a Tenant)>,
+    /// Corpora with a look-up first, and then the most overdue.
+    due: VecDeque<(Work, &'a Tenant)>,
     /// Due listings of tenants that have used up their share.
-    over_share: VecDeque<CorpusId>,
+    over_share: VecDeque<Work>,
     /// Number of additional listings that fit in each tenant's share.
     remaining: BTreeMap<&'a Tenant, u64>,
+    /// A worker lists one range of a corpus at a time. This bounds its memory, and leaves slots for other jobs.
+    range_listers: BTreeSet<(SessionId, CorpusId)>,
 }
 
 impl<'a> Listings<'a> {
     /// Collects the due listings. The iterator `waiting` yields the tenants with grantable segments, and the argument
     /// `jobs` is the number of running jobs plus free slots.
     pub(super) fn new(
-        state: &'a State,
-        reservations: &Reservations,
-        now: Timestamp,
-        early: &BTreeSet<CorpusId>,
+        round: Round<'a>,
+        due_jobs: &mut DueJobs,
         waiting: impl Iterator<Item = &'a Tenant>,
         jobs: u64,
     ) -> Self {
+        let state = round.state;
         let mut running: BTreeMap<&Tenant, u64> = BTreeMap::new();
         let mut due = Vec::new();
         for (id, corpus) in state.corpora() {
-            let (listing, tenant) = (&corpus.listing, &corpus.key.tenant);
-            if listing.lease.is_some() || reservations.listings.contains(&id) {
-                *running.entry(tenant).or_default() += 1;
-            } else if (listing.due_at <= now || early.contains(&id)) && state.is_schedulable(id) {
-                due.push((listing.due_at, id, tenant));
+            let tenant = &corpus.key.tenant;
+            let leased = corpus.discovery.jobs.len() + usize::from(corpus.has_exclusive_job());
+            if let count @ 1.. = leased + round.reservations.listings_of(id).count() {
+                *running.entry(tenant).or_default() += count as u64;
             }
+            let own = due_jobs.of(round, id, corpus);
+            let has_look_up = own.iter().any(|work| matches!(work, Work::LookUp { .. }));
+            let due_at = if has_look_up { Timestamp(0) } else { corpus.listing.due_at };
+            due.extend(own.into_iter().map(|work| (due_at, work, tenant)));
         }
         if due.is_empty() {
             return Self::default();
         }
-        due.sort_unstable();
+        due.sort_by_key(|(due_at, ..)| *due_at); // stable, so a corpus's jobs keep their order
         let tenants: BTreeSet<_> = waiting.chain(due.iter().map(|(.., tenant)| *tenant)).collect();
         let weight = |tenant: &Tenant| u64::from(state.share(tenant).weight);
         let all: u64 = tenants.iter().map(|tenant| weight(tenant)).sum();
@@ -55,34 +59,61 @@ impl<'a> Listings<'a> {
         Self {
             remaining: remaining.collect(),
             over_share: VecDeque::new(),
-            due: due.into_iter().map(|(_, id, tenant)| (id, tenant)).collect(),
+            due: due.into_iter().map(|(_, work, tenant)| (work, tenant)).collect(),
+            range_listers: due_jobs.range_listers(round),
         }
     }
 
     /// Takes the tenant's listing that has been due for longest. Must be called before [`Self::next`].
-    pub(super) fn next_of(&mut self, tenant: &Tenant, is_eligible: impl Fn(CorpusId) -> bool) -> Option<Work> {
-        let position = self.due.iter().position(|(corpus, owner)| *owner == tenant && is_eligible(*corpus))?;
-        self.due.remove(position).map(|(corpus, _)| Work::List { corpus })
+    pub(super) fn next_of(
+        &mut self,
+        tenant: &Tenant,
+        session: SessionId,
+        is_eligible: impl Fn(&Work) -> bool,
+    ) -> Option<Work> {
+        let suits = |work| self.has_room(session, work) && is_eligible(work);
+        let position = self.due.iter().position(|(work, owner)| *owner == tenant && suits(work))?;
+        self.due.remove(position).map(|(work, _)| self.take(session, work))
     }
 
-    /// Takes the next listing that fits in its tenant's share, among the corpora that `is_eligible` accepts.
-    pub(super) fn next(&mut self, is_eligible: impl Fn(CorpusId) -> bool) -> Option<Work> {
-        while let Some(index) = self.due.iter().position(|(corpus, _)| is_eligible(*corpus)) {
-            let (corpus, tenant) = self.due.remove(index)?;
-            match self.remaining.get_mut(tenant) {
-                Some(remaining @ 1..) => {
-                    *remaining -= 1;
-                    return Some(Work::List { corpus });
-                }
-                _ => self.over_share.push_back(corpus),
+    /// Takes the next listing that fits in its tenant's share, among those that `is_eligible` accepts. A look-up is
+    /// short and a sender waits for it, so it always fits.
+    pub(super) fn next(&mut self, session: SessionId, is_eligible: impl Fn(&Work) -> bool) -> Option<Work> {
+        while let Some(index) = self.due.iter().position(|(work, _)| self.has_room(session, work) && is_eligible(work))
+        {
+            let (work, tenant) = self.due.remove(index)?;
+            let remaining = self.remaining.entry(tenant).or_default();
+            if *remaining > 0 || matches!(work, Work::LookUp { .. }) {
+                *remaining = remaining.saturating_sub(1);
+                return Some(self.take(session, work));
             }
+            self.over_share.push_back(work);
         }
         None
     }
 
     /// Takes the next listing that exceeds its tenant's share. Used only for workers that would otherwise be idle.
-    pub(super) fn next_over_share(&mut self, is_eligible: impl Fn(CorpusId) -> bool) -> Option<Work> {
-        let index = self.over_share.iter().position(|corpus| is_eligible(*corpus))?;
-        self.over_share.remove(index).map(|corpus| Work::List { corpus })
+    pub(super) fn next_over_share(&mut self, session: SessionId, is_eligible: impl Fn(&Work) -> bool) -> Option<Work> {
+        let index = self.over_share.iter().position(|work| self.has_room(session, work) && is_eligible(work))?;
+        self.over_share.remove(index).map(|work| self.take(session, work))
+    }
+
+    fn has_room(&self, session: SessionId, work: &Work) -> bool {
+        !matches!(work, Work::ListRange { corpus, .. } if self.range_listers.contains(&(session, *corpus)))
+    }
+
+    /// Drops the jobs that cannot start after `work`, and returns it.
+    fn take(&mut self, session: SessionId, work: Work) -> Work {
+        let is_range = matches!(work, Work::ListRange { .. });
+        if is_range {
+            self.range_listers.insert((session, work.corpus()));
+        }
+        let may_follow = |other: &Work| {
+            other.corpus() != work.corpus()
+                || (is_range && matches!(other, Work::ListRange { .. } | Work::LookUp { .. }))
+        };
+        self.due.retain(|(other, _)| may_follow(other));
+        self.over_share.retain(may_follow);
+        work
     }
 }

@@ -4,22 +4,32 @@
 //! tenant, by fair share ─► work class, with minimum shares ─► corpus, round robin ─► oldest segment
 //! ```
 
+mod backfill;
 mod backlog;
+mod capabilities;
 mod dedicated;
+mod due;
 mod fair_share;
 mod listings;
 mod reachability;
+mod reservations;
+mod selectivity;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use roaring::RoaringBitmap;
 use types::{CorpusId, LeaseId, SegmentOrdinal, SessionId, Tenant, Timestamp};
 
+use backfill::Backfill;
 pub(crate) use backlog::CorpusBacklog;
 use backlog::{BacklogCache, Candidates};
+pub use capabilities::Capabilities;
+use capabilities::Fleet;
+use due::{DueJobs, Round};
 use fair_share::DeficitRoundRobin;
 use listings::Listings;
 use reachability::Reachability;
+pub use reservations::Reservations;
+use selectivity::Selectivity;
 
 use crate::{Command, Corpus, Event, Grant, Share, State, Work, WorkClass};
 
@@ -36,48 +46,6 @@ const SCAN_SHARE_PERIOD: u32 = 8;
 pub struct FreeSlots {
     pub session: SessionId,
     pub slots: u32,
-}
-
-/// Grants that were proposed but not yet applied. They let the planner run ahead of commit.
-#[derive(Clone, Debug, Default)]
-pub struct Reservations {
-    segments: BTreeMap<CorpusId, RoaringBitmap>,
-    listings: BTreeSet<CorpusId>,
-}
-
-impl Reservations {
-    pub fn reserve(&mut self, work: &Work) {
-        match work {
-            Work::Scan { corpus, segment, .. } => {
-                self.segments.entry(*corpus).or_default().insert(segment.0);
-            }
-            Work::List { corpus } => {
-                self.listings.insert(*corpus);
-            }
-        }
-    }
-
-    /// Releases a reservation. Call it when the grant was applied or rejected, or will never commit.
-    pub fn release(&mut self, work: &Work) {
-        match work {
-            Work::Scan { corpus, segment, .. } => {
-                if let Some(segments) = self.segments.get_mut(corpus) {
-                    segments.remove(segment.0);
-                }
-            }
-            Work::List { corpus } => {
-                self.listings.remove(corpus);
-            }
-        }
-    }
-
-    fn segments(&self, corpus: CorpusId) -> Option<&RoaringBitmap> {
-        self.segments.get(&corpus)
-    }
-
-    fn len(&self) -> u64 {
-        self.segments.values().map(RoaringBitmap::len).sum::<u64>() + self.listings.len() as u64
-    }
 }
 
 /// Chooses which worker gets which job next.
@@ -98,8 +66,10 @@ pub struct Planner {
     /// Cached pending work, or `None` after an event invalidated it.
     backlog: Option<BacklogCache>,
     reachability: Reachability,
-    /// Corpora to list ahead of their schedule.
-    early: BTreeSet<CorpusId>,
+    fleet: Fleet,
+    due: DueJobs,
+    backfill: Backfill,
+    selectivity: Selectivity,
 }
 
 /// Round-robin state for one tenant's work. It is kept between calls, because most calls fill a single slot.
@@ -121,8 +91,10 @@ struct Running {
     since: Timestamp,
     /// The cost reported by the worker, in milliseconds.
     cost_ms: Option<u64>,
-    /// `None` for a listing.
+    /// The segment of a scan.
     segment: Option<(CorpusId, SegmentOrdinal)>,
+    /// Whether the job is a compaction, whose sources may become pending while it holds them.
+    is_merge: bool,
     /// Whether the job runs on a worker that all tenants share. Other jobs are not charged to the tenant.
     is_shared: bool,
 }
@@ -148,12 +120,13 @@ impl Planner {
 
     /// Fills the free slots with the most urgent jobs that are neither leased nor reserved.
     ///
-    /// Due listings come first, most overdue first, because they are short and all other work depends on them. A
-    /// tenant's listings exceed its share of the workers only if there is no other work.
+    /// Look-ups, due listings and compactions come first, because they are short and other work depends on them. A
+    /// tenant's listings exceed its share of the workers only if there is no other work. Index jobs come last.
     ///
     /// Tenants then share the slots by weight and job cost. Within a tenant, segments are ordered by class and then by
     /// arrival, with corpora served round robin. A sweep ends with its smallest segments. Scans and lower classes have
-    /// a minimum share. A job includes every ruleset that is pending for its segment.
+    /// a minimum share. A job includes every ruleset that is pending for its segment, except that those which
+    /// defeat its content index wait for the others.
     ///
     /// Sessions are filled round robin, one job at a time, and ended ones are skipped. The result depends only on the
     /// arguments and on earlier calls to the planner.
@@ -176,18 +149,23 @@ impl Planner {
             .backlog
             .take()
             .filter(|pending| pending.is_valid_at(now))
-            .unwrap_or_else(|| BacklogCache::new(state, now));
+            .unwrap_or_else(|| BacklogCache::new(state, now, &self.selectivity));
         let mut tenant_work = by_tenant(state, reservations, now, &mut pending);
         let waiting = tenant_work.iter().filter(|work| work.is_waiting()).map(|work| work.tenant);
         let jobs = state.jobs() + reservations.len() + sessions.len() as u64;
-        let mut listings = Listings::new(state, reservations, now, &self.early, waiting, jobs);
+        let fleet = std::mem::take(&mut self.fleet);
+        let is_capable =
+            |free: &&FreeSlots| fleet.allows_new_jobs() && free.slots > 0 && fleet.of(free.session).incremental;
+        let round = Round { state, reservations, now, capable: free.iter().filter(is_capable).count() };
+        let mut listings = Listings::new(round, &mut self.due, waiting, jobs);
         let (reachability, dedicated) = (std::mem::take(&mut self.reachability), std::mem::take(&mut self.dedicated));
         let outdated = std::mem::take(&mut self.outdated);
-        let avoids = |session, id| {
+        let avoids = |session, id, work: Option<&Work>| {
             let Some(corpus) = state.corpus(id) else { return false };
             let can_serve = |session| {
                 dedicated.get(&session).is_none_or(|tenant| *tenant == corpus.key.tenant)
                     && (corpus.spec.archives.is_none() || !outdated.contains(&session))
+                    && work.is_none_or(|work| fleet.can_run(session, corpus, work))
             };
             !can_serve(session) || reachability.avoids(state, now, free, can_serve, session, id)
         };
@@ -198,28 +176,44 @@ impl Planner {
             if without_work.contains(&session) {
                 continue;
             }
-            let is_eligible = |corpus| !avoids(session, corpus);
+            let is_eligible = |work: &Work| !avoids(session, work.corpus(), Some(work));
             for candidates in tenant_work.iter_mut().flat_map(|work| &mut work.corpora) {
-                candidates.is_hidden = !is_eligible(candidates.corpus().0);
+                candidates.is_hidden = avoids(session, candidates.corpus().0, None);
             }
             let work = if self.since_scan + 1 < SCAN_SHARE_PERIOD {
-                listings.next(is_eligible).or_else(|| self.next_scan(&mut tenant_work))
+                listings.next(session, is_eligible).or_else(|| self.next_scan(&mut tenant_work))
             } else {
-                self.next_scan(&mut tenant_work).or_else(|| listings.next(is_eligible))
+                self.next_scan(&mut tenant_work).or_else(|| listings.next(session, is_eligible))
             };
-            let Some(work) = work.or_else(|| listings.next_over_share(is_eligible)) else {
+            let Some(work) = work.or_else(|| listings.next_over_share(session, is_eligible)) else {
                 without_work.insert(session);
                 continue;
             };
-            self.since_scan = match &work {
-                Work::List { .. } => SCAN_SHARE_PERIOD.min(self.since_scan + 1),
-                Work::Scan { .. } => 0,
-            };
+            self.since_scan = count_since_scan(self.since_scan, &work);
             grants.push(Grant { session, work });
         }
+        let is_eligible = |session, work: &Work| !avoids(session, work.corpus(), Some(work));
+        self.backfill.plan(round, &fleet, free, is_eligible, &mut grants);
+        grants.iter().for_each(|grant| self.due.on_planned(grant));
         self.backlog = Some(pending);
-        (self.reachability, self.dedicated, self.outdated) = (reachability, dedicated, outdated);
+        (self.reachability, self.dedicated, self.outdated, self.fleet) = (reachability, dedicated, outdated, fleet);
         grants
+    }
+
+    /// Sets the newest log format that every member reads. Below [`crate::SCALE_FORMAT`], which is the default, only
+    /// scans and whole listings are planned.
+    pub fn set_format(&mut self, format: u32) {
+        self.fleet.format = format;
+    }
+
+    /// Records the optional features of a session's worker. By default it has none.
+    pub fn set_capabilities(&mut self, session: SessionId, capabilities: Capabilities) {
+        self.fleet.sessions.insert(session, capabilities);
+    }
+
+    /// Sets the corpora that have keys to look up, outside the ranges that are being listed.
+    pub fn want_look_ups(&mut self, corpora: BTreeSet<CorpusId>) {
+        self.due.look_ups = corpora;
     }
 
     /// Records whether a session's worker can open archives, which is the default. If not, it gets no jobs of corpora
@@ -234,13 +228,16 @@ impl Planner {
 
     /// Sets the corpora to list ahead of their schedule, once each.
     pub fn list_early(&mut self, corpora: BTreeSet<CorpusId>) {
-        self.early = corpora;
+        self.due.early = corpora;
     }
 
     /// Records a worker's result before it is applied. If the worker could not reach the corpus's files, later plans
     /// prefer other workers.
     pub fn observe(&mut self, state: &State, lease: LeaseId, settlement: &Command) {
         self.reachability.observe(state, lease, settlement);
+        if self.selectivity.observe(state, lease, settlement) {
+            self.backlog = None;
+        }
     }
 
     /// Handles an event. Call it for every event, in log order, after the state has applied it.
@@ -248,14 +245,19 @@ impl Planner {
         if matches!(event, Event::SessionEnded { .. } | Event::CorpusDeleted { .. }) {
             self.reachability.prune(state);
         }
+        if matches!(event, Event::CorpusDeleted { .. } | Event::HuntDeleted { .. } | Event::TenancyChanged { .. }) {
+            self.due.prune(state);
+            self.selectivity.prune(state);
+        }
         match event {
             Event::LeaseEnded { lease, .. } => self.on_lease_ended(state, *lease),
             Event::ListingSettled { corpus } => {
-                self.early.remove(corpus);
+                self.due.early.remove(corpus);
             }
             Event::SessionEnded { session } => {
                 self.dedicate(*session, None);
                 self.outdated.remove(session);
+                self.fleet.sessions.remove(session);
             }
             Event::CorpusPut { .. }
             | Event::CorpusDeleted { .. }
@@ -264,6 +266,9 @@ impl Planner {
             | Event::RulesetPut { .. }
             | Event::RulesetStateSet { .. }
             | Event::SegmentsAppended { .. }
+            | Event::SegmentsMerged { .. }
+            | Event::SegmentsDropped { .. }
+            | Event::CompactionFailed { .. }
             | Event::AttemptFailed { .. }
             | Event::RescanScheduled { .. }
             | Event::TenancyChanged { .. }
@@ -316,7 +321,8 @@ impl Planner {
 
     /// Charges the tenant for a lease that ended for any reason.
     fn on_lease_ended(&mut self, state: &State, lease: LeaseId) {
-        let Some(Running { tenant, prepaid_ms, since, cost_ms, segment, is_shared }) = self.running.remove(&lease)
+        let Some(Running { tenant, prepaid_ms, since, cost_ms, segment, is_merge, is_shared }) =
+            self.running.remove(&lease)
         else {
             self.backlog = None;
             return;
@@ -324,7 +330,7 @@ impl Planner {
         if is_shared {
             self.fair_share.settle(&tenant, prepaid_ms, cost_ms.unwrap_or(state.now().0.saturating_sub(since.0)));
         }
-        if segment.is_some_and(|(corpus, segment)| state.is_pending(corpus, segment)) {
+        if is_merge || segment.is_some_and(|(corpus, segment)| state.is_pending(corpus, segment)) {
             self.backlog = None;
         }
     }
@@ -333,13 +339,20 @@ impl Planner {
         if let Some(lease) = state.lease(id)
             && let Some(tenant) = tenant_of(state, &lease.work)
         {
-            let segment = match lease.work {
-                Work::Scan { corpus, segment, .. } => Some((corpus, segment)),
-                Work::List { .. } => None,
+            let segment = match &lease.work {
+                Work::Scan { corpus, segment, .. } => Some((*corpus, *segment)),
+                Work::Compact { .. }
+                | Work::List { .. }
+                | Work::ListRange { .. }
+                | Work::LookUp { .. }
+                | Work::Index { .. } => None,
             };
+            let is_merge = matches!(lease.work, Work::Compact { .. });
             let (since, is_shared) = (lease.granted_at, !self.dedicated.contains_key(&lease.session));
-            self.running
-                .insert(id, Running { tenant: tenant.clone(), prepaid_ms, since, cost_ms: None, segment, is_shared });
+            self.running.insert(
+                id,
+                Running { tenant: tenant.clone(), prepaid_ms, since, cost_ms: None, segment, is_merge, is_shared },
+            );
         }
     }
 
@@ -385,9 +398,13 @@ impl RoundRobin {
     }
 }
 
+/// Advances the number of grants since the last scan, up to [`SCAN_SHARE_PERIOD`].
+fn count_since_scan(count: u32, work: &Work) -> u32 {
+    if matches!(work, Work::Scan { .. }) { 0 } else { SCAN_SHARE_PERIOD.min(count + 1) }
+}
+
 fn tenant_of<'a>(state: &'a State, work: &Work) -> Option<&'a Tenant> {
-    let (Work::Scan { corpus, .. } | Work::List { corpus }) = work;
-    state.corpus(*corpus).map(|corpus| &corpus.key.tenant)
+    state.corpus(work.corpus()).map(|corpus| &corpus.key.tenant)
 }
 
 /// Groups the pending work by tenant, sorted by tenant and then by corpus.
@@ -414,11 +431,11 @@ fn by_tenant<'a>(
     tenants.into_values().collect()
 }
 
-/// Counts a tenant's leased or reserved segments.
+/// Counts a tenant's leased or reserved scans.
 fn jobs_of(state: &State, reservations: &Reservations, tenant: &Tenant) -> u64 {
     let jobs = |(id, corpus): (CorpusId, &Corpus)| match reservations.segments(id) {
-        Some(reserved) => corpus.leased.union_len(reserved), // a segment can briefly be in both
-        None => corpus.leased.len(),
+        Some(reserved) => corpus.scan_jobs() + reserved.difference_len(&corpus.leased), // briefly, one is in both
+        None => corpus.scan_jobs(),
     };
     state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(jobs).sum()
 }

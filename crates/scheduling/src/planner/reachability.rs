@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use types::{CorpusId, Exception, LeaseId, SessionId, Timestamp};
 
 use super::FreeSlots;
-use crate::{AttemptResult, Command, ListingResult, State, Work};
+use crate::{AttemptResult, Command, IndexResult, ListingResult, State, Work};
 
 /// Initial backoff after a worker fails to reach a corpus. During the backoff, the worker gets no jobs of that corpus.
 /// The backoff doubles up to 64 s.
@@ -43,7 +43,7 @@ impl Reachability {
     pub(super) fn observe(&mut self, state: &State, lease: LeaseId, command: &Command) {
         let Some(lease) = state.lease(lease) else { return };
         let Some(evidence) = evidence(state, &lease.work, command) else { return };
-        let (Work::Scan { corpus, .. } | Work::List { corpus }) = &lease.work;
+        let corpus = &lease.work.corpus();
         if matches!(evidence, Evidence::Reached) {
             if let Some(suspects) = self.suspects.get_mut(corpus) {
                 suspects.remove(&lease.session);
@@ -95,10 +95,12 @@ impl Reachability {
 
 fn evidence(state: &State, work: &Work, command: &Command) -> Option<Evidence> {
     match (work, command) {
-        (Work::List { .. }, Command::SettleListing { result: ListingResult::Failed { .. }, .. }) => {
-            Some(Evidence::Failed)
-        }
-        (Work::List { corpus }, Command::SettleListing { .. }) => {
+        (_, Command::SettleListing { result: ListingResult::Failed { .. }, .. })
+        | (_, Command::SettleIndex { result: IndexResult::Failed { .. }, .. }) => Some(Evidence::Failed),
+        (
+            Work::List { corpus } | Work::ListRange { corpus, .. } | Work::LookUp { corpus },
+            Command::SettleListing { .. },
+        ) => {
             let corpus = state.corpus(*corpus)?;
             Some(if corpus.files == corpus.gone_files { Evidence::Empty } else { Evidence::Reached })
         }

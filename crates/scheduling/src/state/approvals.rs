@@ -7,7 +7,7 @@ use types::{CorpusId, CorpusKey, CorpusSpec, Tenant};
 
 use super::{MAX_URL_BYTES, State, malformed};
 use crate::{
-    Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Rejection, Work,
+    Approval, ApprovalCommand, ApprovalKey, Author, Clearance, Event, Rejection,
     approval::{OUTSIDE_PREFIXES, RESUMED, SUSPENDED},
     location,
 };
@@ -180,10 +180,7 @@ impl State {
 
     /// Ends the corpus's running jobs, so that their results are rejected, and marks its listing as failed.
     pub(super) fn suspend(&mut self, id: CorpusId, error: &str, events: &mut Vec<Event>) {
-        let running = self.leases().filter_map(|(lease, job)| {
-            let (Work::Scan { corpus, .. } | Work::List { corpus }) = &job.work;
-            (*corpus == id).then_some(lease)
-        });
+        let running = self.leases().filter_map(|(lease, job)| (job.work.corpus() == id).then_some(lease));
         for lease in running.collect::<Vec<_>>() {
             self.take_lease(lease, events);
         }

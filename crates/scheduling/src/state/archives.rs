@@ -37,7 +37,7 @@ impl State {
             Work::Scan { corpus, segment, targets } if targets.iter().any(|it| (*corpus, it.ruleset) == hunt) => {
                 Some((id, coverage.archive_rescan_of(*segment).cloned()))
             }
-            Work::Scan { .. } | Work::List { .. } => None,
+            _ => None,
         });
         scans.collect()
     }

@@ -55,13 +55,13 @@ impl State {
             .collect()
     }
 
-    /// Returns the leases of a tenant's scans and listings.
+    /// Returns the leases of a tenant's jobs.
     pub fn leases_of(&self, tenant: &Tenant) -> impl Iterator<Item = LeaseId> {
         let leases = self.leases().filter(move |(_, lease)| self.owner_of(lease.work.corpus()) == Some(tenant));
         leases.map(|(id, _)| id)
     }
 
-    /// Returns the number of files ever stored in a tenant's corpora.
+    /// Returns the number of files stored in a tenant's corpora.
     pub fn files_of(&self, tenant: &Tenant) -> u64 {
         self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(|(_, corpus)| corpus.files).sum()
     }

@@ -30,7 +30,7 @@ impl State {
     }
 
     /// Returns whether a corpus's jobs may start, as far as its tenancy is concerned.
-    pub(crate) fn is_corpus_active(&self, corpus: CorpusId) -> bool {
+    pub fn is_corpus_active(&self, corpus: CorpusId) -> bool {
         self.allows_corpus(corpus, Tenancy::allows_grants)
     }
 
@@ -74,7 +74,9 @@ impl State {
             Command::Tokens(command) => Some(command.tenant()),
             Command::Alerts(command) => Some(&command.key().tenant),
             Command::Feeds(command) => Some(&command.key().tenant),
-            Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } => self.owner_of(*corpus),
+            Command::Repair { corpus, .. } | Command::RescanArchives { corpus, .. } | Command::Relist { corpus } => {
+                self.owner_of(*corpus)
+            }
             Command::Rescan { hunts, .. } | Command::RecordEnded { hunts } => {
                 self.remove_fenced(hunts, |(corpus, _)| self.owner_of(*corpus), events);
                 None
@@ -95,12 +97,16 @@ impl State {
             | Command::SettleCompact { .. }
             | Command::AppendSegments { .. }
             | Command::SettleListing { .. }
+            | Command::SettleIndex { .. }
             | Command::EndSessions { .. } => None,
+            // This acts through a lease, or skips the corpora of fenced tenants itself.
+            Command::Compaction(_) => None,
             // These concern no tenant, or are conditional on the tenancy itself.
             Command::OpenSession { .. }
             | Command::AllocateNode
             | Command::EnableTriage
             | Command::EnableAlerts
+            | Command::EnableScale
             | Command::Cell(
                 CellCommand::JoinSite { .. }
                 | CellCommand::ClaimTenant { .. }

@@ -50,15 +50,11 @@ impl State {
                 }
                 self.acquire(*corpus, *segment, targets)
             }
-            Work::List { corpus } if self.is_suspended(*corpus) => return Err(Rejection::NotPending),
-            Work::List { corpus } => {
-                let corpus = self.corpus_mut(*corpus).ok_or(Rejection::UnknownCorpus)?;
-                if corpus.listing.lease.is_some() {
-                    return Err(Rejection::NotPending);
-                }
-                corpus.listing.lease = Some(id);
-                corpus.listing.failed.saturating_add(1)
-            }
+            Work::List { corpus } => self.grant_listing(id, *corpus)?,
+            Work::ListRange { corpus, start, end } => self.grant_ranges(id, *corpus, (start, end.as_deref()))?,
+            Work::LookUp { corpus } => self.grant_look_up(id, *corpus)?,
+            Work::Compact { corpus, sources } => self.grant_merge(id, *corpus, sources)?,
+            Work::Index { corpus, segment } => self.grant_index(*corpus, *segment)?,
         };
         Ok(self.put_lease(id, Lease { session, work, attempt, granted_at: self.now }))
     }
@@ -151,8 +147,11 @@ impl State {
         let Some(lease) = self.take_lease(id, events) else {
             return;
         };
-        let Work::Scan { corpus, segment, targets } = lease.work else {
-            return;
+        let (corpus, segment, targets) = match lease.work {
+            Work::Scan { corpus, segment, targets } => (corpus, segment, targets),
+            Work::Compact { corpus, sources } => return self.lose_compaction(corpus, &sources, events),
+            Work::Index { corpus, segment } => return self.fail_index(corpus, segment, "the worker was lost"),
+            Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. } => return,
         };
         for target in targets {
             let Some(coverage) = self.coverage_mut(corpus, target.ruleset) else {
@@ -171,16 +170,14 @@ impl State {
         if let Some(session) = self.sessions.get_mut(&lease.session) {
             session.leases.remove(&id);
         }
-        match &lease.work {
-            Work::Scan { corpus, segment, .. } => {
-                if let Some(corpus) = self.corpus_mut(*corpus) {
-                    corpus.leased.remove(segment.0);
-                }
-            }
-            Work::List { corpus } => {
-                if let Some(corpus) = self.corpus_mut(*corpus) {
-                    corpus.listing.lease = None;
-                }
+        if let Some(corpus) = self.corpus_mut(lease.work.corpus()) {
+            match &lease.work {
+                Work::Scan { segment, .. } => _ = corpus.leased.remove(segment.0),
+                Work::List { .. } => corpus.listing.lease = None,
+                Work::ListRange { .. } => _ = corpus.discovery.jobs.remove(&id),
+                Work::LookUp { .. } => corpus.discovery.look_up = None,
+                Work::Compact { sources, .. } => corpus.end_compaction(sources),
+                Work::Index { segment, .. } => _ = corpus.index.running.remove(segment.0),
             }
         }
         events.push(Event::LeaseEnded { lease: id, session: lease.session });

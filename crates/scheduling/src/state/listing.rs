@@ -1,11 +1,11 @@
-//! Applies the results of listings, the jobs that find a corpus's files.
+//! Applies the results of listings and look-ups, the jobs that find a corpus's files.
 
 use std::sync::Arc;
 
-use types::{CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal};
+use types::{CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, Skipped, Timestamp};
 
 use super::{State, malformed, truncate_error};
-use crate::{Event, ListingResult, Rejection, Work};
+use crate::{Corpus, Event, ListingResult, Rejection, Work};
 
 /// Backoff after a failed listing. It doubles with each consecutive failure, up to 32 s. The corpus's interval applies
 /// only after success, so that a brief outage does not delay the next listing by a day.
@@ -23,9 +23,11 @@ impl State {
         if segments.iter().any(|segment| segment.files == 0 || segment.files as usize > MAX_SEGMENT_FILES) {
             return Err(malformed(format!("a segment has 1 to {MAX_SEGMENT_FILES} files")));
         }
+        let now = self.now;
         let corpus = self.corpus_mut(id).ok_or(Rejection::UnknownCorpus)?;
-        let first = corpus.next_ordinal();
+        let (first, files_before) = (corpus.next_ordinal(), corpus.files);
         let count = segments.into_iter().filter(|segment| corpus.append(*segment)).count();
+        corpus.note_appended(lease, first, corpus.files - files_before, now);
         for (segment, files) in &gone {
             for file in files {
                 corpus.mark_gone(*segment, *file);
@@ -49,37 +51,33 @@ impl State {
         events: &mut Vec<Event>,
     ) -> Result<(), Rejection> {
         let id = self.listed_corpus(lease)?;
-        self.take_lease(lease, events);
-        let now = self.now;
-        let corpus = self.corpus_mut(id).ok_or(Rejection::UnknownCorpus)?;
-        let listing = &mut corpus.listing;
-        match result {
-            ListingResult::Done { skipped } => listing.complete(skipped, now, corpus.spec.listing_interval_ms),
-            ListingResult::DoneWithMounts { skipped, mounts } => {
-                listing.complete(skipped, now, corpus.spec.listing_interval_ms);
-                listing.mounts = mounts;
-            }
-            ListingResult::Failed { reason } => {
-                listing.due_at = now.plus_ms(BACKOFF_MS << listing.failed.min(5));
-                listing.failed = listing.failed.saturating_add(1);
-                listing.last_error = Some(truncate_error(&reason));
-            }
+        let job = self.lease(lease).ok_or(Rejection::LeaseNotLive)?;
+        if !result.suits(&job.work) {
+            return Err(Rejection::WrongWork);
         }
-        self.update_progress(id);
-        events.push(Event::ListingSettled { corpus: id });
+        let (now, cost_ms) = (self.now, self.now.0.saturating_sub(job.granted_at.0));
+        let corpus = self.corpus_mut(id).ok_or(Rejection::UnknownCorpus)?;
+        let is_settled = corpus.settle(lease, result, cost_ms, now);
+        self.take_lease(lease, events);
+        if is_settled {
+            self.update_progress(id);
+            events.push(Event::ListingSettled { corpus: id });
+        }
         Ok(())
     }
 
     fn listed_corpus(&self, lease: LeaseId) -> Result<CorpusId, Rejection> {
         match self.lease(lease).map(|lease| &lease.work) {
-            Some(Work::List { corpus }) => Ok(*corpus),
-            Some(Work::Scan { .. }) => Err(Rejection::WrongWork),
+            Some(Work::List { corpus } | Work::ListRange { corpus, .. } | Work::LookUp { corpus }) => Ok(*corpus),
+            Some(Work::Scan { .. } | Work::Compact { .. } | Work::Index { .. }) => Err(Rejection::WrongWork),
             None => Err(Rejection::LeaseNotLive),
         }
     }
 
-    /// Updates whether the corpus's hunts are caught up: new files make them fall behind, and an empty corpus catches
-    /// up once listed.
+    /// Recomputes whether each hunt on the corpus is caught up.
+    ///
+    /// A hunt falls behind when a listing finds new files. A hunt on an empty corpus is caught up as soon as the corpus
+    /// has been listed.
     fn update_progress(&mut self, id: CorpusId) {
         let now = self.now;
         let Some(corpus) = self.corpora.get(&id) else {
@@ -93,5 +91,92 @@ impl State {
                 Arc::make_mut(coverage).update_progress(version, corpus, now);
             }
         }
+    }
+}
+
+impl ListingResult {
+    fn suits(&self, work: &Work) -> bool {
+        match self {
+            Self::Done { .. } | Self::DoneWithMounts { .. } | Self::Split { .. } => matches!(work, Work::List { .. }),
+            Self::Ranges { .. } => matches!(work, Work::ListRange { .. }),
+            Self::LookedUp => matches!(work, Work::LookUp { .. }),
+            Self::Failed { .. } => true,
+        }
+    }
+}
+
+impl Corpus {
+    /// Accounts for the segments from `first` on, which the job with this lease has just appended.
+    fn note_appended(&mut self, lease: LeaseId, first: SegmentOrdinal, files: u64, now: Timestamp) {
+        let next = self.next_ordinal();
+        let discovery = &mut self.discovery;
+        if discovery.look_up == Some(lease) {
+            discovery.files_from_events = discovery.files_from_events.saturating_add(files);
+            return self.grow_tail(files, now);
+        }
+        if let Some(job) = discovery.jobs.get_mut(&lease) {
+            job.appended.extend(first.0..next.0);
+        }
+        if self.spec.events.is_some() && self.listing.last_done_at.is_some() {
+            discovery.files_missed_by_events = discovery.files_missed_by_events.saturating_add(files);
+        }
+    }
+
+    /// Applies a result that suits its job. Returns whether a full listing has completed or had a failure.
+    fn settle(&mut self, lease: LeaseId, result: ListingResult, cost_ms: u64, now: Timestamp) -> bool {
+        let checked = match result {
+            ListingResult::Done { skipped } => return self.complete_listing(skipped, cost_ms, now),
+            ListingResult::DoneWithMounts { skipped, mounts } => {
+                self.listing.mounts = mounts;
+                return self.complete_listing(skipped, cost_ms, now);
+            }
+            ListingResult::Failed { reason } => return self.fail_listing(lease, &reason, now),
+            ListingResult::LookedUp => {
+                self.settle_look_up(None, now);
+                return false;
+            }
+            ListingResult::Split { boundaries } => self.discovery.split(boundaries),
+            ListingResult::Ranges { ranges, mounts } => match self.discovery.jobs.get(&lease).cloned() {
+                Some(job) => self.settle_ranges(&job, &ranges, mounts),
+                None => Err("the job has no ranges"),
+            },
+        };
+        if let Err(what) = checked {
+            return self.fail_listing(lease, &format!("the worker's result was not accepted: {what}"), now);
+        }
+        self.discovery.running_cost_ms = self.discovery.running_cost_ms.saturating_add(cost_ms);
+        if self.discovery.pending > 0 {
+            return false;
+        }
+        let cost_ms = std::mem::take(&mut self.discovery.running_cost_ms);
+        self.complete_listing(self.discovery.skipped(), cost_ms, now)
+    }
+
+    fn complete_listing(&mut self, skipped: Skipped, cost_ms: u64, now: Timestamp) -> bool {
+        // Without these, the log may have no command of format 11, and older members would not record the cost.
+        if self.spec.adaptive_listing || self.discovery.has_ranges() {
+            self.discovery.cost_ms = cost_ms;
+        }
+        let interval_ms = if std::mem::take(&mut self.discovery.relist) { 0 } else { self.listing_interval_ms() };
+        self.listing.complete(skipped, now, interval_ms);
+        true
+    }
+
+    /// Records a failed job. Returns whether it was part of a full listing.
+    fn fail_listing(&mut self, lease: LeaseId, reason: &str, now: Timestamp) -> bool {
+        if self.discovery.look_up == Some(lease) {
+            self.settle_look_up(Some(reason), now);
+            return false;
+        }
+        if let Some(job) = self.discovery.jobs.remove(&lease) {
+            self.discovery.fail_job(&job, now);
+            self.listing.failed = self.discovery.failures();
+        } else {
+            self.listing.due_at = now.plus_ms(BACKOFF_MS << self.listing.failed.min(5));
+            self.listing.failed = self.listing.failed.saturating_add(1);
+            self.discovery.relist = false; // the retry starts over
+        }
+        self.listing.last_error = Some(truncate_error(reason));
+        true
     }
 }

@@ -5,9 +5,13 @@ mod approvals;
 mod archives;
 mod audit;
 mod cell;
+mod compaction;
+mod discovery;
+mod expiry;
 mod feeds;
 mod gate;
 mod grant;
+mod index;
 mod listing;
 mod missing;
 mod moves;
@@ -34,7 +38,7 @@ use types::{
 
 use crate::{
     Alerts, AuditArchive, Command, Corpus, Coverage, Event, Lease, Priority, Rejection, Ruleset, RulesetState, Session,
-    Share, Stamp, Triage, Work, audit::AuditLog, feed::Feeds, location::MAX_URL_BYTES, ruleset::Push, token::Tokens,
+    Share, Stamp, Triage, audit::AuditLog, feed::Feeds, location::MAX_URL_BYTES, ruleset::Push, token::Tokens,
 };
 pub(crate) use cell::conflict;
 
@@ -136,7 +140,10 @@ impl State {
             Command::Tokens(command) => self.apply_token(command),
             Command::Alerts(command) => self.apply_alert(stamp, command, &mut events),
             Command::Feeds(command) => self.apply_feed(stamp, command, &mut events),
-            Command::EnableTriage | Command::EnableAlerts => Ok(()),
+            Command::Relist { corpus } => self.relist(corpus),
+            Command::SettleIndex { lease, result } => self.settle_index(lease, &result, &mut events),
+            Command::Compaction(command) => self.apply_compaction(command, &mut events),
+            Command::EnableTriage | Command::EnableAlerts | Command::EnableScale => Ok(()),
             Command::SetRulesetState { key, state } => self.set_ruleset_state(&key, state, &mut events),
             Command::OpenSession { worker } => self.open_session(stamp, worker, &mut events),
             Command::EndSessions { sessions } => self.end_sessions(&sessions, &mut events),
@@ -275,15 +282,13 @@ impl State {
         if distinct != spec.datasets.len() || distinct > MAX_DATASETS {
             return Err(malformed(format!("a corpus names at most {MAX_DATASETS} datasets, each once")));
         }
+        discovery::check_spec(&spec)?;
         if let Some(id) = self.corpus_id(&key) {
             let corpus = self.corpora.get_mut(&id).ok_or(Rejection::UnknownCorpus)?;
             if corpus.spec.url != spec.url {
                 return Err(Rejection::UrlImmutable { url: spec.url });
             }
-            let corpus = Arc::make_mut(corpus);
-            // Apply a shorter interval immediately, so that an accidental `u64::MAX` can be undone.
-            corpus.listing.due_at = corpus.listing.due_at.min(self.now.plus_ms(spec.listing_interval_ms));
-            corpus.spec = spec;
+            Arc::make_mut(corpus).set_spec(spec, self.now);
             events.push(Event::CorpusPut { corpus: id, created: false });
             return Ok(());
         }
@@ -300,9 +305,7 @@ impl State {
         let Some(id) = self.corpus_ids.remove(key) else {
             return;
         };
-        let of_corpus = |lease: &Lease| match &lease.work {
-            Work::Scan { corpus, .. } | Work::List { corpus } => *corpus == id,
-        };
+        let of_corpus = |lease: &Lease| lease.work.corpus() == id;
         let leases: Vec<_> =
             self.leases.iter().filter(|(_, lease)| of_corpus(lease)).map(|(lease, _)| *lease).collect();
         for lease in leases {

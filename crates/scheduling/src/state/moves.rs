@@ -7,8 +7,8 @@ use types::{Digest, Tenant, Timestamp};
 use super::{State, cell::conflict, malformed};
 use crate::{
     ALERTS_FORMAT, CellCommand, Chunk, Command, DRAIN_TIMEOUT_MS, Event, FREEZE_TIMEOUT_MS, ImportError,
-    MAX_STAGED_BYTES, MoveStep, Outbox, Phase, Rejection, Staging, Stamp, StateManifest, TRIAGE_FORMAT, Tenancy,
-    TenantState, Triage, Work, cell::MAX_LEASE_FLOOR,
+    MAX_STAGED_BYTES, MoveStep, Outbox, Phase, Rejection, SCALE_FORMAT, Staging, Stamp, StateManifest, TRIAGE_FORMAT,
+    Tenancy, TenantState, Triage, Work, cell::MAX_LEASE_FLOOR,
 };
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
@@ -32,6 +32,7 @@ impl State {
         match self.staging(tenant)?.format().filter(|format| *format > self.format)? {
             TRIAGE_FORMAT => Some(Command::EnableTriage),
             ALERTS_FORMAT => Some(Command::EnableAlerts),
+            SCALE_FORMAT => Some(Command::EnableScale),
             _ => None,
         }
     }
@@ -68,7 +69,8 @@ impl State {
             (Phase::Draining, false) => DRAIN_TIMEOUT_MS,
             (Phase::Frozen, false) => {
                 let corpora = self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant);
-                let rows = corpora.map(|(id, corpus)| corpus.segments().len() * (1 + self.coverage_of(id).count()));
+                let rows =
+                    corpora.map(|(id, corpus)| corpus.segment_count() as usize * (1 + self.coverage_of(id).count()));
                 let triage_bytes = self.triage(tenant).map_or(0, Triage::estimated_size) as u64;
                 let queued = self.outbox(tenant).map_or(0, Outbox::weight);
                 FREEZE_TIMEOUT_MS
@@ -117,7 +119,7 @@ impl State {
         match (before.phase, step) {
             (Phase::Absent | Phase::Moved, MoveStep::BeginImport { .. }) => self.begin_import(tenant)?,
             (Phase::Exporting, MoveStep::Drain) => {
-                self.revoke_leases(|owner, work| owner == tenant && matches!(work, Work::List { .. }), events);
+                self.revoke_leases(|owner, work| owner == tenant && !matches!(work, Work::Scan { .. }), events);
             }
             (Phase::Draining, MoveStep::Revoke) => self.revoke_leases(|owner, _| owner == tenant, events),
             (Phase::Draining, MoveStep::Freeze) if self.leases_of(tenant).next().is_some() => {

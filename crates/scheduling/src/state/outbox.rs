@@ -36,7 +36,7 @@ impl State {
         let replaced = hunt.coverage.findings_of(segment).copied();
         let object = FindingsObject { version: target.to, lease, files: done.matched, findings: done.findings };
         let findings = (done.findings > 0).then_some(object);
-        let live = segment >= hunt.coverage.first_fresh && hunt.coverage.done_version(segment).is_none();
+        let live = hunt.coverage.is_fresh(segment);
         let unscanned = if hunt.wants_unscanned() { newly_unscanned(done, &before, live) } else { Vec::new() };
         let previous = history.objects().chain(replaced).filter(|_| findings.is_some()).collect();
         let entry = hunt.entry(segment, target.to, findings, unscanned).map(|it| OutboxEntry { previous, live, ..it });
@@ -77,6 +77,22 @@ impl State {
         if let Some(alerts) = self.alerts_mut(&corpus.tenant) {
             alerts
                 .forget_hunts(|it| it.corpus == corpus.name && ruleset.as_ref().is_none_or(|name| it.ruleset == *name));
+        }
+    }
+
+    /// Returns the segments of a corpus that have a history in any hunt.
+    pub(crate) fn segments_with_alert_history(&self, corpus: &Corpus) -> RoaringBitmap {
+        let alerts = self.alerts(&corpus.key.tenant).into_iter();
+        alerts.flat_map(|alerts| alerts.segments_with_history(&corpus.key.name)).map(|segment| segment.0).collect()
+    }
+
+    /// Forgets the history of segments that are about to be dropped.
+    pub(super) fn forget_segment_history(&mut self, corpus: CorpusId, segments: &[SegmentOrdinal]) {
+        let Some(corpus) = self.corpus(corpus).map(|corpus| corpus.key.clone()) else { return };
+        let Some(alerts) = self.alerts_mut(&corpus.tenant) else { return };
+        let hunts: Vec<_> = alerts.hunts_with_history().filter(|hunt| hunt.corpus == corpus.name).cloned().collect();
+        for hunt in &hunts {
+            segments.iter().for_each(|segment| alerts.set_history(hunt, *segment, SegmentHistory::default()));
         }
     }
 

@@ -85,7 +85,7 @@ impl State {
             Work::Scan { corpus, targets, .. } => {
                 *corpus == wanted && targets.iter().any(|target| target.ruleset == ruleset)
             }
-            Work::List { .. } => false,
+            _ => false,
         };
         let leases: Vec<_> = self.leases.iter().filter(|(_, lease)| is_affected(lease)).map(|(id, _)| *id).collect();
         for lease in leases {

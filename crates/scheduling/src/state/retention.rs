@@ -127,10 +127,8 @@ impl State {
     /// Returns the targets of all running scans, each with its corpus.
     fn scans(&self) -> impl Iterator<Item = (CorpusId, Target)> {
         self.leases.values().flat_map(|lease: &Lease| {
-            let (corpus, targets) = match &lease.work {
-                Work::Scan { corpus, targets, .. } => (*corpus, targets.as_slice()),
-                Work::List { corpus } => (*corpus, &[][..]),
-            };
+            let corpus = lease.work.corpus();
+            let targets = if let Work::Scan { targets, .. } = &lease.work { targets.as_slice() } else { &[] };
             targets.iter().map(move |target| (corpus, *target))
         })
     }

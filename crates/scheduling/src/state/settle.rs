@@ -24,8 +24,8 @@ impl State {
     ) -> Result<(), Rejection> {
         let (corpus, segment, targets) = match self.lease(id).map(|lease| &lease.work) {
             None => return Err(Rejection::LeaseNotLive),
-            Some(Work::List { .. }) => return Err(Rejection::WrongWork),
             Some(Work::Scan { corpus, segment, targets }) => (*corpus, *segment, targets.clone()),
+            Some(_) => return Err(Rejection::WrongWork),
         };
         self.take_lease(id, events);
         events.reserve(targets.len());
@@ -89,6 +89,9 @@ impl State {
         events: &mut Vec<Event>,
     ) {
         self.queue_alerts(lease, corpus_id, segment, target, done);
+        if let Some(report) = done.index {
+            self.record_index(corpus_id, segment, report);
+        }
         let now = self.now;
         let Some(corpus) = self.corpora.get(&corpus_id) else {
             return;
@@ -169,12 +172,15 @@ fn abandon_reason(attempts: &Attempts) -> String {
 
 /// Checks that a result is consistent with its segment, so that receipts always add up.
 fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static str> {
-    let ScanDone { matched, findings, excepted, scanned_bytes: _, reasons: _, rule_failures, archives: _ } = done;
+    let ScanDone { matched, findings, excepted, rule_failures, index_excluded, .. } = done;
     if !excepted.is_sorted_by(|a, b| a.0 < b.0) || excepted.last().is_some_and(|(file, _)| file.0 >= segment.files) {
         return Err("excepted files are not ascending ordinals of the segment");
     }
     if u64::from(*matched) + excepted.len() as u64 > u64::from(segment.files) {
         return Err("more outcomes than files");
+    }
+    if u64::from(*matched) + excepted.len() as u64 + u64::from(*index_excluded) > u64::from(segment.files) {
+        return Err("the index excluded files that are not clean");
     }
     if rule_failures.files > u64::from(segment.files) {
         return Err("rules without an answer about more files than there are");

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use types::CorpusId;
+use roaring::RoaringBitmap;
+use types::{CorpusId, SegmentOrdinal};
 
 use super::State;
-use crate::{Corpus, Work, model::Slice};
+use crate::{Compaction, Corpus, Discovery, IndexReport, Work, model::Slice};
 
 impl State {
     /// Returns a valid state with the slice's segments, renumbered, and their results and leases. Its totals are
@@ -23,8 +24,20 @@ impl State {
         }
         sliced.leases.retain(|_, lease| match &mut lease.work {
             Work::Scan { corpus, segment, .. } => slice.position(*corpus, *segment).map(|at| *segment = at).is_some(),
-            Work::List { .. } => true,
+            Work::Index { corpus, segment } => slice.position(*corpus, *segment).map(|at| *segment = at).is_some(),
+            Work::Compact { corpus, sources } => {
+                *sources = sources.iter().filter_map(|source| slice.position(*corpus, *source)).collect();
+                true
+            }
+            Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. } => true,
         });
+        for lease in sliced.leases.values() {
+            if let Work::Compact { corpus, sources } = &lease.work
+                && let Some(corpus) = sliced.corpora.get_mut(corpus)
+            {
+                Arc::make_mut(corpus).compaction.sources = u32::try_from(sources.len()).unwrap_or(u32::MAX);
+            }
+        }
         for session in sliced.sessions.values_mut() {
             session.leases.retain(|lease| sliced.leases.contains_key(lease) || !self.leases.contains_key(lease));
         }
@@ -38,12 +51,41 @@ impl State {
 fn slice_corpus(id: CorpusId, whole: &Corpus, slice: Slice) -> Corpus {
     let mut corpus = Corpus::new(whole.key.clone(), whole.spec.clone(), whole.created_at);
     corpus.listing = whole.listing.clone();
+    corpus.discovery = slice_discovery(id, &whole.discovery, slice);
+    corpus.index.running = slice_bits(id, &whole.index.running, slice);
+    corpus.leased = slice_bits(id, &whole.leased, slice);
+    corpus.compaction = Compaction { backoffs: Arc::default(), ..whole.compaction.clone() };
     for (segment, position) in slice.segments(id, 0..whole.next_ordinal().0) {
-        corpus.append(whole.segments()[segment.0 as usize]);
+        let Some(descriptor) = whole.segment(segment) else {
+            corpus.skip_ordinal();
+            continue;
+        };
+        corpus.append(*descriptor);
+        Arc::make_mut(&mut corpus.expiry).extend(whole.expiry.get(&segment).map(|it| (position, it.clone())));
+        let backoff = whole.compaction.backoffs.get(&segment).map(|it| (position, *it));
+        Arc::make_mut(&mut corpus.compaction.backoffs).extend(backoff);
         whole.gone_of(segment).for_each(|file| corpus.mark_gone(position, file));
-        if whole.leased.contains(segment.0) {
-            corpus.leased.insert(position.0);
+        if let Some(format) = whole.index.format_of(segment) {
+            corpus.index.record(position, IndexReport::Written { format });
         }
+        Arc::make_mut(&mut corpus.index.backoffs).extend(whole.index.backoffs.get(&segment).map(|it| (position, *it)));
     }
     corpus
+}
+
+/// Renumbers the segments that ranges refer to, and resets the counts of files, which depend on other slices.
+fn slice_discovery(id: CorpusId, whole: &Discovery, slice: Slice) -> Discovery {
+    let renumber = |through: &mut SegmentOrdinal| through.0 = slice.count_before(id, through.0);
+    let mut discovery = Discovery { tail_files: 0, files_from_events: 0, files_missed_by_events: 0, ..whole.clone() };
+    discovery.catalogued = Arc::new(slice_bits(id, &whole.catalogued, slice));
+    Arc::make_mut(&mut discovery.ranges).values_mut().for_each(|range| renumber(&mut range.through));
+    for job in discovery.jobs.values_mut() {
+        renumber(&mut job.through);
+        job.appended = slice_bits(id, &job.appended, slice);
+    }
+    discovery
+}
+
+fn slice_bits(id: CorpusId, segments: &RoaringBitmap, slice: Slice) -> RoaringBitmap {
+    segments.iter().filter_map(|segment| slice.position(id, SegmentOrdinal(segment))).map(|at| at.0).collect()
 }

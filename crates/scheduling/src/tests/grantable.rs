@@ -5,6 +5,8 @@ use types::{CorpusId, Timestamp};
 use crate::{Work, model::Model};
 
 /// Counts the jobs that could be granted at `now`: pending segments that are not in backoff, and due listings.
+///
+/// Assumes a worker without capabilities.
 pub(super) fn grantable(model: &Model, now: Timestamp) -> usize {
     let waits = |key| {
         model.attempts.get(&key).is_some_and(|row| {
@@ -21,7 +23,7 @@ pub(super) fn grantable(model: &Model, now: Timestamp) -> usize {
             && !model.suspended.contains(corpus)
             && !model.refuses_grants(*corpus)
     });
-    let listings = model.corpora.iter().filter(|(id, row)| row.due_at <= now && model.listing_lease(**id).is_none());
+    let listings = model.corpora.iter().filter(|(id, row)| row.due_at <= now && is_listable(model, **id));
     let listings = listings.filter(|(id, _)| !model.suspended.contains(id) && !model.refuses_grants(**id));
     let tenant = |corpus: CorpusId| &model.corpora[&corpus].key.tenant;
     let scans: Vec<_> = scans.map(|(corpus, _)| tenant(corpus)).collect();
@@ -34,4 +36,9 @@ pub(super) fn grantable(model: &Model, now: Timestamp) -> usize {
         max.map_or(pending, |max| pending.min((max as usize).saturating_sub(leased.count())))
     });
     with_room.sum::<usize>() + listings.count()
+}
+
+fn is_listable(model: &Model, corpus: CorpusId) -> bool {
+    let is_dense = model.segments_of(corpus).count() == model.corpora[&corpus].next_ordinal.0 as usize;
+    is_dense && model.check_exclusions(&Work::List { corpus }).is_ok()
 }

@@ -30,23 +30,17 @@ pub(super) struct Job {
 
 impl Job {
     pub(super) fn segment(&self) -> SegmentOrdinal {
-        match &self.work {
-            Work::Scan { segment, .. } => *segment,
-            Work::List { .. } => panic!("{self:?} is not a scan"),
-        }
+        let Work::Scan { segment, .. } = self.work else { panic!("{self:?} is not a scan") };
+        segment
     }
 
     pub(super) fn corpus(&self) -> CorpusId {
-        match &self.work {
-            Work::Scan { corpus, .. } | Work::List { corpus } => *corpus,
-        }
+        self.work.corpus()
     }
 
     pub(super) fn targets(&self) -> &[Target] {
-        match &self.work {
-            Work::Scan { targets, .. } => targets,
-            Work::List { .. } => panic!("{self:?} is not a scan"),
-        }
+        let Work::Scan { targets, .. } = &self.work else { panic!("{self:?} is not a scan") };
+        targets
     }
 
     /// Returns the same outcome for every target.
@@ -149,15 +143,7 @@ impl Scenario {
 
     pub(super) fn put_corpus_listed_every(&mut self, key: &str, listing_interval_ms: u64) -> CorpusId {
         let url = format!("file:///{key}");
-        let spec = CorpusSpec {
-            url,
-            max_file_bytes: 1 << 30,
-            listing_interval_ms,
-            datasets: Vec::new(),
-            include: Vec::new(),
-            exclude: Vec::new(),
-            archives: None,
-        };
+        let spec = CorpusSpec { url, max_file_bytes: 1 << 30, listing_interval_ms, ..CorpusSpec::default() };
         match self.commit(Command::PutCorpus { key: corpus_key(key), spec }).as_slice() {
             [Event::CorpusPut { corpus, .. }] => *corpus,
             events => panic!("corpus not put: {events:?}"),

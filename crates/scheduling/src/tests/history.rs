@@ -15,11 +15,12 @@ use types::{
 use super::{
     alert_history::{alert_command, feed_command},
     harness::{corpus_key, listed_archive, ruleset_key},
+    scale_history::{discovery_result, expire, grant_job, report_index, settle_job, with_scale_settings},
 };
 use crate::{
-    ApprovalCommand, AttemptResult, Author, Command, Event, FreeSlots, Grant, ListingResult, Planner, Priority,
-    RescanScope, Reservations, RulesetResult, RulesetState, ScanDone, SetTriage, Share, Stamp, State, Target,
-    TokenCommand, TriageState, Work,
+    ApprovalCommand, AttemptResult, Author, Capabilities, Command, Event, FreeSlots, Grant, ListingResult,
+    NEWEST_FORMAT, Planner, Priority, RescanScope, Reservations, RulesetResult, RulesetState, ScanDone, SetTriage,
+    Share, Stamp, State, Target, TokenCommand, TriageState, Work,
 };
 
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +46,9 @@ pub(super) enum Kind {
     Tokens,
     Alerts,
     Feeds,
+    GrantJob,
+    SettleJob,
+    Expire,
 }
 
 /// The simulated leader's state between steps: its planner, grants in flight and clock.
@@ -115,6 +119,11 @@ impl Leader {
             Kind::Tokens => token_command(rng),
             Kind::Alerts => Command::Alerts(alert_command(state, rng)),
             Kind::Feeds => Command::Feeds(feed_command(state, rng)),
+            Kind::GrantJob => grant_job(state, rng).unwrap_or_else(|| open(rng)),
+            Kind::SettleJob => settle_job(state, rng).unwrap_or_else(|| self.command(state, Kind::SettleListing, rng)),
+            Kind::Expire => {
+                expire(state, self.at, rng).unwrap_or_else(|| self.command(state, Kind::SettleListing, rng))
+            }
             Kind::Retention => retention_command(state, self.at, rng),
         }
     }
@@ -123,6 +132,11 @@ impl Leader {
     pub(super) fn on_event(&mut self, state: &State, events: &[Event]) {
         for event in events {
             self.planner.on_event(state, event);
+            if let Event::SessionOpened { session } = event
+                && !session.index.is_multiple_of(5)
+            {
+                self.planner.set_capabilities(*session, Capabilities { incremental: true, index_format: 1 });
+            }
         }
     }
 
@@ -130,6 +144,8 @@ impl Leader {
     fn plan(&mut self, state: &State, rng: &mut Rng) -> Command {
         let free: Vec<_> =
             state.sessions().map(|(session, _)| FreeSlots { session, slots: rng.below_u32(4) }).collect();
+        self.planner.set_format(NEWEST_FORMAT);
+        self.planner.want_look_ups(state.corpora().map(|(id, _)| id).filter(|_| rng.one_in(12)).collect());
         let mut uncached = self.planner.without_cache();
         let grants = self.planner.plan(state, &self.reservations, self.at, &free);
         assert_eq!(uncached.plan(state, &self.reservations, self.at, &free), grants, "the cached backlog is stale");
@@ -223,11 +239,10 @@ fn put_corpus(rng: &mut Rng) -> Command {
         max_file_bytes: rng.next_u64(),
         listing_interval_ms,
         datasets: vec![Name::new("known").unwrap(); if rng.one_in(12) { 2 } else { 0 }],
-        include: Vec::new(),
-        exclude: Vec::new(),
         archives: rng.one_in(2).then_some(ArchiveLimits::DEFAULT),
+        ..CorpusSpec::default()
     };
-    Command::PutCorpus { key: corpus_key(key), spec }
+    Command::PutCorpus { key: corpus_key(key), spec: with_scale_settings(spec, rng) }
 }
 
 fn approvals(state: &State, rng: &mut Rng) -> ApprovalCommand {
@@ -367,6 +382,7 @@ fn settle_scan(state: &State, rng: &mut Rng) -> Option<Command> {
         if let AttemptResult::Done(done) = &mut outcome {
             let is_opened = state.coverage(*corpus, *ruleset)?.opens_archives() != rng.one_in(20);
             done.archives = is_opened.then(|| random_archives(files, done, rng));
+            report_index(done, files, rng);
         }
         let result = RulesetResult { ruleset: *ruleset, to: *to, outcome };
         match rng.below_u32(24) {
@@ -422,7 +438,15 @@ fn done_result((matched, findings, excepted): Files, scanned_bytes: u64, rule_fa
     let rule_failures = RuleFailures { files: rule_failures, rules };
     let mut reasons = crate::Reasons::default();
     reasons.add("archived", excepted.iter().filter(|(_, it)| *it == Exception::Unreadable).map(|(file, _)| *file));
-    AttemptResult::Done(ScanDone { matched, findings, excepted, scanned_bytes, reasons, rule_failures, archives: None })
+    AttemptResult::Done(ScanDone {
+        matched,
+        findings,
+        excepted,
+        scanned_bytes,
+        reasons,
+        rule_failures,
+        ..ScanDone::default()
+    })
 }
 
 fn matching_files(matched: u32) -> Files {
@@ -453,10 +477,13 @@ fn malformed(files: u32, rng: &mut Rng) -> Files {
 }
 
 fn settle_listing(state: &State, rng: &mut Rng) -> Option<Command> {
-    let live: Vec<_> = state.leases().filter(|(_, lease)| matches!(lease.work, Work::List { .. })).collect();
-    let (lease, _) = rng.try_pick(&live)?;
+    let adds_files = |work: &Work| matches!(work, Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. });
+    let live: Vec<_> = state.leases().filter(|(_, lease)| adds_files(&lease.work)).collect();
+    let (lease, job) = rng.try_pick(&live)?;
+    let is_incremental = if matches!(job.work, Work::List { .. }) { rng.one_in(5) } else { !rng.one_in(30) };
     Some(match rng.below_u32(7) {
         0 => Command::SettleListing { lease, result: ListingResult::Failed { reason: "no bucket".to_owned() } },
+        1..4 if is_incremental => Command::SettleListing { lease, result: discovery_result(&job.work, rng) },
         1 => {
             let skipped = Skipped { filtered: rng.next_u64(), ..Skipped::default() };
             let mounts = vec![types::Mount { key: Vec::new(), inode: rng.next_u64(), created_ns: None }];
@@ -482,12 +509,15 @@ fn segment(rng: &mut Rng) -> SegmentDescriptor {
         1 => u32::try_from(MAX_SEGMENT_FILES).unwrap(),
         _ => 1 + rng.below_u32(12),
     };
-    let bytes = if rng.one_in(30) { u64::MAX } else { u64::from(rng.below_u32(1 << 28)) };
+    let bytes = if rng.one_in(30) { u64::MAX } else { rng.next_u64() >> rng.pick(&[36, 40, 40, 40]) };
     SegmentDescriptor { manifest, files, bytes }
 }
 
 fn gone(rng: &mut Rng) -> (SegmentOrdinal, Vec<FileOrdinal>) {
     let segment = if rng.one_in(10) { u32::MAX } else { rng.below_u32(8) };
+    if rng.one_in(3) {
+        return (SegmentOrdinal(segment), (rng.below_u32(2)..12).map(FileOrdinal).collect());
+    }
     let files = (0..rng.below_u32(4)).map(|_| if rng.one_in(10) { u32::MAX } else { rng.below_u32(12) });
     (SegmentOrdinal(segment), files.map(FileOrdinal).collect())
 }

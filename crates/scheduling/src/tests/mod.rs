@@ -6,6 +6,8 @@ mod grantable;
 mod harness;
 mod history;
 mod invariants;
+mod large_corpus;
 mod properties;
+mod scale_history;
 mod scenarios;
 mod slices;

@@ -18,7 +18,7 @@ use super::{
     invariants::SerializationInvariants,
 };
 use crate::{
-    Command, Stamp, State,
+    Command, Event, Stamp, State,
     invariants::{Invariants, Step},
     model::Model,
 };
@@ -50,6 +50,9 @@ fn kind() -> impl Strategy<Value = Kind> {
         3 => Just(Kind::Tokens),
         8 => Just(Kind::Alerts),
         4 => Just(Kind::Feeds),
+        10 => Just(Kind::GrantJob),
+        14 => Just(Kind::SettleJob),
+        8 => Just(Kind::Expire),
     ]
 }
 
@@ -110,6 +113,22 @@ fn format_history(log: &[(Stamp, Command)], panic: &(dyn std::any::Any + Send)) 
     text
 }
 
+/// Names the cases of an event that its name does not show.
+fn rare_cases(state: &State, event: &Event) -> Vec<&'static str> {
+    let cases = match *event {
+        Event::SegmentsMerged { corpus, segment, omitted, .. } => vec![
+            ("merge that omits files", omitted > 0),
+            ("merge of findings", state.coverage_of(corpus).any(|(_, it)| it.findings_of(segment).is_some())),
+        ],
+        Event::ListingSettled { corpus } => {
+            let corpus = state.corpus(corpus).unwrap();
+            vec![("completed listing by ranges", corpus.discovery.has_ranges() && !corpus.is_listing())]
+        }
+        _ => Vec::new(),
+    };
+    cases.into_iter().filter(|(_, applies)| *applies).map(|(name, _)| name).collect()
+}
+
 /// Guards against a broken generator, which would make the property above vacuously true.
 #[test]
 fn generator_covers_every_event_with_mostly_valid_commands() {
@@ -122,6 +141,9 @@ fn generator_covers_every_event_with_mostly_valid_commands() {
             let events = state.apply(stamp, command);
             leader.on_event(&state, &events);
             for event in events {
+                for case in rare_cases(&state, &event) {
+                    *counts.entry(case.to_owned()).or_default() += 1;
+                }
                 let text = format!("{event:?}");
                 let name = text.split([' ', '{']).next().expect("an event starts with its name");
                 let rejection = text
@@ -155,6 +177,12 @@ fn generator_covers_every_event_with_mostly_valid_commands() {
         "CorpusResumed",
         "ShareSet",
         "ReplayQueued",
+        "SegmentsMerged",
+        "SegmentsDropped",
+        "CompactionFailed",
+        "merge that omits files",
+        "merge of findings",
+        "completed listing by ranges",
         "Rejected UnknownCorpus",
         "Rejected UnknownRuleset",
         "Rejected SessionNotLive",

@@ -4,11 +4,12 @@ use proptest::{prelude::*, strategy::ValueTree, test_runner::TestRunner};
 use types::{CorpusId, SegmentOrdinal};
 
 use super::{
+    harness::Scenario,
     history::{Kind, Leader},
     properties::steps,
 };
 use crate::{
-    AttemptResult, Command, Event, Stamp, State,
+    AttemptResult, Command, Event, ListingResult, Stamp, State, Work,
     model::{Slice, SliceCheck, SliceTotals},
 };
 
@@ -29,36 +30,43 @@ fn history(steps: &[(Kind, u64)], skipped: usize) -> (State, Vec<(Stamp, Command
     (start, log)
 }
 
-/// Checks `log` in `count` slices. The whole state applies each command through `apply`.
-fn differences(
-    start: &State,
-    log: &[(Stamp, Command)],
-    count: u64,
-    apply: impl Fn(&mut State, Stamp, Command) -> Vec<Event>,
-) -> Vec<String> {
-    let (mut differences, mut totals, mut whole) = (Vec::new(), SliceTotals::default(), start.clone());
-    for slice in Slice::divide(count, 1) {
-        let (mut check, initial) = SliceCheck::start(start, slice);
-        differences.extend(initial);
-        whole = start.clone();
-        for (stamp, command) in log {
-            let events = apply(&mut whole, *stamp, command.clone());
-            differences.extend(check.apply(*stamp, command, &events, &whole));
-        }
-        differences.extend(check.finish(&whole, &mut totals));
+type Apply = fn(&mut State, Stamp, Command) -> Vec<Event>;
+
+/// Checks `log` in `count` slices, and starts again after each command that they cannot follow. The whole state applies
+/// each command through `apply`.
+fn differences(start: &State, log: &[(Stamp, Command)], count: u64, apply: Apply) -> Vec<String> {
+    let is_barrier = |(_, command): &(Stamp, Command)| {
+        !SliceCheck::can_follow(command) || (count > 1 && SliceCheck::needs_whole_state(command))
+    };
+    let (mut state, mut differences) = (start.clone(), Vec::new());
+    for part in log.split_inclusive(is_barrier) {
+        let (followed, barrier) = part.split_at(part.iter().take_while(|entry| !is_barrier(entry)).count());
+        differences.extend(follow(&mut state, followed, count, apply));
+        barrier.iter().for_each(|(stamp, command)| drop(apply(&mut state, *stamp, command.clone())));
     }
-    differences.extend(totals.differences(&whole));
+    differences
+}
+
+/// Checks commands that every slice can follow, and applies them to `whole`.
+fn follow(whole: &mut State, log: &[(Stamp, Command)], count: u64, apply: Apply) -> Vec<String> {
+    let (mut differences, mut totals, start) = (Vec::new(), SliceTotals::default(), whole.clone());
+    for slice in Slice::divide(count, 1) {
+        let (mut check, initial) = SliceCheck::start(&start, slice);
+        differences.extend(initial);
+        *whole = start.clone();
+        for (stamp, command) in log {
+            let events = apply(whole, *stamp, command.clone());
+            differences.extend(check.apply(*stamp, command, &events, whole));
+        }
+        differences.extend(check.finish(whole, &mut totals));
+    }
+    differences.extend(totals.differences(whole));
     differences
 }
 
 /// Asserts that a log that begins with the empty state has no differences in 3 slices.
 pub(super) fn assert_slices_agree(log: &[(Stamp, Command)]) {
-    let mut start = State::default();
-    for part in log.split_inclusive(|(_, command)| !SliceCheck::can_follow(command)) {
-        let followed = part.iter().take_while(|(_, command)| SliceCheck::can_follow(command)).count();
-        assert_eq!(differences(&start, &part[..followed], 3, State::apply), [""; 0]);
-        start = replay(&start, part);
-    }
+    assert_eq!(differences(&State::default(), log, 3, State::apply), [""; 0]);
 }
 
 proptest! {
@@ -92,7 +100,7 @@ fn has_results(state: &State) -> bool {
 
 #[test]
 fn wrong_result_in_the_whole_state_is_detected() {
-    let miscount = |state: &mut State, stamp, mut command| {
+    let miscount: Apply = |state: &mut State, stamp, mut command| {
         let outcomes: Vec<_> = match &mut command {
             Command::SettleAttempt { results, .. } => results.iter_mut().map(|it| &mut it.outcome).collect(),
             Command::SettleCompact { outcome, others, .. } => {
@@ -122,6 +130,22 @@ fn totals_that_differ_from_the_sum_of_the_slices_are_detected() {
         }
         let found = totals.differences(&state);
         assert!(found.iter().any(|it| it.starts_with("totals of hunt")), "{found:?}");
+    }
+}
+
+#[test]
+fn listing_that_a_long_tail_requests_is_no_difference() {
+    let mut scenario = Scenario::new();
+    let corpus = scenario.put_corpus("files");
+    let lease = scenario.start_listing(corpus).lease;
+    scenario.accept(Command::SettleListing { lease, result: ListingResult::Split { boundaries: Vec::new() } });
+    let lease = scenario.grant("worker", Work::LookUp { corpus }).lease;
+    let segments = (0..49).map(|_| scenario.segment(4096)).collect();
+    let stamp = Stamp { index: 100, at: scenario.now(), first_slot: 0 };
+    let log = [(stamp, Command::AppendSegments { lease, segments, gone: Vec::new() })];
+    assert!(replay(&scenario.state, &log).corpus(corpus).unwrap().discovery.relist);
+    for count in [1, 3] {
+        assert_eq!(differences(&scenario.state, &log, count, State::apply), [""; 0]);
     }
 }
 

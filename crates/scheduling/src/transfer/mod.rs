@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 use types::{Digest, Name, Tenant, Timestamp};
 
 use crate::{
-    ALERTS_FORMAT, Alerts, Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, Share, State,
-    TRIAGE_FORMAT, Triage, feed::Feeds, token::Tokens,
+    ALERTS_FORMAT, Alerts, Approval, CELLS_FORMAT, Clearance, Corpus, Coverage, HuntView, Ruleset, SCALE_FORMAT, Share,
+    State, TRIAGE_FORMAT, Triage, feed::Feeds, token::Tokens,
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
@@ -134,11 +134,19 @@ impl TenantState {
     }
 }
 
+impl TenantCorpus {
+    fn needs_scale_format(&self) -> bool {
+        self.corpus.needs_scale_format() || self.hunts.values().any(|hunt| hunt.coverage.needs_scale_format())
+    }
+}
+
 impl Contents {
     /// Returns the oldest log format that can represent the state.
     pub(crate) fn required_format(&self) -> u32 {
         let mut versions = self.rulesets.iter().flat_map(|ruleset| &ruleset.versions);
-        if self.alerts.is_some() || self.feeds.is_some() || versions.any(|version| version.feed.is_some()) {
+        if self.corpora.iter().any(TenantCorpus::needs_scale_format) {
+            SCALE_FORMAT
+        } else if self.alerts.is_some() || self.feeds.is_some() || versions.any(|version| version.feed.is_some()) {
             ALERTS_FORMAT
         } else if self.triage.is_some() || self.tokens.is_some() {
             TRIAGE_FORMAT

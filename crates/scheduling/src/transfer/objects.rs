@@ -21,6 +21,10 @@ pub enum TenantObject {
     Findings(ScanAttempt),
     /// The rules that failed in a scan with findings. The state does not name those of other scans.
     RuleFailures(ScanAttempt),
+    /// The catalog of a key range.
+    Catalog(Digest),
+    /// The content index, in this format, of the files in this manifest.
+    Index(u32, Digest),
 }
 
 /// A committed scan of one segment with one ruleset version.
@@ -117,11 +121,18 @@ impl TenantCorpus {
             }
             changed |= segments;
         }
-        for (ordinal, segment) in (0..).map(SegmentOrdinal).zip(corpus.segments()) {
+        let known: BTreeSet<_> = earlier.into_iter().flat_map(|it| it.corpus.discovery.catalogs()).collect();
+        objects.extend(corpus.discovery.catalogs().filter(|it| !known.contains(it)).map(TenantObject::Catalog));
+        for (ordinal, segment) in corpus.segments() {
             // The corpus may have been deleted and added again.
             let is_new = earlier.and_then(|it| it.corpus.segment(ordinal)) != Some(segment);
             if is_new {
                 objects.push(TenantObject::Manifest(segment.manifest));
+            }
+            if let Some(format) = corpus.index.format_of(ordinal)
+                && (is_new || earlier.and_then(|it| it.corpus.index.format_of(ordinal)) != Some(format))
+            {
+                objects.push(TenantObject::Index(format, segment.manifest));
             }
             if is_new || changed.contains(ordinal.0) {
                 objects.extend([TenantObject::Hashes(segment.manifest), TenantObject::Ctimes(segment.manifest)]);

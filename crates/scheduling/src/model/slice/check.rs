@@ -1,7 +1,10 @@
 //! Replays commands against one slice and its model.
 
 use super::{Slice, SliceTotals, commands::Effect};
-use crate::{CellCommand, Command, Event, MoveStep, Stamp, State, model::Model};
+use crate::{
+    CellCommand, Command, CompactionCommand, CompactionResult, Corpus, Event, MoveStep, Stamp, State, Work,
+    model::Model,
+};
 
 /// One slice of a state and its reference model, which follow the commands that the whole state applies.
 pub struct SliceCheck {
@@ -24,6 +27,15 @@ impl SliceCheck {
     /// An activation adds all segments of a tenant at once, so the slices must be recomputed.
     pub fn can_follow(command: &Command) -> bool {
         !matches!(command, Command::Cell(CellCommand::Advance { step: MoveStep::Activate { .. }, .. }))
+    }
+
+    /// Returns whether a check can follow `command` only if its slice is the whole state, because the command begins or
+    /// commits a merge.
+    pub fn needs_whole_state(command: &Command) -> bool {
+        if let Command::GrantLeases { grants } = command {
+            return grants.iter().any(|grant| matches!(grant.work, Work::Compact { .. }));
+        }
+        matches!(command, Command::Compaction(CompactionCommand::Settle { result: CompactionResult::Done { .. }, .. }))
     }
 
     /// Follows a command, and describes the difference if the slice and its model yield different events.
@@ -64,11 +76,20 @@ impl Slice {
     }
 }
 
+/// Removes the time of a corpus's next listing if it has ranges. That time depends on the tail, which spans all slices.
+fn comparable(corpus: &Corpus) -> Corpus {
+    let mut corpus = corpus.clone();
+    if corpus.discovery.has_ranges() {
+        (corpus.listing.due_at, corpus.discovery.relist) = Default::default();
+    }
+    corpus
+}
+
 /// Describes the parts in which a slice of the whole state differs from the slice that was replayed on its own.
 fn diverging_parts(whole: &State, replayed: &State) -> Vec<String> {
     let mut parts = Vec::new();
     for (id, corpus) in whole.corpora() {
-        if replayed.corpus(id) != Some(corpus) {
+        if replayed.corpus(id).map(comparable) != Some(comparable(corpus)) {
             parts.push(format!("corpus {id:?}"));
         }
         if !whole.coverage_of(id).eq(replayed.coverage_of(id)) {

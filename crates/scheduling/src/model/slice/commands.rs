@@ -28,9 +28,9 @@ impl Slice {
                 let grants: Vec<_> = grants.iter().map(|grant| self.restrict_segment_grant(grant)).collect();
                 grants.iter().any(|grant| grant.session != NO_SESSION).then_some(Command::GrantSegments { grants })
             }
-            Command::SettleAttempt { lease, .. } | Command::SettleCompact { lease, .. } => {
-                own.lease(*lease).map(|_| command.clone())
-            }
+            Command::SettleAttempt { lease, .. }
+            | Command::SettleCompact { lease, .. }
+            | Command::SettleIndex { lease, .. } => own.lease(*lease).map(|_| command.clone()),
             Command::AppendSegments { lease, segments: _, gone } => {
                 // Only the whole state knows which segments are duplicates, and so which ordinals the others get.
                 let &Event::SegmentsAppended { corpus, first, count } = effect.events.first()? else { return None };
@@ -71,19 +71,22 @@ impl Slice {
             | Command::Alerts(_)
             | Command::Feeds(_)
             | Command::EnableAlerts
+            | Command::EnableScale
+            | Command::Relist { .. }
+            | Command::Compaction(_)
             | Command::RecordEnded { .. } => Some(command.clone()),
         }
     }
 
     fn restrict_grant(self, grant: &Grant) -> Grant {
-        let Work::Scan { corpus, segment, targets } = &grant.work else { return grant.clone() };
-        match self.position(*corpus, *segment) {
-            Some(segment) => Grant {
-                session: grant.session,
-                work: Work::Scan { corpus: *corpus, segment, targets: targets.clone() },
-            },
-            None => Grant { session: NO_SESSION, work: Work::List { corpus: *corpus } },
+        let mut grant = grant.clone();
+        if let Work::Scan { corpus, segment, .. } | Work::Index { corpus, segment } = &mut grant.work {
+            match self.position(*corpus, *segment) {
+                Some(position) => *segment = position,
+                None => grant.session = NO_SESSION,
+            }
         }
+        grant
     }
 
     fn restrict_segment_grant(self, grant: &SegmentGrant) -> SegmentGrant {

@@ -8,7 +8,8 @@
 //! 3. The receipts of all slices must add up to those of the whole state.
 //!
 //! An outbox cannot be divided. Each slice starts with an empty one and checks the entries of its own results, so
-//! deliveries and replays are checked only if the state fits into one slice.
+//! deliveries and replays are checked only if the state fits into one slice. The same holds for merges, whose sources
+//! belong to several slices. In a larger state, the check starts again after a merge and compares the state it left.
 
 mod check;
 mod commands;
@@ -46,8 +47,7 @@ impl Slice {
     pub fn rows_in(state: &State) -> u64 {
         let mut rows: u64 = state.all_alerts().map(|(_, alerts)| alerts.outbox().weight()).sum();
         for (id, corpus) in state.corpora() {
-            let segments = u64::from(corpus.next_ordinal().0);
-            rows += segments + corpus.gone_files / FILES_PER_ROW;
+            rows += u64::from(corpus.segment_count()) + corpus.gone_files / FILES_PER_ROW;
             for (_, coverage) in state.coverage_of(id) {
                 let done: u64 = coverage.done_bitmaps().map(roaring::RoaringBitmap::len).sum();
                 let excepted: u64 = coverage.excepted().map(|(_, files)| files.len() as u64).sum();

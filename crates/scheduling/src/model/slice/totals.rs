@@ -29,6 +29,7 @@ struct HuntSums {
     done_bytes: u64,
     findings: u64,
     rule_failures: u64,
+    index_excluded: u64,
     archives: ArchiveTotals,
     is_behind: bool,
 }
@@ -81,6 +82,7 @@ impl HuntSums {
         self.done_bytes = self.done_bytes.saturating_add(hunt.done_bytes);
         self.findings += hunt.findings;
         self.rule_failures += hunt.rule_failures.files;
+        self.index_excluded += hunt.index_excluded;
         self.archives.merge(&hunt.archives);
         self.is_behind |= hunt.caught_up_at.is_none();
     }

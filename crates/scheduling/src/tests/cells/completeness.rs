@@ -32,7 +32,15 @@ const CLUSTER_FIELDS: [&str; 10] = [
     "cell",
 ];
 /// The fields that describe running jobs, of which a frozen tenant has none.
-const LEASE_FIELDS: [&str; 2] = ["Corpus.leased", "Listing.lease"];
+const LEASE_FIELDS: [&str; 7] = [
+    "Compaction.lease",
+    "Compaction.sources",
+    "Corpus.leased",
+    "Discovery.jobs",
+    "Discovery.look_up",
+    "IndexState.running",
+    "Listing.lease",
+];
 
 #[test]
 fn snapshots_backups_and_moves_keep_all_tenant_state() {

@@ -42,7 +42,7 @@ pub(super) fn random_restriction(rng: &mut Rng) -> Command {
 
 /// Returns the kind of the next command of a random history.
 pub(super) fn random_kind(rng: &mut Rng) -> Kind {
-    match rng.below_u32(120) {
+    match rng.below_u32(146) {
         0..5 => Kind::PutCorpus,
         5..9 => Kind::Push,
         9..11 => Kind::SetState,
@@ -58,7 +58,10 @@ pub(super) fn random_kind(rng: &mut Rng) -> Kind {
         100..105 => Kind::Triage,
         105..108 => Kind::Tokens,
         108..116 => Kind::Alerts,
-        116.. => Kind::Feeds,
+        116..120 => Kind::Feeds,
+        120..128 => Kind::GrantJob,
+        128..139 => Kind::SettleJob,
+        139.. => Kind::Expire,
         _ => Kind::SettleScan,
     }
 }

@@ -16,10 +16,7 @@ fn put(key: &str, path: &str, by: Author) -> Command {
         url: format!("file://{path}"),
         max_file_bytes: 1 << 30,
         listing_interval_ms: 60_000,
-        datasets: Vec::new(),
-        include: Vec::new(),
-        exclude: Vec::new(),
-        archives: None,
+        ..CorpusSpec::default()
     };
     Command::Approvals(ApprovalCommand::PutCorpus { key: corpus_key(key), spec, by })
 }

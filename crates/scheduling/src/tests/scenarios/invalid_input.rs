@@ -68,15 +68,7 @@ fn rejects_malformed_jobs() {
 fn rejects_malformed_names_and_sources() {
     let mut scenario = Scenario::new();
     for url in [String::new(), "x".repeat(2049)] {
-        let spec = CorpusSpec {
-            url,
-            max_file_bytes: 0,
-            listing_interval_ms: 0,
-            datasets: Vec::new(),
-            include: Vec::new(),
-            exclude: Vec::new(),
-            archives: None,
-        };
+        let spec = CorpusSpec { url, max_file_bytes: 0, listing_interval_ms: 0, ..CorpusSpec::default() };
         let put = Command::PutCorpus { key: corpus_key("files"), spec };
         assert!(matches!(scenario.rejection(put), Rejection::Malformed { .. }));
     }
@@ -87,9 +79,7 @@ fn rejects_malformed_names_and_sources() {
             max_file_bytes: 0,
             listing_interval_ms: 0,
             datasets,
-            include: Vec::new(),
-            exclude: Vec::new(),
-            archives: None,
+            ..CorpusSpec::default()
         };
         let put = Command::PutCorpus { key: corpus_key("files"), spec };
         assert!(matches!(scenario.rejection(put), Rejection::Malformed { .. }));

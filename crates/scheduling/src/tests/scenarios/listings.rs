@@ -24,13 +24,14 @@ fn duplicate_manifest_is_stored_once() {
     }
     scenario.expect([appended(0, 1), appended(1, 1), appended(2, 0)]);
     let stored = scenario.state.corpus(corpus).unwrap();
-    assert_eq!(stored.segments(), [one, two]);
+    assert_eq!(stored.segments().map(|(_, segment)| *segment).collect::<Vec<_>>(), [one, two]);
     assert_eq!((stored.files, stored.bytes), (7, 700));
 
     let other = scenario.put_corpus("other");
     let listing = scenario.start_listing(other);
     scenario.submit(Command::AppendSegments { lease: listing.lease, segments: vec![one], gone: Vec::new() });
-    assert_eq!(scenario.state.corpus(other).unwrap().segments(), [one], "another corpus may hold the same files");
+    let segments: Vec<_> = scenario.state.corpus(other).unwrap().segments().map(|(_, segment)| *segment).collect();
+    assert_eq!(segments, [one], "another corpus may hold the same files");
 }
 
 #[test]
@@ -137,15 +138,7 @@ fn corpus_url_is_immutable_and_new_interval_applies_immediately() {
     assert_eq!(scenario.grant_to("a").unwrap().corpus(), corpus);
 
     let url = "s3://elsewhere".to_owned();
-    let spec = CorpusSpec {
-        url,
-        max_file_bytes: 1,
-        listing_interval_ms: 1,
-        datasets: Vec::new(),
-        include: Vec::new(),
-        exclude: Vec::new(),
-        archives: None,
-    };
+    let spec = CorpusSpec { url, max_file_bytes: 1, listing_interval_ms: 1, ..CorpusSpec::default() };
     let moved = Command::PutCorpus { key: corpus_key("files"), spec };
     assert_eq!(scenario.rejection(moved), Rejection::UrlImmutable { url: "s3://elsewhere".to_owned() });
 }
@@ -180,9 +173,7 @@ fn updating_a_corpus_replaces_its_datasets() {
             max_file_bytes: 1,
             listing_interval_ms: 1,
             datasets: datasets.clone(),
-            include: Vec::new(),
-            exclude: Vec::new(),
-            archives: None,
+            ..CorpusSpec::default()
         };
         scenario.commit(Command::PutCorpus { key: corpus_key("files"), spec });
         let corpus = scenario.state.corpus_id(&corpus_key("files")).unwrap();

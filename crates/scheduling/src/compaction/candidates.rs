@@ -1,0 +1,112 @@
+//! Chooses the segments to merge next. This is leader policy; the state checks a grant by its own rules.
+//!
+//! Merges are size-tiered. The largest source is at most twice the size of the others together, so every merge makes a
+//! file's segment at least 1.5 times as large, and a file is rewritten O(log n) times.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringBitmap;
+use types::{CorpusId, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal, Timestamp};
+
+use super::MAX_MERGE_SOURCES;
+use crate::{Corpus, Coverage, State};
+
+/// Number of segments that are merged even while new files keep arriving.
+const PILE: usize = 16;
+/// Maximum number of findings per ruleset in one merge. The worker holds them in memory.
+const MAX_FINDINGS: u64 = 50_000;
+/// The [size] of a full segment.
+const FULL: u64 = MAX_SEGMENT_FILES as u64;
+
+/// Returns a segment's size in files, or in equal shares of the byte limit if that number is larger.
+fn size(segment: &SegmentDescriptor) -> u64 {
+    u64::from(segment.files).max(segment.bytes.div_ceil(MAX_SEGMENT_BYTES / FULL))
+}
+
+impl State {
+    /// Returns the sources of a corpus's next compaction in ascending order, or `None` if it needs none.
+    ///
+    /// While files keep arriving, only 16 or more segments are merged, unless fewer fill a segment. If the corpus
+    /// `is_quiet`, 2 are enough. Runs in O(segments × log segments), plus a few bitmap operations per ruleset.
+    pub fn compaction_candidates(&self, id: CorpusId, now: Timestamp, is_quiet: bool) -> Option<Vec<SegmentOrdinal>> {
+        let corpus = self.corpus(id).filter(|it| !it.spec.no_compaction && it.compaction.lease.is_none())?;
+        let small = corpus.segments().filter(|(_, segment)| size(segment) <= FULL / 2).map(|(ordinal, _)| ordinal.0);
+        let small: RoaringBitmap = small.collect();
+        let shrinkable = corpus.expiry.keys().filter(|segment| corpus.files_to_omit(**segment).is_some());
+        let shrinkable: RoaringBitmap = shrinkable.map(|segment| segment.0).collect();
+        if (small.len() < 2 && shrinkable.is_empty()) || !self.is_schedulable(id) {
+            return None;
+        }
+        let idle = self.idle_segments(id, corpus, &small | &shrinkable, now);
+        let min_sources = if is_quiet { 2 } else { PILE };
+        let merge = self.groups(id, corpus, &idle & small).into_iter().find_map(|it| self.choose(id, &it, min_sources));
+        merge.or_else(|| (idle & shrinkable).min().map(|segment| vec![SegmentOrdinal(segment)]))
+    }
+
+    /// Returns the `segments` that can be merged and that no active hunt is waiting for.
+    fn idle_segments(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap, now: Timestamp) -> RoaringBitmap {
+        let mut idle = segments - &corpus.leased - self.segments_with_alert_history(corpus);
+        idle -= self.segments_with_missing(id);
+        for (segment, _) in corpus.compaction.backoffs.iter().filter(|(_, backoff)| backoff.until > now) {
+            idle.remove(segment.0);
+        }
+        for (_, version, coverage) in self.active_hunts(id) {
+            idle &= coverage.done_at(version).unwrap_or(&RoaringBitmap::new());
+        }
+        for (_, coverage) in self.coverage_of(id) {
+            idle -= coverage.unmergeable(&idle);
+        }
+        idle
+    }
+
+    /// Divides segments into groups that can be merged with each other.
+    ///
+    /// Segments are also grouped by their number of failures, so that a damaged one cannot make new ones fail.
+    fn groups(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap) -> Vec<RoaringBitmap> {
+        let mut by_failures: BTreeMap<u32, RoaringBitmap> = BTreeMap::new();
+        for segment in segments {
+            by_failures.entry(corpus.compaction.failures_of(SegmentOrdinal(segment))).or_default().insert(segment);
+        }
+        let mut groups: Vec<_> = by_failures.into_values().collect();
+        for (_, coverage) in self.coverage_of(id) {
+            groups =
+                groups.into_iter().flat_map(|it| coverage.split_by_progress(it)).filter(|it| it.len() > 1).collect();
+        }
+        groups
+    }
+
+    /// Returns the smallest segments of a group that are worth merging.
+    fn choose(&self, id: CorpusId, group: &RoaringBitmap, min_sources: usize) -> Option<Vec<SegmentOrdinal>> {
+        let corpus = self.corpus(id)?;
+        let sizes = group.iter().map(SegmentOrdinal).filter_map(|it| Some((size(corpus.segment(it)?), it)));
+        let mut sizes: Vec<_> = sizes.collect();
+        sizes.sort_unstable();
+        // Each failure halves the limit, which separates a damaged segment from the others.
+        let failures = corpus.compaction.failures_of(sizes.first()?.1);
+        let max_sources = (MAX_MERGE_SOURCES.min(sizes.len()) >> failures.min(u16::BITS)).max(2);
+
+        let mut findings: Vec<_> = self.coverage_of(id).map(|(_, coverage)| (coverage, 0)).collect();
+        let (mut chosen, mut total, mut balanced, mut is_full) = (Vec::new(), 0, 0, false);
+        for (size, segment) in sizes {
+            let found = |coverage: &Coverage| coverage.findings_of(segment).map_or(0, |it| u64::from(it.findings));
+            if findings.iter().any(|(coverage, _)| found(coverage) > MAX_FINDINGS / 2) {
+                continue;
+            }
+            findings.iter_mut().for_each(|(coverage, sum)| *sum += found(coverage));
+            is_full =
+                chosen.len() == max_sources || total + size > FULL || findings.iter().any(|it| it.1 > MAX_FINDINGS);
+            if is_full {
+                break;
+            }
+            chosen.push(segment);
+            if size <= 2 * total {
+                balanced = chosen.len();
+            }
+            total += size;
+        }
+        let min_sources = if is_full && balanced == chosen.len() { 2 } else { min_sources };
+        chosen.truncate(balanced);
+        chosen.sort_unstable();
+        (balanced >= min_sources).then_some(chosen)
+    }
+}

@@ -1,0 +1,60 @@
+//! The commands that commit merges and expire gone files.
+
+use serde::{Deserialize, Serialize};
+use types::{CorpusId, LeaseId, RulesetId, SegmentDescriptor, Timestamp};
+
+/// Changes which segments a corpus consists of. Format 11.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CompactionCommand {
+    /// Ends a compaction's lease and applies its result.
+    Settle { lease: LeaseId, result: CompactionResult },
+    /// Expires the files that were stamped as gone at or before `before`, drops the segments that have only expired
+    /// files, and stamps other gone files with the current time. Skips leased segments, and corpora that are unknown or
+    /// whose tenant is fenced.
+    Expire { corpora: Vec<CorpusId>, before: Timestamp },
+}
+
+/// A worker's report on a compaction.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum CompactionResult {
+    Done {
+        segment: SegmentDescriptor,
+        /// Sorted by ruleset. A ruleset that is left out has neither findings nor rule failures.
+        results: Vec<MergedResult>,
+        /// The format of the merged content index, or 0 if none was written.
+        index_format: u32,
+    },
+    Failed {
+        reason: String,
+    },
+}
+
+/// The totals of the objects that a compaction wrote for one ruleset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MergedResult {
+    pub ruleset: RulesetId,
+    /// Number of files with at least one finding.
+    pub matched: u32,
+    /// Number of findings written. If it is 0, no object was written.
+    pub findings: u32,
+    /// Number of files on which some rules failed.
+    pub rule_failures: u64,
+}
+
+impl MergedResult {
+    /// Returns the result of a ruleset that has neither findings nor rule failures.
+    pub const fn empty(ruleset: RulesetId) -> Self {
+        Self { ruleset, matched: 0, findings: 0, rule_failures: 0 }
+    }
+}
+
+impl CompactionCommand {
+    /// Estimates the size of the variable parts in a log entry, in bytes.
+    pub(crate) fn estimated_size(&self) -> usize {
+        match self {
+            Self::Settle { result: CompactionResult::Done { results, .. }, .. } => results.len() * 64,
+            Self::Settle { result: CompactionResult::Failed { reason }, .. } => reason.len(),
+            Self::Expire { corpora, .. } => corpora.len() * 5,
+        }
+    }
+}

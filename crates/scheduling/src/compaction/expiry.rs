@@ -1,0 +1,104 @@
+//! Tracks how long a segment's gone files have been gone.
+//!
+//! ```text
+//! gone ──a retention run──► stamped ──a run after the retention period──► expired ──► dropped or omitted
+//! ```
+//!
+//! A segment has one stamp at a time. Files that go while it exists wait for the next one, so a file expires one to two
+//! periods after the first run that sees it gone.
+
+use std::sync::Arc;
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::{FileOrdinal, SegmentOrdinal, Timestamp};
+
+use super::Layout;
+use crate::Corpus;
+
+/// A compaction omits a segment's expired files if they are at least 1 in this many of its files.
+const OMIT_RATIO: u64 = 4;
+
+/// The gone files of one segment that retention has seen. The two sets are disjoint.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Expiry {
+    pub(crate) expired: RoaringBitmap,
+    /// Files that were gone at `stamped_at`.
+    pub(crate) stamped: RoaringBitmap,
+    pub(crate) stamped_at: Timestamp,
+}
+
+impl Expiry {
+    pub(crate) fn is_within(&self, gone: &RoaringBitmap) -> bool {
+        self.expired.is_subset(gone) && self.stamped.is_subset(gone) && self.expired.is_disjoint(&self.stamped)
+    }
+
+    /// Returns whether [`Self::advance`] would change anything.
+    fn is_due(&self, gone: &RoaringBitmap, before: Timestamp) -> bool {
+        if self.stamped.is_empty() { self.expired.len() < gone.len() } else { self.stamped_at <= before }
+    }
+
+    /// Expires the stamped files and stamps all other gone files.
+    fn advance(&mut self, gone: &RoaringBitmap, now: Timestamp) {
+        self.expired.extend(&self.stamped);
+        // Collected, so that the encoding depends only on the contents.
+        self.stamped = gone.iter().filter(|file| !self.expired.contains(*file)).collect();
+        self.stamped_at = now;
+    }
+}
+
+impl Corpus {
+    /// Returns the number of a segment's files that have been gone for longer than the retention period.
+    pub fn expired_files_of(&self, segment: SegmentOrdinal) -> u64 {
+        self.expiry.get(&segment).map_or(0, |expiry| expiry.expired.len())
+    }
+
+    /// Returns the number of gone files that have not expired.
+    pub fn unexpired_gone_files(&self) -> u64 {
+        self.gone_files - self.expiry.values().map(|expiry| expiry.expired.len()).sum::<u64>()
+    }
+
+    /// Returns the files that a compaction of the segment leaves out, if any.
+    pub(crate) fn files_to_omit(&self, segment: SegmentOrdinal) -> Option<&RoaringBitmap> {
+        let expired = &self.expiry.get(&segment)?.expired;
+        (expired.len() * OMIT_RATIO >= u64::from(self.segment(segment)?.files)).then_some(expired)
+    }
+
+    /// Returns the segments that [`Self::expire`] would change. Those that are leased are left for a later run, so a
+    /// compaction omits the same files from its grant to its result.
+    pub(crate) fn due_for_expiry(&self, before: Timestamp) -> impl Iterator<Item = SegmentOrdinal> {
+        let free = self.gone().filter(|(segment, _)| !self.leased.contains(segment.0));
+        let due = free.filter(move |(segment, gone)| self.expiry.get(segment).is_none_or(|it| it.is_due(gone, before)));
+        due.map(|(segment, _)| segment)
+    }
+
+    /// Advances the stamps that are due. Returns the segments that now have only expired files, which the caller must
+    /// drop.
+    pub(crate) fn expire(&mut self, before: Timestamp, now: Timestamp) -> Vec<SegmentOrdinal> {
+        let mut due: Vec<_> = self.due_for_expiry(before).collect();
+        for segment in &due {
+            let gone = self.gone_bitmap(*segment).cloned().unwrap_or_default();
+            Arc::make_mut(&mut self.expiry).entry(*segment).or_default().advance(&gone, now);
+        }
+        due.retain(|it| self.segment(*it).is_some_and(|segment| self.expired_files_of(*it) == segment.files.into()));
+        due
+    }
+
+    /// Copies the gone files and the stamps of a merge's sources to the merged segment. The latest stamp applies to all
+    /// stamped files, so none expires early.
+    pub(crate) fn copy_gone(&mut self, layout: &Layout, merged: SegmentOrdinal) {
+        let (mut gone, mut expiry) = (Vec::new(), Expiry::default());
+        for part in layout.parts() {
+            gone.extend(self.gone_of(part.ordinal()).filter_map(|file| part.renumber(file)));
+            let Some(source) = self.expiry.get(&part.ordinal()) else { continue };
+            let renumber = |file| part.renumber(FileOrdinal(file)).map(|file| file.0);
+            expiry.expired.extend(source.expired.iter().filter_map(renumber));
+            expiry.stamped.extend(source.stamped.iter().filter_map(renumber));
+            expiry.stamped_at = expiry.stamped_at.max(source.stamped_at);
+        }
+        gone.into_iter().for_each(|file| self.mark_gone(merged, file));
+        if !expiry.expired.is_empty() || !expiry.stamped.is_empty() {
+            Arc::make_mut(&mut self.expiry).insert(merged, expiry);
+        }
+    }
+}

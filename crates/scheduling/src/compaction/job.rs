@@ -1,0 +1,78 @@
+//! Describes a granted compaction to its worker.
+
+use types::{CorpusId, FileOrdinal, LeaseId, RulesetId, RulesetVersion, SegmentDescriptor, SegmentOrdinal};
+
+use super::Layout;
+use crate::{Coverage, FindingsObject, State, Work};
+
+/// The inputs of a compaction.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CompactionJob {
+    pub corpus: CorpusId,
+    /// The ordinal that the merged segment will get.
+    pub ordinal: SegmentOrdinal,
+    /// The segments to concatenate, in this order.
+    pub sources: Vec<MergeSource>,
+    /// The rulesets that have findings or rule failures in any source, sorted.
+    pub targets: Vec<MergeTarget>,
+    /// The format of the sources' content indexes, if all of them have one in the same format.
+    pub index_format: Option<u32>,
+}
+
+/// One of the segments to merge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MergeSource {
+    pub ordinal: SegmentOrdinal,
+    pub segment: SegmentDescriptor,
+    /// The expired files to leave out, ascending.
+    pub omit: Vec<FileOrdinal>,
+}
+
+/// One ruleset's objects to merge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MergeTarget {
+    pub ruleset: RulesetId,
+    /// The version at which all sources are done, and at which the merged objects are written.
+    pub version: RulesetVersion,
+    /// The sources that have findings or rule failures, in order. Never empty.
+    pub inputs: Vec<MergeInput>,
+}
+
+/// One ruleset's objects for one source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MergeInput {
+    pub segment: SegmentOrdinal,
+    pub findings: Option<FindingsObject>,
+    /// Whether there is a list of rule failures. It is stored under the lease of `findings`. Without findings the state
+    /// records no lease, and the list with the highest lease applies.
+    pub has_rule_failures: bool,
+}
+
+impl State {
+    /// Returns the inputs of a running compaction, or `None` if the lease is not one.
+    pub fn compaction_job(&self, lease: LeaseId) -> Option<CompactionJob> {
+        let Work::Compact { corpus: id, sources } = &self.lease(lease)?.work else { return None };
+        let corpus = self.corpus(*id)?;
+        let targets = self.coverage_of(*id).filter_map(|(ruleset, coverage)| target(ruleset, coverage, sources));
+        let mut formats = sources.iter().map(|source| corpus.index.format_of(*source));
+        let index_format = formats.next()?.filter(|first| formats.all(|format| format == Some(*first)));
+        Some(CompactionJob {
+            corpus: *id,
+            ordinal: corpus.next_ordinal(),
+            sources: Layout::new(corpus, sources)?.into_sources(),
+            targets: targets.collect(),
+            index_format,
+        })
+    }
+}
+
+fn target(ruleset: RulesetId, coverage: &Coverage, sources: &[SegmentOrdinal]) -> Option<MergeTarget> {
+    let version = coverage.done_version(*sources.first()?)?;
+    let inputs = sources.iter().map(|segment| MergeInput {
+        segment: *segment,
+        findings: coverage.findings_of(*segment).copied(),
+        has_rule_failures: coverage.rule_failures_of(*segment) > 0,
+    });
+    let inputs: Vec<_> = inputs.filter(|input| input.findings.is_some() || input.has_rule_failures).collect();
+    (!inputs.is_empty()).then_some(MergeTarget { ruleset, version, inputs })
+}

@@ -1,0 +1,83 @@
+//! Maps the files of a merge's sources to their ordinals in the merged segment.
+
+use types::{FileOrdinal, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal};
+
+use super::MergeSource;
+use crate::Corpus;
+
+/// The sources of a merge, in order.
+pub(crate) struct Layout(Vec<Part>);
+
+/// A source and its position in the merged segment.
+pub(crate) struct Part {
+    source: MergeSource,
+    /// Number of files that precede it.
+    offset: u32,
+}
+
+impl Part {
+    pub(crate) fn ordinal(&self) -> SegmentOrdinal {
+        self.source.ordinal
+    }
+
+    /// Returns a file's ordinal in the merged segment, or `None` if it is omitted or does not exist.
+    pub(crate) fn renumber(&self, file: FileOrdinal) -> Option<FileOrdinal> {
+        let omitted_before = u32::try_from(self.source.omit.binary_search(&file).err()?).ok()?;
+        (file.0 < self.source.segment.files).then(|| FileOrdinal(self.offset + file.0 - omitted_before))
+    }
+
+    fn omitted(&self) -> u32 {
+        u32::try_from(self.source.omit.len()).unwrap_or(u32::MAX)
+    }
+
+    fn end(&self) -> u32 {
+        self.offset.saturating_add(self.source.segment.files - self.omitted())
+    }
+}
+
+impl Layout {
+    /// Returns `None` if a source is not a live segment.
+    pub(crate) fn new(corpus: &Corpus, sources: &[SegmentOrdinal]) -> Option<Self> {
+        let mut parts: Vec<Part> = Vec::with_capacity(sources.len());
+        for ordinal in sources.iter().copied() {
+            let omit = corpus.files_to_omit(ordinal).into_iter().flatten().map(FileOrdinal).collect();
+            let source = MergeSource { ordinal, segment: *corpus.segment(ordinal)?, omit };
+            parts.push(Part { source, offset: parts.last().map_or(0, Part::end) });
+        }
+        Some(Self(parts))
+    }
+
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &Part> {
+        self.0.iter()
+    }
+
+    pub(crate) fn into_sources(self) -> Vec<MergeSource> {
+        self.0.into_iter().map(|part| part.source).collect()
+    }
+
+    /// Returns the number of files in the merged segment.
+    pub(crate) fn files(&self) -> u32 {
+        self.0.last().map_or(0, Part::end)
+    }
+
+    pub(crate) fn omitted(&self) -> u32 {
+        self.parts().map(Part::omitted).sum()
+    }
+
+    /// Returns the total size of the sources, including omitted files.
+    pub(crate) fn source_bytes(&self) -> u64 {
+        self.parts().map(|part| part.source.segment.bytes).fold(0, u64::saturating_add)
+    }
+
+    /// Returns whether the merge changes anything and stays within the limits of a segment.
+    pub(crate) fn is_valid(&self) -> bool {
+        let is_useful = if self.0.len() == 1 { self.omitted() > 0 } else { self.source_bytes() <= MAX_SEGMENT_BYTES };
+        is_useful && (1..=MAX_SEGMENT_FILES).contains(&(self.files() as usize))
+    }
+
+    /// Returns whether `merged` can be the result. The sizes of omitted files are known only to the worker.
+    pub(crate) fn describes(&self, merged: &SegmentDescriptor) -> bool {
+        let bytes = self.source_bytes();
+        merged.files == self.files() && if self.omitted() == 0 { merged.bytes == bytes } else { merged.bytes <= bytes }
+    }
+}

@@ -1,0 +1,59 @@
+//! Limits how often the leader searches for segments to merge, and notices when a corpus has become quiet.
+//!
+//! This is not replicated. A new leader waits for the full quiet period again.
+
+use std::collections::BTreeMap;
+
+use types::{CorpusId, SegmentOrdinal, Timestamp};
+
+use crate::State;
+
+/// Time without new files after which a corpus is quiet.
+const QUIET_MS: u64 = 30_000;
+/// Minimum time between two searches in a corpus, unless a merge ends in between.
+const SEARCH_INTERVAL_MS: u64 = 1_000;
+
+/// Finds the next compaction of each corpus.
+#[derive(Clone, Debug, Default)]
+pub struct MergePlanner {
+    corpora: BTreeMap<CorpusId, Watch>,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Watch {
+    /// Number of segments that listings have added, and when it last changed.
+    arrivals: u64,
+    arrived_at: Timestamp,
+    /// The corpus's number of merges at the last search.
+    merges: u64,
+    search_at: Timestamp,
+    found: Option<Vec<SegmentOrdinal>>,
+}
+
+impl MergePlanner {
+    /// Returns the sources of a corpus's next compaction, which `state` would accept apart from running listings.
+    ///
+    /// Calls are cheap, because the result of [`State::compaction_candidates`] is reused for a second.
+    pub fn next(&mut self, state: &State, id: CorpusId, now: Timestamp) -> Option<Vec<SegmentOrdinal>> {
+        let corpus = state.corpus(id)?;
+        if !self.corpora.contains_key(&id) {
+            self.corpora.retain(|id, _| state.corpus(*id).is_some());
+        }
+        let watch = self.corpora.entry(id).or_insert_with(|| Watch { arrived_at: now, ..Watch::default() });
+        let merges = corpus.compaction.merges;
+        let arrivals = u64::from(corpus.next_ordinal().0).saturating_sub(merges);
+        if arrivals != watch.arrivals {
+            (watch.arrivals, watch.arrived_at) = (arrivals, now);
+        }
+        if corpus.compaction.lease.is_some() {
+            (watch.found, watch.search_at) = (None, now);
+            return None;
+        }
+        let is_stale = watch.found.as_ref().is_some_and(|sources| state.check_merge_grant(id, sources).is_err());
+        if is_stale || merges != watch.merges || now >= watch.search_at {
+            watch.found = state.compaction_candidates(id, now, now >= watch.arrived_at.plus_ms(QUIET_MS));
+            (watch.merges, watch.search_at) = (merges, now.plus_ms(SEARCH_INTERVAL_MS));
+        }
+        watch.found.clone()
+    }
+}

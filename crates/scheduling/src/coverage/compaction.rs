@@ -1,0 +1,199 @@
+//! Merges the results of segments, and removes those of dropped segments.
+//!
+//! Only the hunt of the current version is adjusted. A superseded hunt keeps its receipt.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use roaring::RoaringBitmap;
+use types::{FileOrdinal, LeaseId, RulesetVersion, SegmentArchives, SegmentOrdinal};
+
+use super::{Coverage, FindingsObject};
+use crate::{Corpus, MergedResult, Reasons, compaction::Layout};
+
+impl Coverage {
+    /// Returns the `segments` that cannot be merged, because they are abandoned or being rescanned.
+    pub(crate) fn unmergeable(&self, segments: &RoaringBitmap) -> RoaringBitmap {
+        let mut found = segments & &self.marked_for_rescan;
+        found.extend(self.abandoned.keys().map(|segment| segment.0).filter(|segment| segments.contains(*segment)));
+        // Findings outlive their result during a full rescan.
+        let not_done = self.done.values().fold(segments.clone(), |rest, done| rest - done);
+        found.extend(not_done.iter().filter(|segment| self.findings.contains_key(&SegmentOrdinal(*segment))));
+        found
+    }
+
+    /// Divides segments into those that are done at each version, those that are fresh, and the rest of the sweep. No
+    /// part is empty. Only segments of the same part can be merged.
+    pub(crate) fn split_by_progress(&self, mut segments: RoaringBitmap) -> Vec<RoaringBitmap> {
+        let mut parts: Vec<_> = self.done.values().map(|done| &segments & done).collect();
+        parts.push(self.fresh(&segments));
+        parts.iter().for_each(|part| segments -= part);
+        parts.push(segments);
+        parts.retain(|part| !part.is_empty());
+        parts
+    }
+
+    /// Returns whether a worker's totals can be those of the merged sources. Without omitted files they must be equal.
+    pub(crate) fn accepts_merge(&self, layout: &Layout, reported: &MergedResult) -> bool {
+        let (mut matched, mut findings, mut rule_failures) = (0, 0, 0);
+        // Counts of the files that are kept. An incomplete archive that is not an exception is a match.
+        let (mut excepted, mut known_matches) = (0, 0);
+        for part in layout.parts() {
+            let source = part.ordinal();
+            if let Some(found) = self.findings_of(source) {
+                matched += u64::from(found.files);
+                findings += u64::from(found.findings);
+            }
+            rule_failures += self.rule_failures_of(source);
+            let is_kept = |file: &FileOrdinal| part.renumber(*file).is_some();
+            let is_excepted = |file: &FileOrdinal| self.excepted.get(&source).is_some_and(|it| it.contains_key(file));
+            excepted += self.excepted_of(source).filter(|(file, _)| is_kept(file)).count() as u64;
+            known_matches +=
+                self.incomplete_of(source).filter(|file| is_kept(file) && !is_excepted(file)).count() as u64;
+        }
+        let (files, omitted) = (u64::from(layout.files()), u64::from(layout.omitted()));
+        let fits = |reported: u64, sum: u64| (sum.saturating_sub(omitted)..=sum).contains(&reported);
+        let min_findings = if omitted == 0 { findings } else { reported.matched.into() };
+        fits(reported.matched.into(), matched)
+            && fits(reported.rule_failures, rule_failures)
+            && (min_findings..=findings).contains(&reported.findings.into())
+            && (known_matches..=files - excepted).contains(&reported.matched.into())
+            && reported.rule_failures <= files
+    }
+
+    /// Gives the merged segment the results of its sources. `corpus` must have both, and the caller must then
+    /// [drop](Self::drop_segments) the sources.
+    pub(crate) fn copy_results(
+        &mut self,
+        layout: &Layout,
+        (merged, lease): (SegmentOrdinal, LeaseId),
+        reported: &MergedResult,
+        current: RulesetVersion,
+        corpus: &Corpus,
+    ) {
+        let Some(first) = layout.parts().next().map(|part| part.ordinal()) else { return };
+        let Some(version) = self.done_version(first) else {
+            if !self.is_fresh(first) {
+                self.backdated.insert(merged.0);
+            }
+            return;
+        };
+        self.move_to(merged, version);
+        let &MergedResult { matched, findings, rule_failures, .. } = reported;
+        if findings > 0 {
+            Arc::make_mut(&mut self.findings)
+                .insert(merged, FindingsObject { version, lease, files: matched, findings });
+        }
+        if rule_failures > 0 {
+            self.rule_failures.insert(merged, rule_failures);
+        }
+        self.copy_exceptions(layout, merged);
+        self.copy_archives(layout, merged);
+        // Omitted files may have been among the excluded ones, which are only counted.
+        let clean = layout.files() - matched - u32::try_from(self.excepted_of(merged).count()).unwrap_or_default();
+        let excluded: u32 = layout.parts().map(|part| self.index_excluded_of(part.ordinal())).sum();
+        self.set_index_excluded(merged, excluded.min(clean));
+        self.count_missing(merged, corpus);
+        if version == current {
+            self.adjust_totals(merged, version, corpus, true);
+        }
+    }
+
+    fn copy_exceptions(&mut self, layout: &Layout, merged: SegmentOrdinal) {
+        let (mut excepted, mut reasons) = (BTreeMap::new(), Reasons::default());
+        for part in layout.parts() {
+            excepted.extend(self.excepted_of(part.ordinal()).filter_map(|(file, it)| Some((part.renumber(file)?, it))));
+            if let Some(source) = self.reasons_of(part.ordinal()) {
+                reasons.absorb(source, |file| part.renumber(file));
+            }
+        }
+        if !excepted.is_empty() {
+            Arc::make_mut(&mut self.excepted).insert(merged, excepted);
+        }
+        if !reasons.is_empty() {
+            Arc::make_mut(&mut self.reasons).insert(merged, reasons);
+        }
+    }
+
+    fn copy_archives(&mut self, layout: &Layout, merged: SegmentOrdinal) {
+        let mut archives = SegmentArchives::default();
+        for (part, source) in layout.parts().filter_map(|part| Some((part, self.archives_of(part.ordinal())?))) {
+            archives.files = archives.files.wrapping_add(source.files);
+            archives.members = archives.members.wrapping_add(source.members);
+            archives.expanded_bytes = archives.expanded_bytes.wrapping_add(source.expanded_bytes);
+            let listed = source.listed.iter().filter_map(|(file, it)| Some((part.renumber(*file)?, it.clone())));
+            archives.listed.extend(listed);
+        }
+        // Complete archives are only counted, so omitted ones stay in the count as long as it fits the segment.
+        archives.files = archives.files.min(u64::from(layout.files()).saturating_sub(archives.listed.len() as u64));
+        if !archives.is_empty() {
+            Arc::make_mut(&mut self.archives).insert(merged, archives);
+        }
+    }
+
+    /// Removes the results of segments that `corpus` is about to drop.
+    pub(crate) fn drop_segments(&mut self, segments: &[SegmentOrdinal], current: RulesetVersion, corpus: &Corpus) {
+        let was_saturated = self.hunt(current).is_some_and(|hunt| hunt.bytes == u64::MAX);
+        for segment in segments.iter().copied() {
+            if !self.is_pending(segment, current) {
+                self.adjust_totals(segment, current, corpus, false);
+            }
+            self.forget(segment);
+        }
+        if was_saturated {
+            self.recount_bytes(current, corpus);
+        }
+    }
+
+    /// Keeps files that left the corpus in the receipts of superseded hunts.
+    pub(crate) fn record_expired(&mut self, files: u64, bytes: u64, current: RulesetVersion) {
+        for (_, hunt) in self.hunts.iter_mut().filter(|(version, _)| **version != current) {
+            hunt.expired_files = hunt.expired_files.saturating_add(files);
+            hunt.expired_bytes = hunt.expired_bytes.saturating_add(bytes);
+        }
+    }
+
+    fn forget(&mut self, segment: SegmentOrdinal) {
+        self.set_index_excluded(segment, 0);
+        let Self {
+            done,
+            findings,
+            excepted,
+            attempts,
+            abandoned,
+            marked_for_rescan,
+            rule_failures,
+            missing,
+            reasons,
+            archives,
+            archive_rescans,
+            backdated,
+            index_excluded: _,
+            // These do not describe single segments.
+            first_fresh: _,
+            hunts: _,
+            reset_at: _,
+            automatic_retries: _,
+            first_started_at: _,
+            opens_archives: _,
+        } = self;
+        done.retain(|_, segments| !segments.remove(segment.0) || !segments.is_empty());
+        remove_shared(findings, segment);
+        remove_shared(excepted, segment);
+        remove_shared(reasons, segment);
+        remove_shared(archives, segment);
+        attempts.remove(segment);
+        abandoned.remove(&segment);
+        marked_for_rescan.remove(segment.0);
+        rule_failures.remove(&segment);
+        missing.remove(&segment);
+        archive_rescans.remove(&segment);
+        backdated.remove(segment.0);
+    }
+}
+
+/// Removes a row, without copying a shared map that lacks it.
+fn remove_shared<T: Clone>(rows: &mut Arc<BTreeMap<SegmentOrdinal, T>>, segment: SegmentOrdinal) {
+    if rows.contains_key(&segment) {
+        Arc::make_mut(rows).remove(&segment);
+    }
+}

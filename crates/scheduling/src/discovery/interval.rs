@@ -1,0 +1,51 @@
+//! Decides when a corpus's next full listing is due.
+
+use types::Timestamp;
+
+use crate::Corpus;
+
+/// The interval as a multiple of a listing's cost. Listing then takes at most 5% of one job slot, or 0.5% with events.
+const COST_FACTOR: u64 = 20;
+const COST_FACTOR_WITH_EVENTS: u64 = 200;
+const MIN_INTERVAL_WITH_EVENTS_MS: u64 = 3_600_000;
+const MAX_ADAPTIVE_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
+/// The tail may hold this many files, or 1% of the corpus, before a listing is due. Workers keep it in memory.
+const MAX_TAIL_FILES: u64 = 200_000;
+
+impl Corpus {
+    /// Returns the time between the end of one full listing and the start of the next, in milliseconds.
+    pub fn listing_interval_ms(&self) -> u64 {
+        let cost_ms = self.discovery.cost_ms;
+        let adaptive_ms = match (self.spec.adaptive_listing, &self.spec.events) {
+            (false, _) => 0,
+            (true, None) => cost_ms.saturating_mul(COST_FACTOR),
+            (true, Some(_)) => cost_ms.saturating_mul(COST_FACTOR_WITH_EVENTS).max(MIN_INTERVAL_WITH_EVENTS_MS),
+        };
+        adaptive_ms.min(MAX_ADAPTIVE_INTERVAL_MS).max(self.spec.listing_interval_ms)
+    }
+
+    /// Returns whether a full listing has begun and not ended. With ranges, none of its jobs may be running.
+    pub fn is_listing(&self) -> bool {
+        self.listing.lease.is_some() || self.discovery.pending > 0
+    }
+
+    /// Makes a full listing due now, or after the current one, which may have passed the files in question.
+    pub(crate) fn request_listing(&mut self, now: Timestamp) {
+        if self.is_listing() {
+            self.discovery.relist = true;
+        } else {
+            self.listing.due_at = self.listing.due_at.min(now);
+        }
+    }
+
+    /// Counts files that are in no catalog, and requests a listing if there are too many.
+    pub(crate) fn grow_tail(&mut self, files: u64, now: Timestamp) {
+        if !self.discovery.has_ranges() {
+            return;
+        }
+        self.discovery.tail_files = self.discovery.tail_files.saturating_add(files);
+        if self.discovery.tail_files > MAX_TAIL_FILES.max((self.files - self.gone_files) / 100) {
+            self.request_listing(now);
+        }
+    }
+}

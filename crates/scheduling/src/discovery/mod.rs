@@ -1,0 +1,180 @@
+//! The replicated state of incremental discovery: key ranges, look-ups and the interval between listings.
+//!
+//! A small corpus has no ranges, and one job lists all of it. A large one is divided into ranges, each with a catalog
+//! of its files. The known files of a range are those in its catalog and in the *tail*: the live segments from the
+//! range's `through` on that are not catalogued.
+
+mod interval;
+mod ranges;
+
+use std::{
+    collections::BTreeMap,
+    ops::Bound::{Excluded, Included, Unbounded},
+    sync::Arc,
+};
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::{Digest, LeaseId, SegmentOrdinal, Skipped};
+
+use crate::Backoff;
+pub use ranges::{ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JOB, NewRange};
+
+/// The discovery status of a corpus.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Discovery {
+    /// The ranges by their first key. If there are any, the first one starts at the empty key.
+    pub(crate) ranges: Arc<BTreeMap<Vec<u8>, KeyRange>>,
+    /// Number of pending ranges. A full listing is in progress while it is not 0.
+    pub(crate) pending: u32,
+    /// The segments whose files are all in catalogs, whatever the `through` of their ranges.
+    pub(crate) catalogued: Arc<RoaringBitmap>,
+    /// The running range listings.
+    pub(crate) jobs: BTreeMap<LeaseId, RangeJob>,
+    /// The most files that a range has ever had. It reveals the workers' limit, and bounds coalescing.
+    pub(crate) largest_range: u64,
+    /// Number of files that have entered the tail since the last full listing began.
+    pub(crate) tail_files: u64,
+    /// Whether another listing is due as soon as the current one completes.
+    pub(crate) relist: bool,
+    /// Summed job time of the full listing that is in progress.
+    pub(crate) running_cost_ms: u64,
+    /// Summed job time of the last full listing. Recorded only with ranges or an adaptive interval.
+    pub cost_ms: u64,
+    /// The running look-up.
+    pub look_up: Option<LeaseId>,
+    pub look_up_backoff: Backoff,
+    /// The error of the last look-up, if it failed.
+    pub look_up_error: Option<String>,
+    /// Number of files that look-ups have stored.
+    pub files_from_events: u64,
+    /// Number of files that listings other than the first have stored while events were on.
+    pub files_missed_by_events: u64,
+}
+
+/// The keys from one range's start up to the next one's.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyRange {
+    /// The catalog, which may also hold keys outside the range. `None` is equivalent to an empty catalog.
+    pub catalog: Option<Digest>,
+    /// The catalog covers the segments before this ordinal.
+    pub through: SegmentOrdinal,
+    /// Number of files that the last listing found, or `None` if the range has not been listed with these bounds.
+    pub files: Option<u64>,
+    pub skipped: Skipped,
+    /// Whether the current full listing has yet to finish the range.
+    pub pending: bool,
+    pub backoff: Backoff,
+}
+
+/// A range with its bounds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct RangeView<'a> {
+    pub start: &'a [u8],
+    /// The first key after the range, or `None` for the last range.
+    pub end: Option<&'a [u8]>,
+    pub range: &'a KeyRange,
+}
+
+/// A running range listing.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct RangeJob {
+    pub(crate) start: Vec<u8>,
+    pub(crate) end: Option<Vec<u8>>,
+    /// The corpus's next ordinal at the grant. Only this job adds files of its ranges to later segments.
+    pub(crate) through: SegmentOrdinal,
+    /// The segments that the job has appended.
+    pub(crate) appended: RoaringBitmap,
+}
+
+/// Returns whether `key` is in the range from `start` up to but excluding `end`.
+pub(crate) fn contains(start: &[u8], end: Option<&[u8]>, key: &[u8]) -> bool {
+    start <= key && end.is_none_or(|end| key < end)
+}
+
+impl Discovery {
+    /// Returns whether the corpus is listed by ranges.
+    pub fn has_ranges(&self) -> bool {
+        !self.ranges.is_empty()
+    }
+
+    pub fn range_count(&self) -> u32 {
+        u32::try_from(self.ranges.len()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the number of ranges that the current full listing has yet to finish.
+    pub fn pending_ranges(&self) -> u32 {
+        self.pending
+    }
+
+    /// Returns all ranges in key order.
+    pub fn ranges(&self) -> impl Iterator<Item = RangeView<'_>> {
+        self.ranges_in(&[], None)
+    }
+
+    /// Returns the ranges that start at or after `start` and before `end`, in key order.
+    pub fn ranges_in<'a>(
+        &'a self,
+        start: &[u8],
+        end: Option<&'a [u8]>,
+    ) -> impl Iterator<Item = RangeView<'a>> + use<'a> {
+        let mut rest = self.ranges.range::<[u8], _>((Included(start), Unbounded)).peekable();
+        std::iter::from_fn(move || {
+            let (start, range) = rest.next().filter(|(start, _)| end.is_none_or(|end| start.as_slice() < end))?;
+            Some(RangeView { start, end: rest.peek().map(|&(next, _)| next.as_slice()), range })
+        })
+    }
+
+    /// Returns the range that contains a key, or `None` if the corpus has no ranges.
+    pub fn range_of(&self, key: &[u8]) -> Option<RangeView<'_>> {
+        let (start, range) = self.ranges.range::<[u8], _>((Unbounded, Included(key))).next_back()?;
+        let end = self.ranges.range::<[u8], _>((Excluded(key), Unbounded)).next().map(|(next, _)| next.as_slice());
+        Some(RangeView { start, end, range })
+    }
+
+    /// Returns whether a running range listing covers a key. A look-up must not be given such a key.
+    pub fn is_being_listed(&self, key: &[u8]) -> bool {
+        self.jobs.values().any(|job| contains(&job.start, job.end.as_deref(), key))
+    }
+
+    /// Returns the leases of the running range listings.
+    pub fn range_leases(&self) -> impl ExactSizeIterator<Item = LeaseId> {
+        self.jobs.keys().copied()
+    }
+
+    /// Returns the segments that are not part of any range's tail. Ordinals below every `through` may be left out.
+    pub fn catalogued(&self) -> &RoaringBitmap {
+        &self.catalogued
+    }
+
+    /// Returns the catalogs that the ranges refer to. One may appear several times.
+    pub fn catalogs(&self) -> impl Iterator<Item = Digest> {
+        self.ranges.values().filter_map(|range| range.catalog)
+    }
+
+    /// Forgets a dropped segment.
+    pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
+        if self.catalogued.contains(segment.0) {
+            Arc::make_mut(&mut self.catalogued).remove(segment.0);
+        }
+    }
+
+    /// Returns a copy without running jobs.
+    pub(crate) fn exported(&self) -> Self {
+        Self { jobs: BTreeMap::new(), look_up: None, ..self.clone() }
+    }
+
+    /// Checks that the ranges of an exported corpus are consistent.
+    pub(crate) fn check_exported(&self, next: SegmentOrdinal) -> Result<(), &'static str> {
+        let is_valid = self.ranges.len() <= MAX_RANGES
+            && self.ranges.keys().next().is_none_or(Vec::is_empty)
+            && self.ranges.iter().all(|(start, range)| start.len() <= MAX_RANGE_KEY_BYTES && range.through <= next)
+            && self.pending == self.count_pending()
+            && self.catalogued.max().is_none_or(|last| last < next.0);
+        if is_valid { Ok(()) } else { Err("its key ranges do not add up") }
+    }
+
+    fn count_pending(&self) -> u32 {
+        u32::try_from(self.ranges.values().filter(|range| range.pending).count()).unwrap_or(u32::MAX)
+    }
+}

@@ -1,0 +1,165 @@
+//! Creates, leases and replaces key ranges.
+//!
+//! The errors here become replicated state. Changing their text makes members on different releases diverge.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::{Digest, LeaseId, SegmentOrdinal, Skipped, Timestamp};
+
+use super::{Discovery, KeyRange, RangeJob, contains};
+
+/// Maximum number of ranges per corpus. With 100,000 files in each, that is 13 billion files and about 25 MB of state.
+pub const MAX_RANGES: usize = 1 << 17;
+/// Maximum number of ranges in a job's result.
+pub const MAX_RANGES_PER_JOB: usize = 4096;
+/// Maximum length of a range's first key.
+pub const MAX_RANGE_KEY_BYTES: usize = 4096;
+
+/// The backoff after a failed range listing doubles up to 32 s.
+const MAX_DOUBLINGS: u32 = 5;
+
+/// A range in a job's result. It ends where the next one starts, and the last one ends where the job does.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NewRange {
+    pub start: Vec<u8>,
+    /// `None` if the range is still pending. The job's segments must hold none of its keys.
+    pub listed: Option<ListedRange>,
+}
+
+/// The outcome of listing one range.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ListedRange {
+    /// May be `None` if the range has no files.
+    pub catalog: Option<Digest>,
+    pub files: u64,
+    pub skipped: Skipped,
+}
+
+impl Discovery {
+    /// Divides a corpus into pending ranges. `boundaries` has the start of each range but the first.
+    pub(crate) fn split(&mut self, boundaries: Vec<Vec<u8>>) -> Result<(), &'static str> {
+        let starts: Vec<_> = std::iter::once(Vec::new()).chain(boundaries).collect();
+        check_starts(starts.iter(), &[], None)?;
+        let pending = KeyRange { pending: true, ..KeyRange::default() };
+        self.ranges = Arc::new(starts.into_iter().map(|start| (start, pending.clone())).collect());
+        self.pending = self.range_count();
+        Ok(())
+    }
+
+    /// Leases whole ranges that are pending and free, and returns the attempt number. Begins a full listing if none is
+    /// in progress.
+    pub(crate) fn begin_job(
+        &mut self,
+        lease: LeaseId,
+        (start, end): (&[u8], Option<&[u8]>),
+        through: SegmentOrdinal,
+    ) -> Option<u32> {
+        let is_aligned =
+            self.ranges.contains_key(start) && end.is_none_or(|end| start < end && self.ranges.contains_key(end));
+        let is_free = |start, range: &KeyRange| (range.pending || self.pending == 0) && !self.is_being_listed(start);
+        if !is_aligned || !self.ranges_in(start, end).all(|it| is_free(it.start, it.range)) {
+            return None;
+        }
+        if self.pending == 0 {
+            Arc::make_mut(&mut self.ranges).values_mut().for_each(|range| range.pending = true);
+            (self.pending, self.tail_files) = (self.range_count(), 0);
+        }
+        let job =
+            RangeJob { start: start.to_vec(), end: end.map(<[u8]>::to_vec), through, appended: RoaringBitmap::new() };
+        self.jobs.insert(lease, job);
+        self.ranges_in(start, end).map(|it| it.range.backoff.attempt()).max()
+    }
+
+    /// Replaces the ranges of a successful job, or changes nothing and returns what is wrong with its result.
+    pub(crate) fn replace(&mut self, job: &RangeJob, result: &[NewRange]) -> Result<(), &'static str> {
+        let (start, end) = (job.start.as_slice(), job.end.as_deref());
+        check_starts(result.iter().map(|range| &range.start), start, end)?;
+        if result.iter().filter_map(|range| range.listed).any(|listed| listed.files > 0 && listed.catalog.is_none()) {
+            return Err("a range has files but no catalog");
+        }
+        let old: Vec<_> = self.ranges_in(start, end).map(|it| it.start.to_vec()).collect();
+        let new = self.replacements(job, result);
+        if new.len() == old.len() && new.values().all(|range| range.pending) {
+            return Err("no range was listed or divided");
+        }
+        if self.ranges.len() - old.len() + new.len() > MAX_RANGES {
+            return Err("the corpus has too many ranges; raise the workers' --range-files");
+        }
+        self.largest_range = new.values().filter_map(|range| range.files).fold(self.largest_range, u64::max);
+        let ranges = Arc::make_mut(&mut self.ranges);
+        for start in &old {
+            ranges.remove(start);
+        }
+        ranges.extend(new);
+        self.pending = self.count_pending();
+        *Arc::make_mut(&mut self.catalogued) |= &job.appended;
+        if self.pending == 0 {
+            let covered = self.ranges.values().map(|range| range.through.0).min().unwrap_or(0);
+            Arc::make_mut(&mut self.catalogued).remove_range(..covered);
+        }
+        Ok(())
+    }
+
+    /// Delays the ranges of a failed job.
+    pub(crate) fn fail_job(&mut self, job: &RangeJob, now: Timestamp) {
+        let own = Arc::make_mut(&mut self.ranges).range_mut(job.start.clone()..);
+        for (_, range) in own.take_while(|(start, _)| contains(&job.start, job.end.as_deref(), start)) {
+            range.backoff.fail(now, MAX_DOUBLINGS);
+        }
+    }
+
+    /// Returns the highest number of consecutive failures of any range.
+    pub(crate) fn failures(&self) -> u32 {
+        self.ranges.values().map(|range| range.backoff.failures).max().unwrap_or(0)
+    }
+
+    /// Sums the skipped entries of all ranges.
+    pub(crate) fn skipped(&self) -> Skipped {
+        self.ranges.values().fold(Skipped::default(), |sum, range| sum.plus(range.skipped))
+    }
+
+    fn replacements(&self, job: &RangeJob, result: &[NewRange]) -> BTreeMap<Vec<u8>, KeyRange> {
+        let ends = result.iter().skip(1).map(|next| Some(next.start.as_slice())).chain([job.end.as_deref()]);
+        let mut new = BTreeMap::new();
+        for (NewRange { start, listed }, end) in result.iter().zip(ends) {
+            if let Some(ListedRange { catalog, files, skipped }) = *listed {
+                let (through, files) = (job.through, Some(files));
+                new.insert(start.clone(), KeyRange { catalog, through, files, skipped, ..KeyRange::default() });
+                continue;
+            }
+            // A range has one catalog, so a pending one keeps the old boundaries inside it.
+            let starts = std::iter::once(start.as_slice()).chain(self.ranges_in(start, end).map(|it| it.start));
+            new.extend(starts.filter_map(|start| Some((start.to_vec(), self.remainder(start, end)?))));
+        }
+        new
+    }
+
+    /// Returns the pending part of the range that contains `start`, from there up to at most `end`.
+    fn remainder(&self, start: &[u8], end: Option<&[u8]>) -> Option<KeyRange> {
+        let old = self.range_of(start)?;
+        let is_whole = old.start == start && end.is_none_or(|end| !contains(old.start, old.end, end));
+        let (files, skipped) = if is_whole { (old.range.files, old.range.skipped) } else { Default::default() };
+        let KeyRange { catalog, through, .. } = *old.range;
+        Some(KeyRange { catalog, through, files, skipped, pending: true, ..KeyRange::default() })
+    }
+}
+
+/// Checks that ranges with these starts cover exactly the keys from `start` to `end`.
+fn check_starts<'a>(
+    starts: impl Iterator<Item = &'a Vec<u8>>,
+    start: &[u8],
+    end: Option<&[u8]>,
+) -> Result<(), &'static str> {
+    let starts: Vec<_> = starts.map(Vec::as_slice).collect();
+    if starts.len() > MAX_RANGES_PER_JOB || starts.iter().any(|key| key.len() > MAX_RANGE_KEY_BYTES) {
+        return Err("a result has at most 4096 ranges, and a key at most 4096 bytes");
+    }
+    let is_inside = starts.first() == Some(&start) && starts.last().is_some_and(|last| contains(start, end, last));
+    if is_inside && starts.is_sorted_by(|a, b| a < b) {
+        Ok(())
+    } else {
+        Err("the ranges do not cover the job's keys in order")
+    }
+}

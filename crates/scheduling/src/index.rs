@@ -1,0 +1,103 @@
+//! Tracks which segments of a corpus have a content index.
+//!
+//! An index is disposable. A wrong record costs only time, because a worker reads the files if an index is unusable.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use roaring::RoaringBitmap;
+use serde::{Deserialize, Serialize};
+use types::SegmentOrdinal;
+
+use crate::Backoff;
+
+/// A job's report about the content index of its segment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexReport {
+    /// The job wrote an index in this format. Format 0 means no index, and is ignored.
+    Written { format: u32 },
+    /// The recorded index is missing or damaged.
+    Lost,
+}
+
+/// The result of a [`crate::Work::Index`] job.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum IndexResult {
+    Done { format: u32 },
+    Failed { reason: String },
+}
+
+/// The content indexes of a corpus. It records none while the corpus's index setting is off.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct IndexState {
+    /// The indexed segments by format. The bitmaps are disjoint and non-empty.
+    indexed: Arc<BTreeMap<u32, RoaringBitmap>>,
+    /// The segments of running index jobs.
+    pub(crate) running: RoaringBitmap,
+    /// The segments whose last index job failed.
+    pub(crate) backoffs: Arc<BTreeMap<SegmentOrdinal, Backoff>>,
+    /// The error of the last failed job, while any segment is waiting for a retry.
+    pub last_error: Option<String>,
+}
+
+impl IndexState {
+    /// Returns the format of a segment's index, or `None` if it has none.
+    pub fn format_of(&self, segment: SegmentOrdinal) -> Option<u32> {
+        self.indexed.iter().find(|(_, segments)| segments.contains(segment.0)).map(|(format, _)| *format)
+    }
+
+    /// Returns the number of segments that have an index.
+    pub fn count(&self) -> u32 {
+        u32::try_from(self.indexed.values().map(RoaringBitmap::len).sum::<u64>()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns the segments whose index has at least this format.
+    pub fn at_least(&self, format: u32) -> RoaringBitmap {
+        self.indexed.range(format..).fold(RoaringBitmap::new(), |all, (_, segments)| all | segments)
+    }
+
+    pub fn backoff_of(&self, segment: SegmentOrdinal) -> Backoff {
+        self.backoffs.get(&segment).copied().unwrap_or_default()
+    }
+
+    /// Applies a report. An older format never replaces a newer one, so workers of two releases cause no loop.
+    pub(crate) fn record(&mut self, segment: SegmentOrdinal, report: IndexReport) {
+        match report {
+            IndexReport::Written { format } if format > self.format_of(segment).unwrap_or(0) => {
+                self.forget(segment);
+                Arc::make_mut(&mut self.indexed).entry(format).or_default().insert(segment.0);
+            }
+            IndexReport::Written { .. } => {}
+            IndexReport::Lost => self.remove(segment),
+        }
+    }
+
+    /// Forgets a segment's index and failures.
+    pub(crate) fn forget(&mut self, segment: SegmentOrdinal) {
+        self.remove(segment);
+        if self.backoffs.contains_key(&segment) {
+            Arc::make_mut(&mut self.backoffs).remove(&segment);
+        }
+        if self.backoffs.is_empty() {
+            self.last_error = None;
+        }
+    }
+
+    /// Forgets all indexes, which garbage collection then deletes.
+    pub(crate) fn clear(&mut self) {
+        *self = Self { running: std::mem::take(&mut self.running), ..Self::default() };
+    }
+
+    /// Returns a copy without running jobs.
+    pub(crate) fn exported(&self) -> Self {
+        Self { running: RoaringBitmap::new(), ..self.clone() }
+    }
+
+    fn remove(&mut self, segment: SegmentOrdinal) {
+        if self.format_of(segment).is_some() {
+            Arc::make_mut(&mut self.indexed).retain(|_, segments| {
+                segments.remove(segment.0);
+                !segments.is_empty()
+            });
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! The reference model's rules for expiring gone files and dropping segments.
+
+use std::collections::BTreeSet;
+
+use types::{CorpusId, FileOrdinal, SegmentOrdinal, Timestamp};
+
+use super::{Model, all_hunts, commands::count, hunts::counts, merges::Merge};
+use crate::{Corpus, Event};
+
+/// The gone files of one segment that retention has seen.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct ExpiryRow {
+    pub(super) expired: BTreeSet<FileOrdinal>,
+    /// Files that were gone at `stamped_at` and have not expired yet.
+    stamped: BTreeSet<FileOrdinal>,
+    stamped_at: Timestamp,
+}
+
+pub(super) fn expiry_rows(corpus: &Corpus) -> impl Iterator<Item = (SegmentOrdinal, ExpiryRow)> {
+    corpus.expiry.iter().map(|(segment, it)| {
+        let [expired, stamped] = [&it.expired, &it.stamped].map(|files| files.iter().map(FileOrdinal).collect());
+        (*segment, ExpiryRow { expired, stamped, stamped_at: it.stamped_at })
+    })
+}
+
+impl Model {
+    pub(super) fn expire(&mut self, corpus: CorpusId, before: Timestamp) -> Option<Event> {
+        if !self.corpora.contains_key(&corpus) || self.is_fenced(corpus) {
+            return None;
+        }
+        let leased: BTreeSet<_> = self.leased_segments().collect();
+        let mut segments: Vec<_> = self.segments_of(corpus).map(|(segment, _)| segment).collect();
+        segments
+            .retain(|segment| !leased.contains(&(corpus, *segment)) && self.advance_stamp(corpus, *segment, before));
+        if segments.is_empty() {
+            return None;
+        }
+        let descriptors = || segments.iter().map(|segment| self.segments[&(corpus, *segment)]);
+        let files = descriptors().map(|segment| u64::from(segment.files)).sum();
+        let bytes = descriptors().map(|segment| segment.bytes).fold(0, u64::saturating_add);
+        self.drop_segments(corpus, &segments, files, bytes);
+        Some(Event::SegmentsDropped { corpus, segments: count(segments.iter()), files })
+    }
+
+    /// Expires a segment's stamped files and stamps its other gone files, unless the stamp is later than `before`.
+    /// Returns whether that made the last file expire.
+    fn advance_stamp(&mut self, corpus: CorpusId, segment: SegmentOrdinal, before: Timestamp) -> bool {
+        let gone: BTreeSet<_> = self.gone_of(corpus, segment).collect();
+        if gone.is_empty() {
+            return false;
+        }
+        let row = self.expiry.entry((corpus, segment)).or_default();
+        let is_waiting = !row.stamped.is_empty() && row.stamped_at > before;
+        if is_waiting || row.expired == gone {
+            return false;
+        }
+        row.expired.append(&mut row.stamped);
+        (row.stamped, row.stamped_at) = (&gone - &row.expired, self.now);
+        count(row.expired.iter()) == self.segments[&(corpus, segment)].files
+    }
+
+    fn gone_of(&self, corpus: CorpusId, segment: SegmentOrdinal) -> impl Iterator<Item = FileOrdinal> {
+        let all = (corpus, segment, FileOrdinal(0))..=(corpus, segment, FileOrdinal(u32::MAX));
+        self.gone.range(all).map(|(.., file)| *file)
+    }
+
+    /// Gives a merged segment the gone files and the latest stamp of its sources.
+    pub(super) fn copy_gone(&mut self, merge: &Merge, merged: SegmentOrdinal) {
+        let (corpus, mut row) = (merge.corpus, ExpiryRow::default());
+        for source in merge.sources.iter().copied() {
+            let renumber = |file: &FileOrdinal| merge.renumber(source, *file);
+            let gone: Vec<_> = self.gone_of(corpus, source).filter_map(|file| renumber(&file)).collect();
+            self.gone.extend(gone.into_iter().map(|file| (corpus, merged, file)));
+            let Some(own) = self.expiry.get(&(corpus, source)) else { continue };
+            row.expired.extend(own.expired.iter().filter_map(renumber));
+            row.stamped.extend(own.stamped.iter().filter_map(renumber));
+            row.stamped_at = row.stamped_at.max(own.stamped_at);
+        }
+        if !row.expired.is_empty() || !row.stamped.is_empty() {
+            self.expiry.insert((corpus, merged), row);
+        }
+    }
+
+    /// Removes segments and all rows about them. `files` and `bytes` measure the part that leaves the corpus.
+    pub(super) fn drop_segments(&mut self, corpus: CorpusId, segments: &[SegmentOrdinal], files: u64, bytes: u64) {
+        for ruleset in self.hunted_rulesets(corpus) {
+            let current = self.current(ruleset);
+            for key in segments.iter().map(|segment| (corpus, ruleset, *segment)) {
+                // Scanned bytes stay in every receipt, and a superseded receipt does not change at all.
+                for row in self.results.remove(&key).unwrap_or_default() {
+                    let Some(hunt) = self.hunts.get_mut(&(corpus, ruleset, row.version)) else { continue };
+                    hunt.before.scanned_bytes = hunt.before.scanned_bytes.saturating_add(row.done.scanned_bytes);
+                    if row.version != current && counts(&row) {
+                        hunt.before.add(&row.done, &self.segments[&(corpus, key.2)]);
+                    }
+                }
+                self.attempts.remove(&key);
+                self.backdated.remove(&key);
+                self.alerts.history.remove(&key);
+            }
+            for (_, hunt) in self.hunts.range_mut(all_hunts(corpus, ruleset)).filter(|(key, _)| key.2 != current) {
+                hunt.expired_files += files;
+                hunt.expired_bytes = hunt.expired_bytes.saturating_add(bytes);
+            }
+            self.changed.insert((corpus, ruleset));
+        }
+        segments.iter().for_each(|segment| self.remove_segment(corpus, *segment));
+    }
+
+    fn remove_segment(&mut self, corpus: CorpusId, segment: SegmentOrdinal) {
+        let descriptor = self.segments.remove(&(corpus, segment)).expect("a dropped segment was live");
+        self.manifests.remove(&(corpus, descriptor.manifest));
+        for file in self.gone_of(corpus, segment).collect::<Vec<_>>() {
+            self.gone.remove(&(corpus, segment, file));
+        }
+        self.expiry.remove(&(corpus, segment));
+        self.merge_backoffs.remove(&(corpus, segment));
+        let row = self.corpus_row(corpus);
+        row.discovery.catalogued.remove(&segment);
+        row.index.forget(segment);
+    }
+}

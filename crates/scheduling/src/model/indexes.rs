@@ -1,0 +1,87 @@
+//! The reference model's rules for content indexes.
+
+use std::collections::BTreeMap;
+
+use types::{CorpusId, LeaseId, SegmentOrdinal};
+
+use super::{Model, discovery::after_failure};
+use crate::{Backoff, Corpus, Event, IndexReport, IndexResult, Rejection, Work};
+
+/// The content indexes of one corpus.
+#[derive(Debug, Default, PartialEq)]
+pub(super) struct IndexRows {
+    error: Option<String>,
+    backoffs: BTreeMap<SegmentOrdinal, Backoff>,
+    formats: BTreeMap<SegmentOrdinal, u32>,
+}
+
+impl IndexRows {
+    pub(super) fn of(corpus: &Corpus) -> Self {
+        let index = &corpus.index;
+        let indexed = index.at_least(0).into_iter().map(SegmentOrdinal);
+        let formats = indexed.filter_map(|segment| Some((segment, index.format_of(segment)?))).collect();
+        Self { error: index.last_error.clone(), backoffs: (*index.backoffs).clone(), formats }
+    }
+
+    pub(super) fn forget(&mut self, segment: SegmentOrdinal) {
+        self.formats.remove(&segment);
+        self.backoffs.remove(&segment);
+        if self.backoffs.is_empty() {
+            self.error = None;
+        }
+    }
+}
+
+impl Model {
+    /// Checks the grant of an index job and returns its attempt number.
+    pub(super) fn check_index(&self, corpus: CorpusId, segment: SegmentOrdinal) -> Result<u32, Rejection> {
+        let row = self.corpora.get(&corpus).ok_or(Rejection::UnknownCorpus)?;
+        let is_running = self.leases_in(corpus).any(|(_, work)| *work == Work::Index { corpus, segment });
+        if is_running || self.suspended.contains(&corpus) || !self.wants_index(corpus, segment) {
+            return Err(Rejection::NotPending);
+        }
+        Ok(row.index.backoffs.get(&segment).map_or(0, |backoff| backoff.failures) + 1)
+    }
+
+    fn wants_index(&self, corpus: CorpusId, segment: SegmentOrdinal) -> bool {
+        self.corpora[&corpus].spec.index.is_some() && self.segments.contains_key(&(corpus, segment))
+    }
+
+    pub(super) fn settle_index(&mut self, id: LeaseId, result: IndexResult) -> Result<Vec<Event>, Rejection> {
+        let lease = self.leases.get(&id).cloned().ok_or(Rejection::LeaseNotLive)?;
+        let Work::Index { corpus, segment } = lease.work else { return Err(Rejection::WrongWork) };
+        self.leases.remove(&id);
+        match result {
+            IndexResult::Done { format: 0 } => self.fail_index(corpus, segment, "the worker reported no index format"),
+            IndexResult::Done { format } => self.record_index(corpus, segment, IndexReport::Written { format }),
+            IndexResult::Failed { reason } => self.fail_index(corpus, segment, &reason),
+        }
+        Ok(vec![Event::LeaseEnded { lease: id, session: lease.session }])
+    }
+
+    pub(super) fn record_index(&mut self, corpus: CorpusId, segment: SegmentOrdinal, report: IndexReport) {
+        if !self.wants_index(corpus, segment) {
+            return;
+        }
+        let rows = &mut self.corpus_row(corpus).index;
+        let IndexReport::Written { format } = report else {
+            rows.formats.remove(&segment);
+            return;
+        };
+        if format > rows.formats.get(&segment).copied().unwrap_or(0) {
+            rows.forget(segment);
+            rows.formats.insert(segment, format);
+        }
+    }
+
+    pub(super) fn fail_index(&mut self, corpus: CorpusId, segment: SegmentOrdinal, reason: &str) {
+        if !self.wants_index(corpus, segment) {
+            return;
+        }
+        let now = self.now;
+        let rows = &mut self.corpus_row(corpus).index;
+        let backoff = rows.backoffs.entry(segment).or_default();
+        *backoff = after_failure(*backoff, now, 16_384);
+        rows.error = Some(reason.chars().take(500).collect());
+    }
+}

@@ -1,0 +1,221 @@
+//! The reference model's rules for merging segments.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use types::{
+    CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_BYTES, RuleFailures, RulesetId, SegmentArchives, SegmentDescriptor,
+    SegmentOrdinal,
+};
+
+use super::{
+    Model, ResultRow, SegmentKey, Validity,
+    commands::{count, malformed},
+};
+use crate::{CompactionResult, Event, IndexReport, MergedResult, Reasons, Rejection, ScanDone, Work};
+
+/// The files of a merge.
+pub(super) struct Merge {
+    pub(super) corpus: CorpusId,
+    pub(super) sources: Vec<SegmentOrdinal>,
+    /// The new ordinal of each file that is kept.
+    kept: BTreeMap<(SegmentOrdinal, FileOrdinal), FileOrdinal>,
+    omitted: u32,
+    /// Total size of the sources.
+    bytes: u64,
+}
+
+impl Merge {
+    pub(super) fn renumber(&self, source: SegmentOrdinal, file: FileOrdinal) -> Option<FileOrdinal> {
+        self.kept.get(&(source, file)).copied()
+    }
+
+    fn files(&self) -> u32 {
+        count(self.kept.keys())
+    }
+}
+
+impl Model {
+    /// Checks the grant of a merge, apart from running listings, and returns its attempt number.
+    pub(super) fn check_merge(&self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Result<u32, Rejection> {
+        if sources.is_empty() || sources.len() > 512 || sources.windows(2).any(|pair| pair[0] >= pair[1]) {
+            return Err(malformed("a compaction has 1 to 512 ascending sources"));
+        }
+        let row = self.corpora.get(&corpus).ok_or(Rejection::UnknownCorpus)?;
+        let is_busy = self.merge_lease(corpus).is_some() || sources.iter().any(|it| self.is_leased(corpus, *it));
+        let is_off = row.spec.no_compaction || self.suspended.contains(&corpus);
+        if is_busy || is_off || self.plan_merge(corpus, sources).is_none() {
+            return Err(Rejection::NotPending);
+        }
+        let backoffs = sources.iter().filter_map(|source| self.merge_backoffs.get(&(corpus, *source)));
+        Ok(backoffs.map(|(failures, _)| *failures).max().unwrap_or(0) + 1)
+    }
+
+    pub(crate) fn merge_lease(&self, corpus: CorpusId) -> Option<LeaseId> {
+        self.leases_in(corpus).find(|(_, work)| matches!(work, Work::Compact { .. })).map(|(id, _)| id)
+    }
+
+    /// Returns `None` if the sources cannot be merged.
+    fn plan_merge(&self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Option<Merge> {
+        let mut merge = Merge { corpus, sources: sources.to_vec(), kept: BTreeMap::new(), omitted: 0, bytes: 0 };
+        for source in sources.iter().copied() {
+            let descriptor = self.segments.get(&(corpus, source))?;
+            let expired = self.expiry.get(&(corpus, source)).map(|row| &row.expired);
+            let omit = expired.filter(|files| count(files.iter()) * 4 >= descriptor.files);
+            for file in (0..descriptor.files).map(FileOrdinal) {
+                if omit.is_some_and(|files| files.contains(&file)) {
+                    merge.omitted += 1;
+                } else {
+                    merge.kept.insert((source, file), FileOrdinal(u32::try_from(merge.kept.len()).ok()?));
+                }
+            }
+            merge.bytes = merge.bytes.saturating_add(descriptor.bytes);
+            if merge.kept.len() > 4096 {
+                return None;
+            }
+        }
+        let is_useful = if sources.len() == 1 { merge.omitted > 0 } else { merge.bytes <= MAX_SEGMENT_BYTES };
+        let agree = self.hunted_rulesets(corpus).into_iter().all(|ruleset| self.results_agree(&merge, ruleset));
+        (is_useful && agree && !merge.kept.is_empty()).then_some(merge)
+    }
+
+    /// Returns whether all sources have settled results of the same version, or none has a result.
+    fn results_agree(&self, merge: &Merge, ruleset: RulesetId) -> bool {
+        let keys = || merge.sources.iter().map(|source| (merge.corpus, ruleset, *source));
+        let is_settled = |key: SegmentKey| match self.result_row(key) {
+            Some(row) => row.validity == Validity::Valid && !row.is_abandoned,
+            None => self.findings_object(key).is_none(),
+        };
+        let progress: BTreeSet<_> =
+            keys().map(|key| (self.result_row(key).map(|row| row.version), self.is_fresh(key))).collect();
+        progress.len() == 1 && keys().all(|key| is_settled(key) && !self.alerts.history.contains_key(&key))
+    }
+
+    pub(super) fn settle_merge(&mut self, id: LeaseId, result: CompactionResult) -> Result<Vec<Event>, Rejection> {
+        let lease = self.leases.get(&id).cloned().ok_or(Rejection::LeaseNotLive)?;
+        let Work::Compact { corpus, sources } = lease.work else { return Err(Rejection::WrongWork) };
+        self.leases.remove(&id);
+        let outcome = match (result, self.plan_merge(corpus, &sources)) {
+            (CompactionResult::Failed { reason }, _) => self.fail_merge(corpus, &sources, &reason),
+            (CompactionResult::Done { .. }, None) => Event::Rejected { rejection: Rejection::NotPending },
+            (CompactionResult::Done { segment, results, index_format }, Some(merge)) => {
+                match self.mismatch(&merge, segment, &results) {
+                    Some(what) => {
+                        self.fail_merge(corpus, &sources, &format!("the worker's result does not add up: {what}"))
+                    }
+                    None => {
+                        let event = self.commit_merge(id, &merge, segment, &results);
+                        if let Event::SegmentsMerged { segment, .. } = event {
+                            self.record_index(corpus, segment, IndexReport::Written { format: index_format });
+                        }
+                        event
+                    }
+                }
+            }
+        };
+        Ok(vec![Event::LeaseEnded { lease: id, session: lease.session }, outcome])
+    }
+
+    pub(super) fn fail_merge(&mut self, corpus: CorpusId, sources: &[SegmentOrdinal], reason: &str) -> Event {
+        for source in sources {
+            let (failures, until) = self.merge_backoffs.entry((corpus, *source)).or_default();
+            *until = self.now.plus_ms(10_000 * 2_u64.pow((*failures).min(10)));
+            *failures += 1;
+        }
+        self.corpus_row(corpus).merge_error = Some(reason.chars().take(500).collect());
+        Event::CompactionFailed { corpus }
+    }
+
+    /// Returns how a worker's report contradicts the sources, if it does.
+    fn mismatch(&self, merge: &Merge, segment: SegmentDescriptor, results: &[MergedResult]) -> Option<&'static str> {
+        let has_size = segment.bytes == merge.bytes || (merge.omitted > 0 && segment.bytes < merge.bytes);
+        let is_sorted = results.windows(2).all(|pair| pair[0].ruleset < pair[1].ruleset);
+        let mut rulesets = self.hunted_rulesets(merge.corpus).into_iter();
+        if segment.files != merge.files() || !has_size {
+            Some("the merged segment differs from its sources")
+        } else if !is_sorted || !rulesets.all(|ruleset| self.is_plausible(merge, reported(results, ruleset))) {
+            Some("the merged findings differ from their sources")
+        } else if self.manifests.contains(&(merge.corpus, segment.manifest)) {
+            Some("the merged manifest is already in the corpus")
+        } else {
+            None
+        }
+    }
+
+    /// Returns whether the totals differ from those of the sources only by what omitted files can explain.
+    fn is_plausible(&self, merge: &Merge, reported: MergedResult) -> bool {
+        let Some(sum) = self.concatenate(merge, reported.ruleset) else { return true };
+        let (files, omitted) = (u64::from(merge.files()), u64::from(merge.omitted));
+        let is_near = |reported: u64, sum: u64| reported <= sum && sum - reported <= omitted;
+        let least_findings = if omitted == 0 { sum.findings } else { reported.matched };
+        // An incomplete archive that is not an exception has matched.
+        let incomplete = sum.archives.iter().flat_map(|archives| archives.incomplete());
+        let least_matched = count(incomplete.filter(|(file, _)| sum.excepted.iter().all(|(it, _)| it != file)));
+        is_near(reported.matched.into(), sum.matched.into())
+            && reported.matched >= least_matched
+            && is_near(reported.rule_failures, sum.rule_failures.files)
+            && (least_findings..=sum.findings).contains(&reported.findings)
+            && u64::from(reported.matched) + sum.excepted.len() as u64 <= files
+            && reported.rule_failures <= files
+    }
+
+    /// Joins a ruleset's results for the sources. The counts still include the omitted files.
+    fn concatenate(&self, merge: &Merge, ruleset: RulesetId) -> Option<ScanDone> {
+        let (mut sum, mut archives) = (ScanDone::default(), SegmentArchives::default());
+        let mut reasons = Reasons::default();
+        for source in merge.sources.iter().copied() {
+            let done = &self.result_row((merge.corpus, ruleset, source))?.done;
+            let renumber = |file| merge.renumber(source, file);
+            sum.matched += done.matched;
+            sum.findings = sum.findings.saturating_add(done.findings);
+            sum.rule_failures.files += done.rule_failures.files;
+            sum.index_excluded += done.index_excluded;
+            sum.excepted.extend(done.excepted.iter().filter_map(|(file, it)| Some((renumber(*file)?, *it))));
+            reasons.absorb(&done.reasons, renumber);
+            let Some(own) = &done.archives else { continue };
+            archives.files = archives.files.wrapping_add(own.files);
+            archives.members = archives.members.wrapping_add(own.members);
+            archives.expanded_bytes = archives.expanded_bytes.wrapping_add(own.expanded_bytes);
+            archives.listed.extend(own.listed.iter().filter_map(|(file, it)| Some((renumber(*file)?, it.clone()))));
+        }
+        archives.files = archives.files.min(u64::from(merge.files()) - archives.listed.len() as u64);
+        Some(ScanDone { reasons, archives: Some(archives).filter(|it| !it.is_empty()), ..sum })
+    }
+
+    fn commit_merge(
+        &mut self,
+        lease: LeaseId,
+        merge: &Merge,
+        descriptor: SegmentDescriptor,
+        results: &[MergedResult],
+    ) -> Event {
+        let corpus = merge.corpus;
+        let segment = self.add_segment(corpus, descriptor);
+        self.copy_gone(merge, segment);
+        for ruleset in self.hunted_rulesets(corpus) {
+            let key = (corpus, ruleset, segment);
+            if let Some(row) = self.merged_row(lease, merge, reported(results, ruleset)) {
+                self.results.insert(key, vec![row]);
+            } else if !self.is_fresh((corpus, ruleset, merge.sources[0])) {
+                self.backdated.insert(key);
+            }
+        }
+        self.drop_segments(corpus, &merge.sources, merge.omitted.into(), merge.bytes - descriptor.bytes);
+        let row = self.corpus_row(corpus);
+        (row.merges, row.merge_error) = (row.merges + 1, None);
+        Event::SegmentsMerged { corpus, segment, sources: count(merge.sources.iter()), omitted: merge.omitted }
+    }
+
+    fn merged_row(&self, lease: LeaseId, merge: &Merge, reported: MergedResult) -> Option<ResultRow> {
+        let MergedResult { ruleset, matched, findings, rule_failures } = reported;
+        let sum = self.concatenate(merge, ruleset)?;
+        let version = self.result_row((merge.corpus, ruleset, merge.sources[0]))?.version;
+        let clean = merge.files() - matched - count(sum.excepted.iter());
+        let rule_failures = RuleFailures { files: rule_failures, ..RuleFailures::default() };
+        let done = ScanDone { matched, findings, rule_failures, index_excluded: sum.index_excluded.min(clean), ..sum };
+        Some(ResultRow { is_in_totals: version != self.current(ruleset), ..ResultRow::new(version, lease, done) })
+    }
+}
+
+fn reported(results: &[MergedResult], ruleset: RulesetId) -> MergedResult {
+    results.iter().copied().find(|result| result.ruleset == ruleset).unwrap_or(MergedResult::empty(ruleset))
+}

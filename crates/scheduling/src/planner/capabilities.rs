@@ -1,0 +1,44 @@
+//! Tracks which kinds of job each session's worker can run.
+
+use std::collections::BTreeMap;
+
+use types::SessionId;
+
+use crate::{Corpus, SCALE_FORMAT, Work};
+
+/// The optional features of a worker. The default is that of a release without any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Capabilities {
+    /// The worker lists corpora that have dropped segments, and runs range listings, look-ups and compactions.
+    pub incremental: bool,
+    /// The content index format that the worker writes, or 0 for none.
+    pub index_format: u32,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Fleet {
+    /// The newest log format that every member reads.
+    pub(super) format: u32,
+    pub(super) sessions: BTreeMap<SessionId, Capabilities>,
+}
+
+impl Fleet {
+    /// Returns whether the jobs of log format 11 may be granted.
+    pub(super) fn allows_new_jobs(&self) -> bool {
+        self.format >= SCALE_FORMAT
+    }
+
+    pub(super) fn of(&self, session: SessionId) -> Capabilities {
+        self.sessions.get(&session).copied().unwrap_or_default()
+    }
+
+    pub(super) fn can_run(&self, session: SessionId, corpus: &Corpus, work: &Work) -> bool {
+        match work {
+            Work::Scan { .. } => true,
+            // An older worker would give the segments after a gap the wrong ordinals.
+            Work::List { .. } => corpus.dropped().is_empty() || self.of(session).incremental,
+            Work::ListRange { .. } | Work::LookUp { .. } | Work::Compact { .. } => self.of(session).incremental,
+            Work::Index { .. } => self.of(session).index_format > 0,
+        }
+    }
+}

@@ -1,0 +1,60 @@
+//! Remembers grants that were proposed but not yet applied, which lets the planner run ahead of commit.
+
+use std::collections::BTreeMap;
+
+use roaring::RoaringBitmap;
+use types::CorpusId;
+
+use crate::Work;
+
+/// The work of grants that were proposed but not yet applied.
+#[derive(Clone, Debug, Default)]
+pub struct Reservations {
+    segments: BTreeMap<CorpusId, RoaringBitmap>,
+    /// Listings, look-ups and compactions. No entry is empty.
+    listings: BTreeMap<CorpusId, Vec<Work>>,
+    pub(super) indexes: Vec<Work>,
+}
+
+impl Reservations {
+    pub fn reserve(&mut self, work: &Work) {
+        let corpus = work.corpus();
+        match work {
+            Work::Scan { segment, .. } => _ = self.segments.entry(corpus).or_default().insert(segment.0),
+            Work::Index { .. } => self.indexes.push(work.clone()),
+            Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. } | Work::Compact { .. } => {
+                self.listings.entry(corpus).or_default().push(work.clone());
+            }
+        }
+    }
+
+    /// Releases a reservation. Call it when the grant was applied or rejected, or will never commit.
+    pub fn release(&mut self, work: &Work) {
+        let corpus = work.corpus();
+        match work {
+            Work::Scan { segment, .. } => _ = self.segments.get_mut(&corpus).map(|it| it.remove(segment.0)),
+            Work::Index { .. } => self.indexes.retain(|other| other != work),
+            Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. } | Work::Compact { .. } => {
+                let rest = self.listings.entry(corpus).or_default();
+                rest.retain(|other| other != work);
+                if rest.is_empty() {
+                    self.listings.remove(&corpus);
+                }
+            }
+        }
+    }
+
+    /// Returns the segments that are reserved for scans.
+    pub(super) fn segments(&self, corpus: CorpusId) -> Option<&RoaringBitmap> {
+        self.segments.get(&corpus)
+    }
+
+    pub(super) fn listings_of(&self, corpus: CorpusId) -> impl Iterator<Item = &Work> {
+        self.listings.get(&corpus).into_iter().flatten()
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        let others = self.listings.values().map(Vec::len).sum::<usize>() + self.indexes.len();
+        self.segments.values().map(RoaringBitmap::len).sum::<u64>() + others as u64
+    }
+}

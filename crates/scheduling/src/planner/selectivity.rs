@@ -1,0 +1,64 @@
+//! Learns which hunts a content index serves badly.
+//!
+//! A job reads every file that any of its rulesets may match, so one weak ruleset would slow down all the others. The
+//! planner therefore defers weak rulesets while others have indexed segments left. A new leader learns this again.
+
+use std::collections::BTreeMap;
+
+use types::{CorpusId, LeaseId, RulesetId, RulesetVersion};
+
+use crate::{AttemptResult, Command, State, Work};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Selectivity(BTreeMap<(CorpusId, RulesetId), Sample>);
+
+/// The results of one ruleset version for indexed segments.
+#[derive(Clone, Copy, Debug, Default)]
+struct Sample {
+    version: RulesetVersion,
+    files: u64,
+    excluded: u64,
+}
+
+impl Sample {
+    fn is_weak(&self) -> bool {
+        self.excluded * 2 < self.files
+    }
+}
+
+impl Selectivity {
+    /// Returns whether the hunt has read most files of the indexed segments that it has scanned.
+    pub(super) fn is_weak(&self, corpus: CorpusId, ruleset: RulesetId, version: RulesetVersion) -> bool {
+        self.0.get(&(corpus, ruleset)).is_some_and(|sample| sample.version == version && sample.is_weak())
+    }
+
+    /// Records a worker's result before it is applied. Returns whether a hunt has become weak or stopped being weak.
+    pub(super) fn observe(&mut self, state: &State, lease: LeaseId, command: &Command) -> bool {
+        let (Some(Work::Scan { corpus: id, segment, .. }), Command::SettleAttempt { results, .. }) =
+            (state.lease(lease).map(|lease| &lease.work), command)
+        else {
+            return false;
+        };
+        let indexed = state.corpus(*id).filter(|corpus| corpus.index.format_of(*segment).is_some());
+        let Some(descriptor) = indexed.and_then(|corpus| corpus.segment(*segment)) else { return false };
+        let mut has_changed = false;
+        for result in results {
+            // A job that reports on the index could not use it.
+            let AttemptResult::Done(done @ crate::ScanDone { index: None, .. }) = &result.outcome else { continue };
+            let sample = self.0.entry((*id, result.ruleset)).or_default();
+            if sample.version != result.to {
+                *sample = Sample { version: result.to, ..Sample::default() };
+            }
+            let was_weak = sample.is_weak();
+            sample.files += u64::from(descriptor.files).saturating_sub(done.excepted.len() as u64);
+            sample.excluded += u64::from(done.index_excluded);
+            has_changed |= sample.is_weak() != was_weak;
+        }
+        has_changed
+    }
+
+    /// Forgets deleted hunts.
+    pub(super) fn prune(&mut self, state: &State) {
+        self.0.retain(|(corpus, ruleset), _| state.coverage(*corpus, *ruleset).is_some());
+    }
+}

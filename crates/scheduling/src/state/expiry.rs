@@ -1,0 +1,70 @@
+//! Expires gone files, and drops segments with their results.
+
+use std::sync::Arc;
+
+use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
+
+use super::State;
+use crate::{Command, CompactionCommand, Corpus, Coverage, Event};
+
+/// Maximum number of corpora per command, which bounds the time to apply it.
+const MAX_CORPORA: usize = 1_000;
+
+impl State {
+    /// Returns the next command needed to expire the files that have been gone for at least `after_ms` milliseconds, or
+    /// `None` if there is nothing to do.
+    ///
+    /// Listings do not record when a file went, so its period starts with the first such command that sees it. Takes
+    /// one pass over the segments that have gone files.
+    pub fn next_expiry_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
+        let before = Timestamp(now.0.saturating_sub(after_ms));
+        let due = self.corpora().filter(|(_, corpus)| corpus.due_for_expiry(before).next().is_some());
+        let corpora: Vec<_> =
+            due.map(|(id, _)| id).filter(|id| self.is_corpus_writable(*id)).take(MAX_CORPORA).collect();
+        (!corpora.is_empty()).then_some(Command::Compaction(CompactionCommand::Expire { corpora, before }))
+    }
+
+    pub(super) fn expire(&mut self, id: CorpusId, before: Timestamp, events: &mut Vec<Event>) {
+        let (now, is_writable) = (self.now, self.is_corpus_writable(id));
+        let Some(corpus) = self.corpus_mut(id).filter(|_| is_writable) else { return };
+        let expired = corpus.expire(before, now);
+        if expired.is_empty() {
+            return;
+        }
+        let descriptors = || expired.iter().filter_map(|segment| corpus.segment(*segment));
+        let files = descriptors().map(|segment| u64::from(segment.files)).sum();
+        let bytes = descriptors().map(|segment| segment.bytes).fold(0, u64::saturating_add);
+        self.forget_segment_history(id, &expired);
+        self.drop_segments(id, &expired, files, bytes);
+        let segments = u32::try_from(expired.len()).unwrap_or(u32::MAX);
+        events.push(Event::SegmentsDropped { corpus: id, segments, files });
+    }
+
+    /// Drops live, ascending segments with their results. `files` and `bytes` measure the part of them that leaves the
+    /// corpus instead of moving to another segment.
+    pub(super) fn drop_segments(&mut self, id: CorpusId, segments: &[SegmentOrdinal], files: u64, bytes: u64) {
+        self.update_coverage(id, |_, current, coverage, corpus| {
+            coverage.drop_segments(segments, current, corpus);
+            coverage.record_expired(files, bytes, current);
+        });
+        if let Some(corpus) = self.corpus_mut(id) {
+            corpus.drop_segments(segments);
+        }
+        let now = self.now;
+        self.update_coverage(id, |_, current, coverage, corpus| coverage.update_progress(current, corpus, now));
+    }
+
+    /// Calls `update` with each coverage of a corpus, and with the ID and the current version of its ruleset.
+    pub(super) fn update_coverage(
+        &mut self,
+        id: CorpusId,
+        update: impl Fn(RulesetId, RulesetVersion, &mut Coverage, &Corpus),
+    ) {
+        let Some(corpus) = self.corpora.get(&id) else { return };
+        for ((_, ruleset), coverage) in self.coverage.range_mut((id, RulesetId(0))..=(id, RulesetId(u32::MAX))) {
+            if let Some(current) = self.rulesets.get(ruleset).map(|ruleset| ruleset.current().number) {
+                update(*ruleset, current, Arc::make_mut(coverage), corpus);
+            }
+        }
+    }
+}

@@ -86,6 +86,12 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_BUCKETS_ONLY")]
     pub buckets_only: bool,
 
+    /// Maximum number of files per listing job. A larger corpus is split into key ranges that workers list in
+    /// parallel. A job's memory grows with this number
+    #[arg(long, env = "DRAGNET_RANGE_FILES", value_name = "N", default_value_t = 100_000)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=1_000_000))]
+    pub range_files: u64,
+
     /// Grace period for running scans after SIGTERM
     // The default fits within the default termination grace period of a Kubernetes pod (30 s).
     #[arg(long, alias = "drain-s", env = "DRAGNET_DRAIN_TIMEOUT", value_name = "DURATION")]
@@ -199,6 +205,8 @@ pub struct Config {
     pub excluded_dirs: Vec<PathBuf>,
     pub cache_dir: Option<PathBuf>,
     pub buckets_only: bool,
+    /// Maximum number of files per listing job.
+    pub range_files: u64,
     pub datasets: Vec<Source>,
     pub candidates: Vec<Source>,
     /// The file with the percentages of `candidates`.
@@ -224,6 +232,7 @@ impl Config {
             exclude_dir,
             cache_dir,
             buckets_only,
+            range_files,
             drain_timeout,
             datasets,
             candidates,
@@ -266,6 +275,7 @@ impl Config {
             excluded_dirs: exclude_dir.into_iter().flat_map(split_dirs).chain(cache_dir.clone()).collect(),
             cache_dir,
             buckets_only,
+            range_files,
             datasets,
             candidates,
             dark_reads,

@@ -20,10 +20,13 @@ pub mod server;
 mod dataset_probe;
 pub mod leader;
 
+mod compaction;
 pub mod job;
 pub mod listing;
+mod maintenance;
 mod on_demand;
 pub mod origin;
+mod watch;
 mod work_stealing;
 
 pub mod pool;

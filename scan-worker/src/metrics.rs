@@ -82,6 +82,10 @@ pub struct Metrics {
     engine_seconds: Counter<f64, AtomicU64>,
     scanner_restarts: Family<ReasonLabels, Counter>,
     false_negatives: Counter,
+    index_excluded: Counter,
+    hints: Counter,
+    invalid_events: Counter,
+    watches: Gauge,
     jobs_ended: Family<JobLabels, Counter>,
     jobs: Gauge,
     scanners: Gauge,
@@ -104,6 +108,10 @@ impl Metrics {
             engine_seconds,
             scanner_restarts,
             false_negatives,
+            index_excluded,
+            hints,
+            invalid_events,
+            watches,
             jobs_ended,
             jobs,
             scanners,
@@ -139,10 +147,16 @@ impl Metrics {
         );
         let help = "Prefilter false negatives detected by the self-check";
         registry.register("wrong_proofs", help, false_negatives.clone());
+        let help = "Files that a content index excluded, so that they were not read";
+        registry.register("index_excluded_files", help, index_excluded.clone());
+        registry.register("event_keys", "Keys from SQS or inotify that the leader has acknowledged", hints.clone());
+        let help = "SQS messages that could not be parsed, counted each time they are received";
+        registry.register("invalid_events", help, invalid_events.clone());
+        registry.register("watches", "SQS queues and directories assigned to this worker", watches.clone());
         registry.register("jobs", "Jobs in progress", jobs.clone());
         registry.register(
             "jobs_ended",
-            "Jobs that ended, by kind (scan or list) and result (settled, refused or dropped)",
+            "Jobs that ended, by kind (scan, list, list_range, look_up, compact or index) and result (settled, refused or dropped)",
             jobs_ended.clone(),
         );
         registry.register("scanners", "Number of scanners that this worker runs in parallel", scanners.clone());
@@ -204,6 +218,22 @@ impl Metrics {
 
     pub(crate) fn record_false_negative(&self) {
         self.false_negatives.inc();
+    }
+
+    pub(crate) fn record_index_excluded(&self, files: u64) {
+        self.index_excluded.inc_by(files);
+    }
+
+    pub(crate) fn record_hints(&self, keys: u64) {
+        self.hints.inc_by(keys);
+    }
+
+    pub(crate) fn record_invalid_event(&self) {
+        self.invalid_events.inc();
+    }
+
+    pub(crate) fn set_watches(&self, watches: usize) {
+        self.watches.set(i64::try_from(watches).unwrap_or(i64::MAX));
     }
 
     pub(crate) fn job_started(&self) {

@@ -3,7 +3,11 @@
 use std::{collections::BTreeMap, future::Future, path::PathBuf, sync::Arc, time::Duration};
 
 use enrichment::Datasets;
-use protocol::{client::LeaderClient, dialer::Dialer, v1};
+use protocol::{
+    client::LeaderClient,
+    dialer::Dialer,
+    v1::{self, grant::Job},
+};
 use scanner::{Launcher, driver::Limits, wire::Settings};
 use store::Store;
 use telemetry::chain;
@@ -19,14 +23,16 @@ use types::LeaseId;
 use crate::{
     config::Config,
     dataset_probe::DatasetProbe,
-    job::{Corpus, Inputs, RulesetDiskCache, Runner, ScanJob},
+    job::{Inputs, RulesetDiskCache, Runner, ScanJob},
     leader::{self, Event, RequestOutcome, Session, StealEvent},
     listing::Lister,
+    maintenance,
     metrics::{self, Endpoint, JobEnd, Metrics},
     on_demand,
     origin::Buckets,
     passwords::{CurrentPasswords, Reloader},
     pool::{self, Costs, Meter, Pool},
+    watch::{self, Watches},
     work_stealing,
 };
 
@@ -68,6 +74,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         excluded_dirs,
         cache_dir,
         buckets_only,
+        range_files,
         datasets,
         candidates,
         dark_reads,
@@ -131,12 +138,14 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
     let mut tasks = JoinSet::new();
     tasks.spawn(session.run());
     let mut worker = Worker {
+        watches: Watches::new(handle.clone(), metrics.clone()),
         metrics,
         addresses: orchestrators,
         dialer,
         excluded_dirs,
         disk_cache,
         buckets_only,
+        range_files,
         datasets,
         passwords,
         costs,
@@ -149,7 +158,7 @@ pub async fn serve(config: Config, shutdown: impl Future<Output = ()>) -> Result
         storage_url: String::new(),
         storage_marker: String::new(),
         scans: CancellationToken::new(),
-        listings: CancellationToken::new(),
+        background: CancellationToken::new(),
         leases: BTreeMap::new(),
         stolen: CancellationToken::new(),
     };
@@ -182,6 +191,7 @@ struct Worker {
     excluded_dirs: Vec<PathBuf>,
     disk_cache: RulesetDiskCache,
     buckets_only: bool,
+    range_files: u64,
     datasets: Arc<Datasets>,
     passwords: CurrentPasswords,
     costs: Arc<Costs>,
@@ -191,12 +201,14 @@ struct Worker {
     /// Holds only the session task. The worker stops when it ends.
     tasks: JoinSet<()>,
     jobs: JoinSet<()>,
+    watches: Watches,
     runners: Option<JobRunners>,
     storage_url: String,
     storage_marker: String,
     /// Cancels scan jobs when the session ends.
     scans: CancellationToken,
-    listings: CancellationToken,
+    /// Cancels all other jobs when the session ends or the worker drains.
+    background: CancellationToken,
     /// Cancels single jobs. The token of a job that has ended is cancelled too.
     leases: BTreeMap<LeaseId, CancellationToken>,
     /// Cancels the scan of files stolen from another worker.
@@ -246,6 +258,7 @@ impl Worker {
             Event::Granted(grant) => self.start_job(*grant),
             Event::Revoked(lease) => self.revoke(lease),
             Event::Steal(event) => self.handle_steal_event(event),
+            Event::Watches(watches) => self.replace_watches(watches),
         }
     }
 
@@ -268,29 +281,35 @@ impl Worker {
 
     fn cancel_jobs(&mut self) {
         self.scans.cancel();
-        self.listings.cancel();
+        self.background.cancel();
         self.scans = CancellationToken::new();
-        self.listings = CancellationToken::new();
+        self.background = CancellationToken::new();
     }
 
     fn start_job(&mut self, grant: v1::Grant) {
         let v1::Grant { lease, attempt, job } = grant;
         let Some(lease) = lease.map(LeaseId::from) else { return };
-        let runners = self.runners();
-        let session = self.session.clone();
-        match job {
-            Some(v1::grant::Job::Scan(job)) => {
-                let cancel = self.scans.child_token();
-                let job = scan(runners, session, lease, job, cancel.clone());
-                self.spawn_job("scan", lease, cancel, job.instrument(info_span!("scan", %lease, attempt)));
-            }
-            Some(v1::grant::Job::List(job)) => {
-                let cancel = self.listings.child_token();
-                let job = list(runners, session, lease, job, cancel.clone());
-                self.spawn_job("list", lease, cancel, job.instrument(info_span!("list", %lease, attempt)));
-            }
-            None => warn!(%lease, "ignoring grant with an unknown job type"),
-        }
+        let Some(job) = job else { return warn!(%lease, "ignoring grant with an unknown job type") };
+        let (kind, group, span) = match job {
+            Job::Scan(_) => ("scan", &self.scans, info_span!("scan", %lease, attempt)),
+            Job::List(_) => ("list", &self.background, info_span!("list", %lease, attempt)),
+            Job::ListRange(_) => ("list_range", &self.background, info_span!("list_range", %lease, attempt)),
+            Job::LookUp(_) => ("look_up", &self.background, info_span!("look_up", %lease, attempt)),
+            Job::Compact(_) => ("compact", &self.background, info_span!("compact", %lease, attempt)),
+            Job::Index(_) => ("index", &self.background, info_span!("index", %lease, attempt)),
+        };
+        let cancel = group.child_token();
+        let job = run_job(self.runners(), self.session.clone(), lease, job, cancel.clone());
+        self.spawn_job(kind, lease, cancel, job.instrument(span));
+    }
+
+    fn replace_watches(&mut self, watches: Vec<v1::Watch>) {
+        let limits = watch::Limits {
+            buckets_only: self.buckets_only,
+            excluded_dirs: self.excluded_dirs.clone(),
+            storage_url: self.storage_url.clone(),
+        };
+        self.watches.replace(watches, &limits, &mut self.jobs);
     }
 
     /// Runs a job that stops when `cancel` is cancelled, and frees its slot if it ends without a result.
@@ -347,7 +366,7 @@ impl Worker {
             passwords: self.passwords.clone(),
             metrics,
         };
-        let lister = Lister::new(store, leader, self.excluded_dirs.clone(), buckets);
+        let lister = Lister::new(store, leader, self.excluded_dirs.clone(), buckets).with_range_files(self.range_files);
         let runners = JobRunners { runner: Arc::new(runner), lister: Arc::new(lister) };
         self.runners = Some(runners.clone());
         Ok(runners)
@@ -367,15 +386,16 @@ impl Worker {
         self.jobs.spawn(async move { costs.write(&store).await });
     }
 
-    /// Finishes running scans within `grace_period` and releases the remaining leases. Listings are cancelled, because
-    /// they can take long and the next one finds whatever was missed.
+    /// Finishes running scans within `grace_period` and releases the remaining leases. Other jobs are cancelled,
+    /// because they can take long and are safe to repeat.
     async fn drain(&mut self, grace_period: Duration) {
         info!(jobs = self.jobs.len(), ?grace_period, "draining");
         self.metrics.set_draining();
         let deadline = Instant::now() + grace_period;
         self.session.drain().await;
-        self.listings.cancel();
+        self.background.cancel();
         self.stolen.cancel();
+        self.watches.stop_all();
         let finished = async {
             loop {
                 tokio::select! {
@@ -385,7 +405,7 @@ impl Worker {
                         Event::Steal(event @ (StealEvent::OfferRequested(_) | StealEvent::Completed(_))) => self.handle_steal_event(event),
                         Event::Steal(StealEvent::Assigned(_) | StealEvent::Cancelled) => {}
                         Event::Revoked(lease) => self.revoke(lease),
-                        event @ (Event::Opened { .. } | Event::StorageMarker(_) | Event::Granted(_) | Event::Ended) => {
+                        event @ (Event::Opened { .. } | Event::StorageMarker(_) | Event::Granted(_) | Event::Watches(_) | Event::Ended) => {
                             debug!(?event, "ignored while draining");
                         }
                     },
@@ -432,6 +452,25 @@ async fn with_job_metrics(kind: &'static str, metrics: Metrics, job: impl Future
     metrics.job_started();
     let mut count = Count { kind, metrics, end: JobEnd::Dropped };
     count.end = job.await;
+}
+
+async fn run_job(
+    runners: Result<JobRunners, String>,
+    session: leader::Handle,
+    lease: LeaseId,
+    job: Job,
+    cancel: CancellationToken,
+) -> JobEnd {
+    match (job, runners) {
+        (Job::Scan(job), runners) => Box::pin(scan(runners, session, lease, job, cancel)).await,
+        (Job::List(job), Ok(runners)) => Box::pin(runners.lister.list_job(lease, job, &session, &cancel)).await,
+        (Job::ListRange(job), Ok(runners)) => Box::pin(runners.lister.list_range(lease, job, &session, &cancel)).await,
+        (Job::LookUp(job), Ok(runners)) => Box::pin(runners.lister.look_up(lease, job, &session, &cancel)).await,
+        (Job::Compact(job), Ok(runners)) => maintenance::compact(&runners.runner, lease, &job, &session, &cancel).await,
+        (Job::Index(job), Ok(runners)) => maintenance::index(&runners.runner, lease, job, &session, &cancel).await,
+        (Job::List(_) | Job::ListRange(_) | Job::LookUp(_), Err(reason)) => fail_listing(&session, lease, reason).await,
+        (Job::Compact(_) | Job::Index(_), Err(reason)) => maintenance::fail(&session, lease, &reason).await,
+    }
 }
 
 async fn scan(
@@ -518,20 +557,8 @@ fn log_summary(job: &v1::ScanJob, results: &[v1::RulesetResult], elapsed: Durati
     info!(segment, files, rulesets = results.len(), findings, excepted, scanned_bytes, ?elapsed, "segment scanned");
 }
 
-async fn list(
-    runners: Result<JobRunners, String>,
-    session: leader::Handle,
-    lease: LeaseId,
-    job: v1::ListJob,
-    cancel: CancellationToken,
-) -> JobEnd {
-    let corpus = job.corpus.ok_or_else(|| "the job has no corpus".to_owned());
-    let corpus = corpus.and_then(|corpus| Corpus::from_wire(corpus).map_err(|error| chain(&error)));
-    match corpus.and_then(|corpus| Ok((corpus, runners?))) {
-        Ok((corpus, runners)) => runners.lister.run(lease, &corpus, job.confirm_only, &session, &cancel).await,
-        Err(reason) => {
-            warn!(reason, "listing failed");
-            JobEnd::from(session.settle_listing(lease, v1::settle_listing::Result::Failed(reason)).await)
-        }
-    }
+/// Fails a listing or a look-up that could not start.
+async fn fail_listing(session: &leader::Handle, lease: LeaseId, reason: String) -> JobEnd {
+    warn!(reason, "listing failed");
+    JobEnd::from(session.settle_listing(lease, v1::settle_listing::Result::Failed(reason)).await)
 }

@@ -71,7 +71,7 @@ impl Runner {
         }
         // Thieves do not return member hashes.
         let owner = TaskOwner { lease: owner.lease.filter(|_| !has_members), ..owner.clone() };
-        let to_hash = SegmentFiles { hashes: Some(hashes.clone()), unpack, ..files.clone() };
+        let to_hash = SegmentFiles { hashes: Some(hashes.clone()), unpack, index_percent: None, ..files.clone() };
         let pass = Pass { pass_targets: Vec::new(), files: wanted };
         let (task, hashed) = Task::new(owner, to_hash, Vec::new(), vec![pass], FindingsBudget::default());
         let hashed = self.run_task(task, hashed, cancel).await.ok_or(ScanError::Cancelled)?;

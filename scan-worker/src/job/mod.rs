@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  prepare: manifest, hashes, rules and prior findings
-//!     └──► scan: passes ──► pool ──► results and lookups
+//!     └──► scan: passes ──► content index ──► pool ──► results and lookups
 //!             └──► merge with prior findings ──► output to object storage ──► verdicts
 //! ```
 //!
@@ -14,6 +14,7 @@ mod cache;
 mod disk_cache;
 mod enrich;
 pub mod false_negatives;
+pub(crate) mod index;
 mod inputs;
 pub mod lookups;
 mod lost;
@@ -25,6 +26,7 @@ mod reasons;
 mod request;
 mod rule_test;
 mod scan;
+mod search;
 mod stolen;
 pub mod variables;
 mod verdict;
@@ -49,8 +51,9 @@ use crate::{
     passwords::CurrentPasswords,
     pool::{self, Meter, SegmentFiles, TaskOwner},
 };
+use index::IndexPlan;
 use prepare::{PreparedTarget, false_negative_count};
-use scan::{ScanError, ScannedSegment};
+use scan::{ScanError, ScannedSegment, plan_passes};
 use verdict::{ruleset_result, transient_failure};
 
 /// Runs scan jobs.
@@ -75,7 +78,7 @@ impl Runner {
             Err(verdict) => return job.targets.iter().map(|target| ruleset_result(target, verdict.clone())).collect(),
         };
         let (prepared, mut results) = self.prepare_targets(job, files.hashes.is_some()).await;
-        let scanned = match self.scan_segment(job, files, &prepared, meter, cancel).await {
+        let (scanned, index) = match self.scan_segment(job, files, &prepared, meter, cancel).await {
             Ok(Some(scanned)) => scanned,
             Ok(None) => return Vec::new(),
             Err(verdict) => {
@@ -83,9 +86,10 @@ impl Runner {
                 return results;
             }
         };
-        for (target, merged) in scanned.merge(job.corpus.key.name.as_str(), job.ordinal, prepared) {
+        let merged = scanned.merge(job.corpus.key.name.as_str(), job.ordinal, prepared);
+        for (position, (target, merged)) in merged.into_iter().enumerate() {
             let verdict = match merged {
-                Ok(merged) => self.write_output(job, &target, merged).await,
+                Ok(merged) => self.write_output(job, &target, index.report(position, merged)).await,
                 Err(verdict) => verdict,
             };
             results.push(ruleset_result(&target, verdict));
@@ -98,28 +102,39 @@ impl Runner {
     async fn scan_segment(
         &self,
         job: &ScanJob,
-        files: SegmentFiles,
+        mut files: SegmentFiles,
         prepared: &[PreparedTarget],
         meter: &Meter,
         cancel: &CancellationToken,
-    ) -> Result<Option<ScannedSegment>, Verdict> {
+    ) -> Result<Option<(ScannedSegment, IndexPlan)>, Verdict> {
         let sync_failed = |error| transient_failure(job, "failed to synchronize prefilter false negatives", &error);
         self.sync_false_negatives(prepared).await.map_err(sync_failed)?;
         let (false_negatives_before, stored_hashes) = (false_negative_count(prepared), files.hashes.clone());
 
-        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: Some(job.lease) };
-        let mut scanned = match self.scan_files(owner, files, prepared, &job.corpus.datasets, cancel).await {
+        let mut passes = plan_passes(&files, prepared);
+        let mut index = Box::pin(self.plan_index(job, &files, prepared)).await;
+        let unread = index.restrict(&mut passes, job.lease);
+        files.index_percent = index.percent_to_build();
+
+        // Thieves do not return signatures.
+        let lease = files.index_percent.is_none().then_some(job.lease);
+        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease };
+        let mut scanned = match self.scan_passes(owner, files, passes, prepared, &job.corpus.datasets, cancel).await {
             Ok(scanned) => scanned,
             Err(ScanError::Cancelled) => return Ok(None),
             Err(ScanError::Transient(reason)) => return Err(Verdict::Hindered(reason)),
         };
 
+        let checked = Box::pin(self.check_index(job, &index, prepared, &scanned)).await;
         if false_negative_count(prepared) > false_negatives_before {
             self.sync_false_negatives(prepared).await.map_err(sync_failed)?;
         }
+        checked?;
         self.record_metrics(&scanned);
+        self.metrics.record_index_excluded(unread as u64);
         self.write_hashes(job, stored_hashes.as_ref(), &scanned.hashes).await?;
         self.enrich_findings(&mut scanned, &job.corpus.datasets).await;
-        Ok(Some(scanned))
+        Box::pin(self.write_scanned_index(job, &mut index, &mut scanned)).await;
+        Ok(Some((scanned, index)))
     }
 }

@@ -19,6 +19,8 @@ pub struct ScanJob {
     pub targets: Vec<Target>,
     /// Files that a listing found gone or changed.
     pub gone: BTreeSet<FileOrdinal>,
+    /// Format of the segment's content index, or 0 if it has none.
+    pub index_format: u32,
 }
 
 #[derive(Clone, Debug)]
@@ -31,6 +33,8 @@ pub struct Corpus {
     pub max_file_bytes: u64,
     /// `None` if archives are not opened.
     pub archives: Option<ArchiveLimits>,
+    /// Size of the content index as a percentage of the files' size. `None` if the corpus has no index.
+    pub index_percent: Option<u8>,
     /// Datasets to look files up in, highest priority first.
     pub datasets: Vec<types::Name>,
     /// Include and exclude patterns.
@@ -66,7 +70,7 @@ pub struct Version {
 
 impl ScanJob {
     pub fn from_wire(lease: LeaseId, job: v1::ScanJob) -> Result<Self, ConvertError> {
-        let v1::ScanJob { corpus, segment, targets, gone } = job;
+        let v1::ScanJob { corpus, segment, targets, gone, index_format } = job;
         let segment = segment.ok_or_else(ConvertError::missing("segment"))?;
         Ok(Self {
             lease,
@@ -75,6 +79,7 @@ impl ScanJob {
             segment: segment.descriptor()?,
             targets: targets.into_iter().map(Target::from_wire).collect::<Result<_, _>>()?,
             gone: gone.into_iter().map(FileOrdinal).collect(),
+            index_format,
         })
     }
 }
@@ -93,7 +98,9 @@ impl Corpus {
             approved_url,
             second_approved_url,
             archives,
+            index_percent,
         } = corpus;
+        let index_percent = u8::try_from(index_percent).ok().filter(|percent| *percent > 0);
         let archives = archives.map(TryInto::try_into).transpose()?;
         let approved_urls = [approved_url, second_approved_url].into_iter().filter(|url| !url.is_empty()).collect();
         let key = key.ok_or_else(ConvertError::missing("corpus.key"))?.try_into()?;
@@ -107,6 +114,7 @@ impl Corpus {
             approved_urls,
             max_file_bytes,
             archives,
+            index_percent,
             datasets,
             patterns,
             mounts,

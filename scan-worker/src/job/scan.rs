@@ -35,9 +35,9 @@ pub(super) enum ScanError {
 
 /// The results of a scan, before they are merged with earlier findings.
 pub(super) struct ScannedSegment {
-    files: SegmentFiles,
+    pub(super) files: SegmentFiles,
     passes: Vec<Pass>,
-    result: TaskResult,
+    pub(super) result: TaskResult,
     lookups: LookupResults,
     /// The stored hashes, plus those that this scan computed.
     pub(super) hashes: Hashes,
@@ -48,14 +48,25 @@ impl Runner {
     pub(super) async fn scan_files(
         &self,
         owner: TaskOwner,
-        mut files: SegmentFiles,
+        files: SegmentFiles,
         prepared: &[PreparedTarget],
         datasets: &[Name],
         cancel: &CancellationToken,
     ) -> Result<ScannedSegment, ScanError> {
-        let file_count = u32::try_from(files.manifest.files.len()).expect("a segment's file count fits in u32");
-        let passes = passes(file_count, &prepared.iter().map(PreparedTarget::work).collect::<Vec<_>>());
+        let passes = plan_passes(&files, prepared);
+        self.scan_passes(owner, files, passes, prepared, datasets, cancel).await
+    }
 
+    /// Scans the files of `passes`. The merge treats all other files as having no new findings.
+    pub(super) async fn scan_passes(
+        &self,
+        owner: TaskOwner,
+        mut files: SegmentFiles,
+        passes: Vec<Pass>,
+        prepared: &[PreparedTarget],
+        datasets: &[Name],
+        cancel: &CancellationToken,
+    ) -> Result<ScannedSegment, ScanError> {
         let uses_enrichment = !datasets.is_empty() && prepared.iter().any(PreparedTarget::uses_enrichment);
         let mut pending: BTreeSet<_> = passes.iter().flat_map(|pass| pass.files.iter().copied()).collect();
         let (mut result, mut lookups) = (TaskResult::new(findings_budget(prepared)), LookupResults::default());
@@ -171,6 +182,12 @@ impl Drop for CancelOnDrop {
         self.pool.cancel(&self.task);
         self.task.owner.meter.add_time_in_pool(self.since.elapsed());
     }
+}
+
+/// Returns the passes over all files that the targets need.
+pub(super) fn plan_passes(files: &SegmentFiles, prepared: &[PreparedTarget]) -> Vec<Pass> {
+    let file_count = u32::try_from(files.manifest.files.len()).expect("a segment's file count fits in u32");
+    passes(file_count, &prepared.iter().map(PreparedTarget::work).collect::<Vec<_>>())
 }
 
 /// Returns the memory budget for new findings, after deducting the earlier findings that the targets may reuse.

@@ -28,6 +28,8 @@ pub(super) enum Request {
     Settle { lease: LeaseId, results: Vec<v1::RulesetResult>, cost: Duration },
     Append { lease: LeaseId, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles> },
     SettleListing { lease: LeaseId, result: v1::settle_listing::Result, mounts: Vec<v1::Mount> },
+    SettleJob { lease: LeaseId, result: v1::settle_job::Result },
+    Hints { corpus_id: u32, changes: v1::Changes },
 }
 
 impl Ledger {
@@ -53,6 +55,11 @@ impl Ledger {
             program_version: telemetry::build_info().to_owned(),
             piece_format: self.piece_format.clone(),
             unpacker: unpacker.map(Into::into),
+            capabilities: Some(v1::Capabilities {
+                incremental: true,
+                watches: true,
+                index_format: content_index::FORMAT,
+            }),
         })
     }
 
@@ -110,6 +117,15 @@ impl Ledger {
                 mounts,
                 ask,
             }),
+            Request::SettleJob { lease, result } => Message::SettleJob(v1::SettleJob {
+                request: number,
+                lease: Some(lease.into()),
+                result: Some(result),
+                ask,
+            }),
+            Request::Hints { corpus_id, changes } => {
+                Message::Hints(v1::Hints { request: number, corpus_id, changes: Some(changes) })
+            }
         };
         self.outstanding.insert(number, message.clone());
         (number, message)
@@ -120,11 +136,18 @@ impl Ledger {
     pub(super) fn on_response(&mut self, request: u64) -> bool {
         let Some(message) = self.outstanding.remove(&request) else { return false };
         if let Message::Settle(v1::Settle { lease: Some(lease), .. })
+        | Message::SettleJob(v1::SettleJob { lease: Some(lease), .. })
         | Message::SettleListing(v1::SettleListing { lease: Some(lease), .. }) = message
         {
             self.holding.remove(&lease.into());
         }
         true
+    }
+
+    /// Forgets the outstanding hints, which are valid only on their stream. Returns their request numbers.
+    pub(super) fn abandon_hints(&mut self) -> Vec<u64> {
+        let hints = self.outstanding.extract_if(.., |_, message| matches!(message, Message::Hints(_)));
+        hints.map(|(number, _)| number).collect()
     }
 
     pub(super) fn session_ended(&mut self) {
@@ -175,6 +198,20 @@ mod tests {
         assert_eq!(messages[0], sent);
         // One slot is free. The resent result requests the second job.
         assert_eq!(jobs_requested(&messages), 1);
+    }
+
+    #[test]
+    fn job_results_are_resent_but_hints_are_not() {
+        let mut ledger = Ledger::new("w".to_owned(), String::new(), 1);
+        ledger.welcome(FIRST);
+        ledger.on_grant(lease(10));
+        let (hints, _) = ledger.request(Request::Hints { corpus_id: 1, changes: v1::Changes::default() });
+        let result = v1::settle_job::Result::Failed("no storage".to_owned());
+        let (number, sent) = ledger.request(Request::SettleJob { lease: lease(10), result });
+        assert_eq!(ledger.abandon_hints(), [hints]);
+        assert_eq!(ledger.welcome(FIRST).1, [sent]);
+        assert!(ledger.on_response(number));
+        assert_eq!(jobs_requested(&ledger.welcome(FIRST).1), 1);
     }
 
     #[test]

@@ -6,8 +6,8 @@
 //! ```
 //!
 //! Reconnects and leader changes are transparent to jobs, which are notified only when the session ends. Outstanding
-//! requests are resent unchanged on the next stream; the lease makes them idempotent. Work-stealing messages are sent
-//! at most once.
+//! requests are resent unchanged on the next stream; the lease makes them idempotent. Work-stealing messages and hints
+//! are sent at most once, and watches end with their stream.
 
 mod connect;
 mod ledger;

@@ -70,6 +70,8 @@ pub enum Event {
     /// The lease was revoked, so its job must stop.
     Revoked(LeaseId),
     Steal(StealEvent),
+    /// All watches that the worker should run. Empty after a stream has ended.
+    Watches(Vec<v1::Watch>),
     /// The session ended, and all its leases are lost.
     Ended,
 }
@@ -145,6 +147,31 @@ impl Handle {
         mounts: Vec<v1::Mount>,
     ) -> RequestOutcome {
         self.request(Request::SettleListing { lease, result: v1::settle_listing::Result::Done(skipped), mounts }).await
+    }
+
+    /// Commits the result of a range listing, with the mounts that it found.
+    pub async fn complete_ranges(
+        &self,
+        lease: LeaseId,
+        ranges: Vec<v1::KeyRange>,
+        mounts: Vec<v1::Mount>,
+    ) -> RequestOutcome {
+        let result = v1::settle_listing::Result::Ranges(v1::RangesListed { ranges });
+        self.request(Request::SettleListing { lease, result, mounts }).await
+    }
+
+    /// Commits the result of a compaction or an index job.
+    pub async fn settle_job(&self, lease: LeaseId, result: v1::settle_job::Result) -> RequestOutcome {
+        self.request(Request::SettleJob { lease, result }).await
+    }
+
+    /// Sends a watch's hints, and waits until their look-up is committed. They are rejected if the stream ends first.
+    pub async fn send_hints(&self, corpus_id: u32, changes: v1::Changes) -> RequestOutcome {
+        self.request(Request::Hints { corpus_id, changes }).await
+    }
+
+    pub async fn report_watch(&self, status: v1::WatchStatus) {
+        let _ = self.commands.send(Command::Send(Message::WatchStatus(status))).await;
     }
 
     pub async fn offer_piece(&self, offer: v1::PieceOffer) {
@@ -247,6 +274,7 @@ impl Session {
             match disconnect {
                 Disconnect::Broken(reason) => {
                     warn!(reason, "lost the connection to the leader; reconnecting while jobs continue");
+                    self.end_watches().await;
                     // Back off, in case the leader drops every stream immediately.
                     if self.wait_to_reconnect().await.is_break() {
                         return;
@@ -254,6 +282,7 @@ impl Session {
                 }
                 Disconnect::SessionEnded => {
                     warn!("the leader ended the session; cancelling its jobs and opening a new one");
+                    self.end_watches().await;
                     self.end_session().await;
                 }
                 Disconnect::Goodbye(ack) => {
@@ -307,6 +336,7 @@ impl Session {
             tokio::select! {
                 () = &mut delay => return ControlFlow::Continue(()),
                 command = self.commands.recv() => match command {
+                    Some(Command::Request(Request::Hints { .. }, reply)) => drop(reply.send(disconnected())),
                     Some(Command::Request(request, reply)) => {
                         let (number, _) = self.ledger.request(request);
                         self.waiting.insert(number, reply);
@@ -441,6 +471,9 @@ impl Session {
                     let _ = self.events.send(Event::Revoked(lease.into())).await;
                 }
             }
+            Some(leader_message::Message::Watches(v1::Watches { watches })) => {
+                let _ = self.events.send(Event::Watches(watches)).await;
+            }
             Some(leader_message::Message::SessionEnded(_)) => return ControlFlow::Break(Disconnect::SessionEnded),
             Some(leader_message::Message::Welcome(_)) | None => debug!("ignoring unexpected message from the leader"),
         }
@@ -458,6 +491,16 @@ impl Session {
         }
     }
 
+    /// Stops the watches of a stream that has ended, because the leader may assign them to other workers.
+    async fn end_watches(&mut self) {
+        for number in self.ledger.abandon_hints() {
+            if let Some(waiting) = self.waiting.remove(&number) {
+                let _ = waiting.send(disconnected());
+            }
+        }
+        let _ = self.events.send(Event::Watches(Vec::new())).await;
+    }
+
     async fn end_session(&mut self) {
         self.ledger.session_ended();
         self.fail_waiting();
@@ -469,6 +512,10 @@ impl Session {
             let _ = waiting.send(RequestOutcome::SessionEnded);
         }
     }
+}
+
+fn disconnected() -> RequestOutcome {
+    RequestOutcome::Rejected("the connection to the leader was lost".to_owned())
 }
 
 async fn send(outbox: &mpsc::Sender<WorkerMessage>, message: Message) -> Result<(), Disconnect> {

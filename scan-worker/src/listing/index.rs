@@ -3,7 +3,6 @@
 use std::{
     collections::{BTreeMap, HashSet},
     sync::Arc,
-    time::Duration,
 };
 
 use corpus::{FileIndex, Manifest};
@@ -13,6 +12,8 @@ use protocol::{
 };
 use store::{Store, keys};
 use types::{CorpusId, Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
+
+use super::LIST_SEGMENTS_TIMEOUT;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
@@ -42,41 +43,68 @@ pub(super) struct CorpusIndex {
     /// Segments whose manifest is missing or corrupt. Excludes segments in which every file is gone.
     pub(super) lost: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
     /// Ordinal of the first segment that has not been loaded.
-    next: u32,
+    pub(super) next: u32,
 }
 
 impl CorpusIndex {
-    /// Loads the segments stored since the last call, and removes files that are gone.
+    /// Loads the segments stored since the last call, and removes dropped segments and files that are gone.
+    ///
+    /// Returns `false`, without loading anything, if the index would have more than `max_files` files.
     pub(super) async fn catch_up(
         &mut self,
         corpus: CorpusId,
         leader: &LeaderClient,
         store: &Store,
-        timeout: Duration,
-    ) -> Result<(), Error> {
+        max_files: usize,
+    ) -> Result<bool, Error> {
         let from = self.next;
-        let pages = leader.call(timeout, |channel| list_segments(channel, corpus, from)).await?;
+        let request = v1::ListSegmentsRequest {
+            corpus_id: corpus.0,
+            from_ordinal: from,
+            with_dropped: true,
+            ..Default::default()
+        };
+        let pages = leader.call(LIST_SEGMENTS_TIMEOUT, |channel| pages(channel, request.clone())).await?;
+        pages.iter().flat_map(|page| &page.dropped).for_each(|dropped| self.remove_dropped(dropped));
+        self.remove_gone(&pages);
+        if self.files.len().saturating_add(live_files(&pages, from)) > max_files {
+            return Ok(false);
+        }
         for page in &pages {
             for segment in page.segments.iter().filter(|segment| segment.ordinal >= from) {
                 let ordinal = segment.ordinal;
                 let descriptor = segment.descriptor().map_err(|source| Error::Digest { ordinal, source })?;
                 let digest = descriptor.manifest;
-                match read_manifest(store, ordinal, digest).await {
-                    Ok(manifest) => {
+                match read_unless_lost(store, ordinal, digest).await? {
+                    Some(manifest) => {
                         self.files.add(SegmentOrdinal(ordinal), &manifest);
                         let files = u32::try_from(manifest.files.len()).unwrap_or(u32::MAX);
                         self.segments.insert(SegmentOrdinal(ordinal), SegmentDescriptor { files, ..descriptor });
                     }
-                    // Without a marker, an unmounted volume would look as if it had lost every manifest.
-                    Err(error) if error.is_loss() && store.marker().is_some() => {
+                    None => {
                         self.lost.insert(SegmentOrdinal(ordinal), descriptor);
                     }
-                    Err(error) => return Err(error),
                 }
                 Arc::make_mut(&mut self.manifests).insert(digest);
                 self.next = ordinal + 1;
             }
         }
+        if self.next > from {
+            self.remove_gone(&pages);
+        }
+        Ok(true)
+    }
+
+    fn remove_dropped(&mut self, dropped: &v1::OrdinalRange) {
+        let ordinals = SegmentOrdinal(dropped.start)..SegmentOrdinal(dropped.end.max(dropped.start));
+        self.lost.retain(|ordinal, _| !ordinals.contains(ordinal));
+        for (ordinal, descriptor) in self.segments.extract_if(ordinals, |_, _| true) {
+            self.files.remove_segment(ordinal);
+            Arc::make_mut(&mut self.manifests).remove(&descriptor.manifest);
+        }
+    }
+
+    fn remove_gone(&mut self, pages: &[v1::ListSegmentsResponse]) {
         for v1::SegmentFiles { ordinal, files } in pages.iter().flat_map(|page| &page.gone) {
             let files: Vec<_> = files.iter().copied().map(FileOrdinal).collect();
             self.files.remove_gone(SegmentOrdinal(*ordinal), &files);
@@ -84,7 +112,6 @@ impl CorpusIndex {
                 self.lost.remove(&SegmentOrdinal(*ordinal));
             }
         }
-        Ok(())
     }
 
     /// Returns the index and leaves an empty one that keeps only the mounts, so that the next [`CorpusIndex::catch_up`]
@@ -107,6 +134,23 @@ impl Error {
             Self::Manifest { source: store::Error::NotFound { .. }, .. }
                 | Self::Decode { source: corpus::Error::Corrupt { .. } | corpus::Error::Digest { .. }, .. }
         )
+    }
+}
+
+/// Returns the number of files that are not gone in the segments from ordinal `from`.
+fn live_files(pages: &[v1::ListSegmentsResponse], from: u32) -> usize {
+    let segments = pages.iter().flat_map(|page| &page.segments).filter(|segment| segment.ordinal >= from);
+    let gone = pages.iter().flat_map(|page| &page.gone).filter(|gone| gone.ordinal >= from);
+    let files: usize = segments.map(|segment| segment.files as usize).sum();
+    files.saturating_sub(gone.map(|gone| gone.files.len()).sum())
+}
+
+/// Reads a manifest, or returns `None` if it is missing or corrupt.
+pub(super) async fn read_unless_lost(store: &Store, ordinal: u32, digest: Digest) -> Result<Option<Manifest>, Error> {
+    match read_manifest(store, ordinal, digest).await {
+        // Without a marker, an unmounted volume would look as if it had lost every manifest.
+        Err(error) if error.is_loss() && store.marker().is_some() => Ok(None),
+        read => read.map(Some),
     }
 }
 

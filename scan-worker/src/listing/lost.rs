@@ -3,53 +3,99 @@
 //! If the segment's files are unchanged, the manifest is rebuilt and the segment's results stay valid. Otherwise the
 //! listing stores the files that still exist as new segments, and reports every file of the old segment as gone.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use corpus::Change;
+use corpus::{CatalogEntry, Change};
 use protocol::v1::{self, storage_client::StorageClient};
 use store::keys;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
+use types::{FileOrdinal, SegmentOrdinal};
 
-use super::{Error, LIST_SEGMENTS_TIMEOUT, Lister, index::CorpusIndex, rebuild::Rebuilder};
+use super::{
+    Error, Job, Lister,
+    index::{self, CorpusIndex},
+    known::Stored,
+    rebuild::{self, Rebuilder},
+};
 use crate::job::Corpus;
 
 const LIST_DAMAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Lister {
-    /// Brings `index` up to date, and rebuilds the lost manifests that can be rebuilt.
+    /// Brings `index` up to date, and rebuilds the lost manifests that can be rebuilt. Returns `false` if the corpus has
+    /// more than `max_files` stored files.
     pub(super) async fn refresh_index(
         &self,
         corpus: &Corpus,
         index: &mut CorpusIndex,
+        max_files: usize,
         cancel: &CancellationToken,
-    ) -> Result<(), Error> {
+    ) -> Result<bool, Error> {
         // A cached manifest would hide its loss from storage.
-        if !index.manifests.is_empty() && self.has_lost_manifests(corpus).await {
+        if !index.manifests.is_empty() && self.lost_manifests(corpus).await.total > 0 {
             index.take_segments();
         }
-        index.catch_up(corpus.id, &self.leader, &self.store, LIST_SEGMENTS_TIMEOUT).await?;
-        if index.lost.is_empty() {
-            return Ok(());
+        let fits = index.catch_up(corpus.id, &self.leader, &self.store, max_files).await?;
+        if !fits || index.lost.is_empty() {
+            return Ok(fits);
         }
         let lost = index.lost.len();
         let rebuilt = self.rebuild(corpus, index.take_segments(), cancel).await?;
         warn!(corpus = %corpus.key, lost, rebuilt, "manifests were lost; unless rebuilt, their files get new segments");
-        Ok(index.catch_up(corpus.id, &self.leader, &self.store, LIST_SEGMENTS_TIMEOUT).await?)
+        Ok(index.catch_up(corpus.id, &self.leader, &self.store, max_files).await?)
     }
 
-    async fn has_lost_manifests(&self, corpus: &Corpus) -> bool {
+    /// Rebuilds the lost manifests of a range from its stored files. Removes the files of the other lost manifests from
+    /// `known`, so that they are stored again, and returns the files to report as gone afterwards.
+    pub(super) async fn repair_lost(
+        &self,
+        job: &Job<'_>,
+        stored: &Stored,
+        known: &mut Vec<CatalogEntry>,
+    ) -> Result<Vec<(SegmentOrdinal, Vec<FileOrdinal>)>, Error> {
+        let reported = self.lost_manifests(job.corpus).await.objects.into_iter().filter_map(|object| object.segment);
+        let suspects = reported.map(SegmentOrdinal).chain(stored.lost.iter().copied());
+        let mut suspects: BTreeMap<_, Vec<CatalogEntry>> = suspects.map(|ordinal| (ordinal, Vec::new())).collect();
+        for entry in known.iter() {
+            suspects.get_mut(&entry.segment).into_iter().for_each(|files| files.push(entry.clone()));
+        }
+        let mut gone = BTreeMap::new();
+        for (ordinal, mut files) in suspects {
+            let Some(descriptor) = stored.segments.get(&ordinal) else { continue };
+            let has_unknown_keys = stored.lost.contains(&ordinal);
+            let read = index::read_unless_lost(&self.store, ordinal.0, descriptor.manifest);
+            if !has_unknown_keys && (files.is_empty() || read.await?.is_some()) {
+                continue;
+            }
+            files.sort_unstable_by_key(|entry| entry.file);
+            let manifest = rebuild::from_entries(descriptor, &files).filter(|_| !has_unknown_keys);
+            warn!(corpus = %job.corpus.key, segment = ordinal.0, rebuilt = manifest.is_some(), "a manifest was lost");
+            if let Some(manifest) = manifest {
+                self.put_segment(&descriptor.manifest, manifest.encode().1, None).await?;
+            } else if has_unknown_keys {
+                gone.insert(ordinal, (0..descriptor.files).map(FileOrdinal).collect());
+            } else {
+                gone.insert(ordinal, files.iter().map(|entry| entry.file).collect());
+            }
+        }
+        known.retain(|entry| !gone.contains_key(&entry.segment));
+        Ok(gone.into_iter().collect())
+    }
+
+    /// Returns the corpus's manifests that the leader knows to be lost.
+    async fn lost_manifests(&self, corpus: &Corpus) -> v1::ListDamageResponse {
         if self.store.marker().is_none() {
-            return false; // a leader of an earlier release
+            return v1::ListDamageResponse::default(); // a leader of an earlier release
         }
         let list = |channel| async move {
             let request = v1::ListDamageRequest { manifests_of_corpus: corpus.id.0, ..Default::default() };
             let mut client = StorageClient::new(channel).max_decoding_message_size(protocol::MAX_MESSAGE_BYTES);
-            Ok(client.list_damage(request).await?.into_inner().total)
+            Ok(client.list_damage(request).await?.into_inner())
         };
         let damaged = self.leader.call(LIST_DAMAGE_TIMEOUT, list).await;
-        damaged.inspect_err(|error| debug!(%error, "failed to query lost manifests")).is_ok_and(|total| total > 0)
+        damaged.inspect_err(|error| debug!(%error, "failed to query lost manifests")).unwrap_or_default()
     }
 
     /// Walks the corpus once and writes the manifests that it can reconstruct. Returns their number.

@@ -1,63 +1,68 @@
-//! Listings: find a corpus's new, changed and deleted files, and pack the new content into segments.
+//! Discovery jobs: find a corpus's new, changed and deleted files, and pack the new content into segments.
 //!
-//! ```text
-//!  leader: ListSegments ──► CorpusIndex ──────────────┐
-//!  corpus ──► walk (own thread) ──► diff ──► packer ──► manifests ──► storage, then AppendSegments
-//! ```
+//! | job | finds files by | compares them with |
+//! |---|---|---|
+//! | list ([`whole`]) | walking the corpus | a cached index of all segments |
+//! | list range ([`ranges`]) | walking a key range | the range's catalog and the newer segments |
+//! | look up ([`look_up`]) | checking the keys from events | the same, for those keys only |
 //!
-//! Segments are reported as they fill, so that scanning starts during the walk. Deleted files are reported at the end,
-//! and only if the walk was complete.
+//! See `docs/design/discovery.md`.
 
 pub(crate) mod cache;
+mod catalogs;
 pub(crate) mod index;
+mod known;
+mod look_up;
 mod lost;
 mod packer;
+mod publish;
+mod ranges;
 mod rebuild;
+mod replace;
 mod rewrites;
+mod segments;
+mod tail;
 mod walk;
+mod whole;
 
 use std::{
-    collections::HashSet,
     path::PathBuf,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
 
-use bytes::Bytes;
-use corpus::Manifest;
-use protocol::{client::LeaderClient, v1};
-use store::{Store, keys};
+use protocol::{
+    ConvertError,
+    client::LeaderClient,
+    v1::{self, settle_listing},
+};
+use store::Store;
 use telemetry::chain;
-use tokio::{sync::mpsc, time::Instant};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-use tracing::{debug, info};
-use types::{CorpusId, Digest, FileOrdinal, LeaseId, SegmentDescriptor, SegmentOrdinal, Skipped};
+use tracing::{debug, info, warn};
+use types::{CorpusId, LeaseId, Mount, Skipped};
 
 use crate::{
     job::Corpus,
     leader::{self, RequestOutcome},
     metrics::JobEnd,
-    origin::{self, Buckets, unmounted},
+    origin::{self, Buckets, Origin, unmounted},
 };
 use cache::IndexCache;
-use index::CorpusIndex;
-use packer::{NewSegment, SegmentPacker};
-use walk::{Scope, Walked};
 
-/// Maximum number of full segments queued between the walk and storage. Each takes up to 1 MB of memory.
-const SEGMENT_QUEUE_CAPACITY: usize = 4;
-/// Maximum number of segments per message.
-const SEGMENTS_PER_APPEND: usize = 64;
-/// Maximum number of gone files per message (a few hundred kilobytes).
-const GONE_FILES_PER_APPEND: usize = 65_536;
 /// Timeout for `ListSegments`, which the leader serves from memory.
 const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for checking that a corpus exists. It is short, because the check is retried later and must not delay a
 /// drain.
 const CORPUS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
+/// Lowest limit on the files of a range, which leaves room for several stored versions of one key.
+const MIN_RANGE_FILES: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
+    #[error("the job is invalid")]
+    Invalid(#[from] ConvertError),
     #[error("failed to list the stored segments")]
     Leader(#[from] protocol::client::Error),
     #[error(transparent)]
@@ -70,6 +75,10 @@ enum Error {
     Compare(String),
     #[error("failed to read or write the records of a segment")]
     Store(#[from] store::Error),
+    #[error("failed to read or write a catalog")]
+    Catalog(#[source] store::Error),
+    #[error("the leader did not store a new segment")]
+    NotStored,
     #[error("a blocking task panicked or was cancelled")]
     Task(#[from] tokio::task::JoinError),
     #[error("the lease is lost: {0}")]
@@ -78,7 +87,7 @@ enum Error {
     Dropped,
 }
 
-/// Runs list jobs.
+/// Runs list, list range and look-up jobs. Each commits its result, unless the lease is lost or it is cancelled.
 #[derive(Debug)]
 pub struct Lister {
     store: Store,
@@ -86,19 +95,31 @@ pub struct Lister {
     /// Dragnet's own directories, which are excluded from every corpus.
     excluded_dirs: Vec<PathBuf>,
     buckets: Arc<Buckets>,
+    /// Number of files after which a job stops.
+    range_files: usize,
     /// Segment index of each corpus. A listing takes its index out of the cache while it runs, which is safe because
     /// the cluster runs one listing per corpus at a time.
     indexes: Mutex<IndexCache>,
+    headers: Mutex<catalogs::HeaderCache>,
+    summaries: Mutex<tail::SummaryCache>,
 }
 
-/// Statistics of a listing.
-#[derive(Debug, Default)]
-struct Summary {
-    segments: usize,
-    files: u64,
-    gone: usize,
-    skipped: Skipped,
-    mounts: Vec<v1::Mount>,
+/// The inputs that all discovery jobs have.
+struct Job<'a> {
+    lease: LeaseId,
+    corpus: &'a Corpus,
+    /// Whether to leave new content to the next listing.
+    confirm_only: bool,
+    session: &'a leader::Handle,
+    cancel: &'a CancellationToken,
+}
+
+/// The result of a job that succeeded.
+enum Outcome {
+    Listed { skipped: Skipped, mounts: Vec<Mount> },
+    Split,
+    Ranges { ranges: Vec<v1::KeyRange>, mounts: Vec<Mount> },
+    LookedUp,
 }
 
 impl Lister {
@@ -109,42 +130,67 @@ impl Lister {
         buckets: Arc<Buckets>,
     ) -> Self {
         excluded_dirs.extend(store.local_root());
-        Self { store, leader, excluded_dirs, buckets, indexes: Mutex::default() }
+        let (indexes, headers, summaries) = Default::default();
+        Self { store, leader, excluded_dirs, buckets, range_files: 100_000, indexes, headers, summaries }
     }
 
-    /// Lists the corpus and commits the result, unless the lease is lost or the job is cancelled.
-    pub async fn run(
+    /// Sets the number of files after which a job stops and leaves the rest to other jobs.
+    #[must_use]
+    pub fn with_range_files(self, files: u64) -> Self {
+        let files = u32::try_from(files).unwrap_or(u32::MAX) as usize;
+        Self { range_files: files.max(MIN_RANGE_FILES), ..self }
+    }
+
+    pub async fn list_job(
         &self,
         lease: LeaseId,
-        corpus: &Corpus,
-        confirm_only: bool,
+        job: v1::ListJob,
         session: &leader::Handle,
         cancel: &CancellationToken,
     ) -> JobEnd {
-        let (mut index, unused) = self.indexes().take(corpus.id, Instant::now());
-        let listed = self.list(lease, corpus, confirm_only, &mut index, session, cancel).await;
-        self.indexes().put(corpus.id, corpus.url.clone(), index, unused, Instant::now());
-        let outcome = match listed {
-            Ok(Summary { segments, files, gone, skipped, mounts }) => {
-                if segments + gone > 0 {
-                    info!(%lease, corpus = %corpus.key, segments, files, gone, skipped = skipped.total(), "listing found changes");
-                }
-                session.complete_listing(lease, skipped.into(), mounts).await
-            }
-            Err(error @ (Error::Rejected(_) | Error::Dropped)) => {
-                debug!(%lease, corpus = %corpus.key, %error, "listing dropped");
-                return JobEnd::Dropped;
-            }
-            Err(error) => {
-                let reason = chain(&error);
-                tracing::warn!(%lease, corpus = %corpus.key, reason, "listing failed");
-                session.settle_listing(lease, v1::settle_listing::Result::Failed(store::summarize(&reason))).await
-            }
+        let v1::ListJob { corpus, confirm_only, may_split } = job;
+        let corpus = match parse_corpus(corpus) {
+            Ok(corpus) => corpus,
+            Err(error) => return settle(lease, "", session, Err(error.into())).await,
         };
-        if let RequestOutcome::Rejected(rejection) = &outcome {
-            debug!(%lease, reason = rejection, "listing result rejected");
-        }
-        JobEnd::from(outcome)
+        let job = Job { lease, corpus: &corpus, confirm_only, session, cancel };
+        settle(lease, &corpus.key.to_string(), session, Box::pin(self.list_whole(&job, may_split)).await).await
+    }
+
+    pub async fn list_range(
+        &self,
+        lease: LeaseId,
+        job: v1::ListRangeJob,
+        session: &leader::Handle,
+        cancel: &CancellationToken,
+    ) -> JobEnd {
+        let v1::ListRangeJob { corpus, ranges, confirm_only } = job;
+        let corpus = match parse_corpus(corpus) {
+            Ok(corpus) => corpus,
+            Err(error) => return settle(lease, "", session, Err(error.into())).await,
+        };
+        // An index from before the corpus was split is of no use now.
+        self.indexes().put(corpus.id, corpus.url.clone(), Default::default(), Duration::ZERO, Instant::now());
+        let job = Job { lease, corpus: &corpus, confirm_only, session, cancel };
+        let outcome = Box::pin(self.list_ranges(&job, ranges)).await;
+        let _ = tokio::task::spawn_blocking(cache::trim_heap).await;
+        settle(lease, &corpus.key.to_string(), session, outcome).await
+    }
+
+    pub async fn look_up(
+        &self,
+        lease: LeaseId,
+        job: v1::LookUpJob,
+        session: &leader::Handle,
+        cancel: &CancellationToken,
+    ) -> JobEnd {
+        let v1::LookUpJob { corpus, keys, ranges } = job;
+        let corpus = match parse_corpus(corpus) {
+            Ok(corpus) => corpus,
+            Err(error) => return settle(lease, "", session, Err(error.into())).await,
+        };
+        let job = Job { lease, corpus: &corpus, confirm_only: false, session, cancel };
+        settle(lease, &corpus.key.to_string(), session, Box::pin(self.look_up_keys(&job, keys, ranges)).await).await
     }
 
     /// Returns the corpora whose listings have stopped, for [`Lister::release_removed`].
@@ -169,145 +215,61 @@ impl Lister {
             }
         }
         if released {
+            *lock(&self.headers) = Default::default();
+            *lock(&self.summaries) = Default::default();
             let _ = tokio::task::spawn_blocking(cache::trim_heap).await;
         }
     }
 
-    async fn list(
-        &self,
-        lease: LeaseId,
-        corpus: &Corpus,
-        confirm_only: bool,
-        index: &mut CorpusIndex,
-        session: &leader::Handle,
-        cancel: &CancellationToken,
-    ) -> Result<Summary, Error> {
-        self.refresh_index(corpus, index, cancel).await?;
-        let stored = Arc::clone(&index.manifests);
-        let (segments, found) = mpsc::channel(SEGMENT_QUEUE_CAPACITY);
-        let (url, excluded_dirs) = (corpus.url.clone(), self.excluded_dirs.clone());
-        let mounts = if corpus.mounts.is_empty() { index.mounts.clone() } else { corpus.mounts.clone() };
-        let scope = Scope { patterns: corpus.patterns.clone(), mounts, confirm_only };
-        let owned_index = std::mem::take(index);
-        let (buckets, storage) = (Arc::clone(&self.buckets), self.store.url().to_owned());
-        let approved = corpus.approved_urls.clone();
-        let stop = cancel.child_token();
-        // Stop the walk on every exit path.
-        let _stop = stop.clone().drop_guard();
-        let walk = tokio::task::spawn_blocking(move || {
-            let origin = buckets.open(&url, &approved).map(|origin| origin.exclude(excluded_dirs, &storage));
-            walk::walk(origin, scope, owned_index, &segments, &stop)
-        });
-        let mut summary = Summary::default();
-        let published = self.publish_segments(lease, session, found, &stored, &mut summary).await;
-        let (walked, returned) = walk.await?;
-        *index = returned;
-        published?;
-        let Some(Walked { mut gone, skipped, touched, mounts, origin }) = walked? else { return Err(Error::Dropped) };
-
-        let check = rewrites::Check { store: &self.store, leader: &self.leader, corpus, origin: &origin, cancel };
-        let rewritten = check.run(index, touched).await?;
-        self.publish_segments(lease, session, pack(rewritten.files, stored.len()), &stored, &mut summary).await?;
-        gone.extend(rewritten.gone);
-        if !confirm_only && mounts.is_ok() {
-            // The files that still exist were just stored in new segments.
-            gone.extend(index.lost_files());
-        }
-
-        summary.skipped = Skipped { unreadable: skipped.unreadable + rewritten.unreadable, ..skipped };
-        summary.gone = gone.iter().map(|(_, files)| files.len()).sum();
-        for gone in chunks(gone) {
-            require_accepted(session.append(lease, Vec::new(), gone).await)?;
-        }
-        index.mounts = mounts?;
-        summary.mounts = index.mounts.iter().cloned().map(Into::into).collect();
-        Ok(summary)
+    async fn open_origin(&self, job: &Job<'_>) -> Result<Origin, Error> {
+        let (buckets, url, approved) =
+            (Arc::clone(&self.buckets), job.corpus.url.clone(), job.corpus.approved_urls.clone());
+        let origin = tokio::task::spawn_blocking(move || buckets.open(&url, &approved)).await??;
+        Ok(origin.exclude(self.excluded_dirs.clone(), self.store.url()))
     }
 
-    /// Stores manifests and reports their segments to the leader as they arrive.
-    async fn publish_segments(
-        &self,
-        lease: LeaseId,
-        session: &leader::Handle,
-        mut found: mpsc::Receiver<NewSegment>,
-        stored: &Arc<HashSet<Digest>>,
-        summary: &mut Summary,
-    ) -> Result<(), Error> {
-        let mut pending = Vec::new();
-        while let Some(NewSegment { manifest, ctimes }) = found.recv().await {
-            let stored = Arc::clone(stored);
-            let (descriptor, bytes) = tokio::task::spawn_blocking(move || encode(manifest, &stored)).await?;
-            let put_ctimes = async {
-                let Some(ctimes) = ctimes else { return Ok(()) };
-                self.store.put(&keys::ctimes(&descriptor.manifest), ctimes.encode()).await
-            };
-            let key = keys::manifest(&descriptor.manifest);
-            futures::future::try_join(self.store.put(&key, bytes), put_ctimes).await?;
-            summary.segments += 1;
-            summary.files += u64::from(descriptor.files);
-            // The log assigns ordinals.
-            pending.push(v1::Segment::new(SegmentOrdinal(0), &descriptor));
-            if found.is_empty() || pending.len() >= SEGMENTS_PER_APPEND {
-                require_accepted(session.append(lease, std::mem::take(&mut pending), Vec::new()).await)?;
-            }
-        }
-        if !pending.is_empty() {
-            require_accepted(session.append(lease, pending, Vec::new()).await)?;
-        }
-        Ok(())
-    }
-
-    fn indexes(&self) -> std::sync::MutexGuard<'_, IndexCache> {
-        self.indexes.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    fn indexes(&self) -> MutexGuard<'_, IndexCache> {
+        lock(&self.indexes)
     }
 }
 
-/// Encodes a manifest so that its digest differs from every digest in `stored`. Files that were deleted and then
-/// restored would otherwise produce a duplicate segment, which would be ignored.
-fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescriptor, Bytes) {
-    let mut descriptor = manifest.descriptor();
-    while stored.contains(&descriptor.manifest) {
-        manifest.discriminator = manifest.discriminator.wrapping_add(1);
-        descriptor = manifest.descriptor();
-    }
-    (descriptor, manifest.encode().1)
-}
-
-/// Packs rewritten files into segments for [`Lister::publish_segments`]. `stored` is the corpus's current number of
-/// segments.
-fn pack(files: Vec<(corpus::FileEntry, corpus::Ctime)>, stored: usize) -> mpsc::Receiver<NewSegment> {
-    let mut packer = SegmentPacker::after(stored);
-    let mut segments: Vec<_> = files.into_iter().filter_map(|(entry, ctime)| packer.push(entry, Some(ctime))).collect();
-    segments.extend(packer.finish());
-    let (sender, receiver) = mpsc::channel(segments.len().max(1));
-    for segment in segments {
-        sender.try_send(segment).expect("the channel has capacity for all segments");
-    }
-    receiver
-}
-
-fn require_accepted(outcome: RequestOutcome) -> Result<(), Error> {
-    match outcome {
-        RequestOutcome::Accepted => Ok(()),
-        RequestOutcome::Rejected(reason) => Err(Error::Rejected(reason)),
-        RequestOutcome::SessionEnded => Err(Error::Dropped),
+impl Job<'_> {
+    /// Runs a step that changes nothing, unless the job is cancelled first.
+    async fn unless_cancelled<T>(&self, step: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        self.cancel.run_until_cancelled(step).await.unwrap_or(Err(Error::Dropped))
     }
 }
 
-/// Splits the gone files into messages of bounded size.
-fn chunks(gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>) -> Vec<Vec<v1::SegmentFiles>> {
-    let mut chunks: Vec<Vec<v1::SegmentFiles>> = Vec::new();
-    let mut files_in_last = GONE_FILES_PER_APPEND;
-    for (ordinal, files) in gone {
-        if files_in_last + files.len() > GONE_FILES_PER_APPEND {
-            chunks.push(Vec::new());
-            files_in_last = 0;
+fn parse_corpus(corpus: Option<v1::CorpusRef>) -> Result<Corpus, ConvertError> {
+    Corpus::from_wire(corpus.ok_or_else(ConvertError::missing("corpus"))?)
+}
+
+async fn settle(lease: LeaseId, corpus: &str, session: &leader::Handle, outcome: Result<Outcome, Error>) -> JobEnd {
+    let to_wire = |mounts: Vec<Mount>| -> Vec<v1::Mount> { mounts.into_iter().map(Into::into).collect() };
+    let answer = match outcome {
+        Ok(Outcome::Listed { skipped, mounts }) => {
+            session.complete_listing(lease, skipped.into(), to_wire(mounts)).await
         }
-        files_in_last += files.len();
-        let files = files.into_iter().map(|file| file.0).collect();
-        if let Some(chunk) = chunks.last_mut() {
-            chunk.push(v1::SegmentFiles { ordinal: ordinal.0, files });
+        Ok(Outcome::Ranges { ranges, mounts }) => session.complete_ranges(lease, ranges, to_wire(mounts)).await,
+        // The first range job chooses the boundaries, since it reads the stored keys anyway.
+        Ok(Outcome::Split) => session.settle_listing(lease, settle_listing::Result::Split(v1::Split::default())).await,
+        Ok(Outcome::LookedUp) => session.settle_listing(lease, settle_listing::Result::LookedUp(v1::LookedUp {})).await,
+        Err(error @ (Error::Rejected(_) | Error::Dropped)) => {
+            debug!(%lease, corpus = %corpus, %error, "listing dropped");
+            return JobEnd::Dropped;
         }
+        Err(error) => {
+            let reason = chain(&error);
+            warn!(%lease, corpus = %corpus, reason, "listing failed");
+            session.settle_listing(lease, settle_listing::Result::Failed(store::summarize(&reason))).await
+        }
+    };
+    if let RequestOutcome::Rejected(rejection) = &answer {
+        debug!(%lease, reason = rejection, "listing result rejected");
     }
-    chunks
+    JobEnd::from(answer)
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,6 +1,7 @@
 //! Packs new files into segments, together with their change times.
 
-use corpus::{Ctime, Ctimes, FileEntry, Manifest, Packer};
+use corpus::{CatalogEntry, Ctime, Ctimes, FileEntry, ListedFile, Manifest, Packer};
+use types::{FileOrdinal, SegmentOrdinal};
 
 /// A new segment.
 #[derive(Debug)]
@@ -31,12 +32,27 @@ impl SegmentPacker {
         full
     }
 
+    /// Packs all of `files`.
+    pub(super) fn pack(mut self, files: Vec<ListedFile>) -> Vec<NewSegment> {
+        let mut segments: Vec<_> = files.into_iter().filter_map(|file| self.push(file.entry, file.ctime)).collect();
+        segments.extend(self.finish());
+        segments
+    }
+
     pub(super) fn finish(self) -> Option<NewSegment> {
         self.packer.finish().map(|manifest| NewSegment::new(manifest, self.ctimes))
     }
 }
 
 impl NewSegment {
+    /// Returns the segment's files, given the ordinal that it was stored under.
+    pub(super) fn into_entries(self, ordinal: SegmentOrdinal) -> impl Iterator<Item = CatalogEntry> {
+        let Self { manifest, ctimes } = self;
+        (0..).map(FileOrdinal).zip(manifest.files).map(move |(file, entry)| {
+            CatalogEntry::new(entry, ordinal, file, ctimes.as_ref().and_then(|ctimes| ctimes.get(file)))
+        })
+    }
+
     fn new(mut manifest: Manifest, ctimes: Vec<i64>) -> Self {
         let ctimes = (!ctimes.is_empty()).then(|| ctimes.into_iter().collect::<Ctimes>());
         // Hashes are stored under the digest of the manifest. Files that were rewritten with their old etags must not

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use corpus::{Ctimes, FileEntry, Manifest};
+use corpus::{CatalogEntry, Ctimes, FileEntry, Manifest};
 use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
 /// Maximum number of distinct segment lengths to search for, which bounds the work per file.
@@ -76,6 +76,20 @@ impl Rebuilder {
         }
         None
     }
+}
+
+/// Rebuilds a manifest from catalog entries that are sorted by file. Returns `None` unless they are all of its files.
+pub(super) fn from_entries(descriptor: &SegmentDescriptor, entries: &[CatalogEntry]) -> Option<Manifest> {
+    if entries.is_empty() || entries.len() != descriptor.files as usize {
+        return None;
+    }
+    let ctimes: Option<Ctimes> = entries.iter().map(|entry| entry.ctime_ns).collect();
+    let mut manifest = Manifest { files: entries.iter().map(CatalogEntry::to_file_entry).collect(), discriminator: 0 };
+    let is_match = ctimes.iter().map(Ctimes::fingerprint).chain([0]).any(|discriminator| {
+        manifest.discriminator = discriminator;
+        manifest.descriptor().manifest == descriptor.manifest
+    });
+    is_match.then_some(manifest)
 }
 
 #[cfg(test)]

@@ -10,17 +10,14 @@ use std::{
     time::Duration,
 };
 
-use corpus::{Ctime, Ctimes, FileEntry, Hashes, Manifest, TouchedFile};
+use corpus::{Ctimes, FileEntry, Hashes, ListedFile, Manifest, TouchedFile};
 use protocol::{client::LeaderClient, v1};
 use store::{Store, keys};
 use tokio::{task::spawn_blocking, time::Instant};
 use tokio_util::sync::CancellationToken;
-use types::{Digest, Exception, FileOrdinal, SegmentOrdinal};
+use types::{Digest, Exception, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
 
-use super::{
-    Error, LIST_SEGMENTS_TIMEOUT,
-    index::{self, CorpusIndex},
-};
+use super::{Error, Job, LIST_SEGMENTS_TIMEOUT, Lister, index};
 use crate::{
     job::Corpus,
     origin::{OpenError, Origin},
@@ -34,19 +31,35 @@ const BACKFILL_PER_LISTING: Duration = Duration::from_secs(60);
 #[derive(Debug, Default)]
 pub(super) struct Rewritten {
     /// Files to store in new segments.
-    pub(super) files: Vec<(FileEntry, Ctime)>,
+    pub(super) files: Vec<ListedFile>,
     /// The positions of the rewritten files in their old segments.
     pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
+    /// Files that have their scanned content at their new change time.
+    pub(super) verified: Vec<(SegmentOrdinal, TouchedFile)>,
     /// Files that could not be read for the comparison. The next listing tries again.
     pub(super) unreadable: u64,
 }
 
-pub(super) struct Check<'a> {
-    pub(super) store: &'a Store,
-    pub(super) leader: &'a LeaderClient,
-    pub(super) corpus: &'a Corpus,
-    pub(super) origin: &'a Origin,
-    pub(super) cancel: &'a CancellationToken,
+impl Lister {
+    /// Checks which of the `touched` files were rewritten. `segments` holds their segments.
+    pub(super) async fn find_rewrites(
+        &self,
+        job: &Job<'_>,
+        origin: &Origin,
+        segments: &BTreeMap<SegmentOrdinal, SegmentDescriptor>,
+        touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
+    ) -> Result<Rewritten, Error> {
+        let check = Check { store: &self.store, leader: &self.leader, corpus: job.corpus, origin, cancel: job.cancel };
+        Box::pin(check.run(segments, touched)).await
+    }
+}
+
+struct Check<'a> {
+    store: &'a Store,
+    leader: &'a LeaderClient,
+    corpus: &'a Corpus,
+    origin: &'a Origin,
+    cancel: &'a CancellationToken,
 }
 
 enum Content {
@@ -58,9 +71,9 @@ enum Content {
 }
 
 impl Check<'_> {
-    pub(super) async fn run(
+    async fn run(
         &self,
-        index: &mut CorpusIndex,
+        segments: &BTreeMap<SegmentOrdinal, SegmentDescriptor>,
         mut touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
     ) -> Result<Rewritten, Error> {
         let mut rewritten = Rewritten::default();
@@ -74,8 +87,8 @@ impl Check<'_> {
             let segment = SegmentOrdinal(ordinal);
             let mut files = touched.remove(&segment).unwrap_or_default();
             files.retain(|touched| without_result.binary_search(&touched.file.0).is_err());
-            if !files.is_empty() {
-                self.segment(index, segment, files, backfill_until, &mut rewritten).await?;
+            if let Some(descriptor) = segments.get(&segment).filter(|_| !files.is_empty()) {
+                self.segment(segment, descriptor, files, backfill_until, &mut rewritten).await?;
             }
         }
         Ok(rewritten)
@@ -89,13 +102,12 @@ impl Check<'_> {
 
     async fn segment(
         &self,
-        index: &mut CorpusIndex,
         segment: SegmentOrdinal,
+        descriptor: &SegmentDescriptor,
         files: Vec<TouchedFile>,
         backfill_until: Instant,
         rewritten: &mut Rewritten,
     ) -> Result<(), Error> {
-        let Some(descriptor) = index.segments.get(&segment).copied() else { return Ok(()) };
         let (digest, count) = (descriptor.manifest, descriptor.files as usize);
         // Read every time, because another worker may have verified the files already.
         let stored = self.store.get_optional(&keys::ctimes(&digest)).await?;
@@ -115,7 +127,7 @@ impl Check<'_> {
                 Content::Same => same.push(touched),
                 Content::Different => {
                     gone.push(touched.file);
-                    rewritten.files.push((entry, touched.ctime));
+                    rewritten.files.push(ListedFile { entry, ctime: Some(touched.ctime) });
                 }
                 Content::Unreadable => rewritten.unreadable += 1,
                 Content::Gone => {}
@@ -131,7 +143,7 @@ impl Check<'_> {
         if ctimes != stored {
             self.store.put(&keys::ctimes(&digest), ctimes.encode()).await?;
         }
-        same.iter().for_each(|touched| index.files.record_verified(segment, touched.file, touched.ctime.ns));
+        rewritten.verified.extend(same.into_iter().map(|touched| (segment, touched)));
         Ok(())
     }
 

@@ -13,6 +13,15 @@ use super::{
 };
 use crate::origin::{self, Origin, unmounted::Unmounted};
 
+/// The way in which a walk ended.
+#[derive(Debug)]
+pub(super) enum WalkEnd {
+    Complete(Walked),
+    /// The corpus has more than [`Scope::max_files`] files.
+    TooLarge,
+    Stopped,
+}
+
 /// Results that are available only at the end of a walk.
 #[derive(Debug)]
 pub(super) struct Walked {
@@ -22,7 +31,6 @@ pub(super) struct Walked {
     /// The mounts that the walk found, or an error if a directory with known files seems to be unmounted. The files of
     /// such a directory are not in `gone`.
     pub(super) mounts: Result<Vec<Mount>, Unmounted>,
-    pub(super) origin: Origin,
 }
 
 /// The settings of a walk.
@@ -33,39 +41,33 @@ pub(super) struct Scope {
     pub(super) mounts: Vec<Mount>,
     /// Whether to leave new content to the next listing.
     pub(super) confirm_only: bool,
+    /// Number of files after which the walk gives up.
+    pub(super) max_files: usize,
 }
 
 /// Walks the corpus and sends segments of new and changed files as they fill. Blocks.
-///
-/// Returns `index` together with the result, which is `None` if the walk was stopped.
 pub(super) fn walk(
-    origin: Result<Origin, origin::Error>,
-    scope: Scope,
-    index: CorpusIndex,
-    segments: &mpsc::Sender<NewSegment>,
-    stop: &CancellationToken,
-) -> (Result<Option<Walked>, origin::Error>, CorpusIndex) {
-    let walked = compare(origin, scope, &index, segments, stop);
-    (walked, index)
-}
-
-fn compare(
-    origin: Result<Origin, origin::Error>,
+    origin: &Origin,
     scope: Scope,
     index: &CorpusIndex,
     segments: &mpsc::Sender<NewSegment>,
     stop: &CancellationToken,
-) -> Result<Option<Walked>, origin::Error> {
-    let (origin, Scope { patterns, mounts, confirm_only }) = (origin?, scope);
+) -> Result<WalkEnd, origin::Error> {
+    let Scope { patterns, mounts, confirm_only, max_files } = scope;
     let mut listing = origin.list();
     listing.track_mounts(mounts);
+    listing.limit_directories(max_files);
     let mut diff = index.files.diff();
-    let mut packer = SegmentPacker::after(index.manifests.len());
-    let mut filtered = 0;
+    let mut packer = SegmentPacker::after(index.next as usize);
+    let (mut walked, mut filtered) = (0, 0);
     while let Some(entry) = listing.next() {
         if stop.is_cancelled() {
-            return Ok(None);
+            return Ok(WalkEnd::Stopped);
         }
+        if walked == max_files {
+            return Ok(WalkEnd::TooLarge);
+        }
+        walked += 1;
         if !patterns.matches(&entry.key) {
             filtered += 1;
             continue;
@@ -76,21 +78,24 @@ fn compare(
             Change::Unchanged | Change::New | Change::Changed => None,
         };
         if full.is_some_and(|full| segments.blocking_send(full).is_err()) {
-            return Ok(None);
+            return Ok(WalkEnd::Stopped);
         }
+    }
+    if listing.is_too_large() {
+        return Ok(WalkEnd::TooLarge);
     }
     // The files found so far exist even if the walk was incomplete.
     let listed = listing.finish();
     if packer.finish().is_some_and(|last| segments.blocking_send(last).is_err()) {
-        return Ok(None);
+        return Ok(WalkEnd::Stopped);
     }
     let listed = listed?;
     // The files of a lost manifest have unknown keys, but all of them are below the root.
     let had_files = |key: &[u8]| diff.files_below(key) > 0 || (key.is_empty() && !index.lost.is_empty());
     let mounts = match listed.unmounted.iter().find(|directory| had_files(directory)) {
-        Some(directory) => Err(Unmounted::at(&origin, directory)),
+        Some(directory) => Err(Unmounted::at(origin, directory)),
         None => Ok(listed.mounts.clone()),
     };
     let (touched, skipped) = (diff.take_touched(), Skipped { filtered, ..listed.skipped });
-    Ok(Some(Walked { gone: diff.finish(&listed), skipped, touched, mounts, origin }))
+    Ok(WalkEnd::Complete(Walked { gone: diff.finish(&listed), skipped, touched, mounts }))
 }

@@ -46,7 +46,8 @@ use crate::{
 };
 
 /// The orders that this worker supports besides scans.
-const ORDER_KINDS: &[v1::OrderKind] = &[v1::OrderKind::ReadFile, v1::OrderKind::TestRules, v1::OrderKind::CompileFeed];
+const ORDER_KINDS: &[v1::OrderKind] =
+    &[v1::OrderKind::ReadFile, v1::OrderKind::TestRules, v1::OrderKind::CompileFeed, v1::OrderKind::Search];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 /// Retry delay when the leader runs an older release without on-demand scans.
@@ -172,6 +173,10 @@ impl Server {
                         let response = runner?.test_rules(test).await?;
                         Ok(Outcome::Tested(v1::TestRulesResponse { scanners_per_worker, ..response }))
                     });
+                }
+                Some(Part::Search(search)) => {
+                    let runner = self.runner(&search.storage_url, &search.storage_marker, cached);
+                    work.start(order, async move { Ok(Outcome::Searched(runner?.search(search).await?)) });
                 }
                 Some(Part::CompileFeed(compile)) => work.start(order, feed::compile(compile)),
                 None => debug!(order, "ignoring unknown on-demand scan message"),

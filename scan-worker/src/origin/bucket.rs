@@ -26,10 +26,10 @@ const CONCURRENT_FETCHES: usize = 16;
 /// A corpus in object storage.
 #[derive(Clone, Debug)]
 pub struct Bucket {
-    store: Store,
+    pub(super) store: Store,
     runtime: Handle,
     /// Key prefix of Dragnet's own storage, which listings skip.
-    storage_prefix: Option<String>,
+    pub(super) storage_prefix: Option<String>,
     /// The reasons why objects could not be read, by key. Each job opens its own `Bucket`, so the map holds the objects
     /// of at most one segment.
     unreadable: Arc<Mutex<BTreeMap<Vec<u8>, String>>>,
@@ -171,28 +171,35 @@ impl Iterator for Listing {
             if self.failed.is_some() {
                 return None;
             }
-            let Entry { key, bytes, etag } = match self.runtime.block_on(self.entries.next())? {
+            let entry = match self.runtime.block_on(self.entries.next())? {
                 Ok(entry) => entry,
                 Err(error) => {
                     self.failed = Some(error);
                     return None;
                 }
             };
-            // placeholders created by bucket consoles
-            let is_placeholder = bytes == 0 && (key.is_empty() || key.ends_with('/'));
-            if is_placeholder
-                || self.storage_prefix.as_ref().is_some_and(|storage_prefix| key.starts_with(storage_prefix))
-            {
-                self.skipped.special += 1;
-            } else if key.is_empty() || key.split('/').any(|segment| matches!(segment, "." | "..")) {
-                self.skipped.unreadable += 1; // not addressable by a URL
-            } else if key.len() > FileEntry::MAX_KEY_BYTES || etag.len() > FileEntry::MAX_ETAG_BYTES {
-                self.skipped.unreadable += 1;
-            } else {
-                return Some(FileEntry { key: key.into_bytes(), size: bytes, etag });
+            if let Some(file) = classify(entry, self.storage_prefix.as_deref(), &mut self.skipped) {
+                return Some(file);
             }
         }
     }
+}
+
+/// Returns an object as a file of the corpus, or counts it in `skipped`.
+pub(super) fn classify(entry: Entry, storage_prefix: Option<&str>, skipped: &mut Skipped) -> Option<FileEntry> {
+    let Entry { key, bytes, etag } = entry;
+    // placeholders created by bucket consoles
+    let is_placeholder = bytes == 0 && (key.is_empty() || key.ends_with('/'));
+    if is_placeholder || storage_prefix.is_some_and(|storage_prefix| key.starts_with(storage_prefix)) {
+        skipped.special += 1;
+    } else if key.is_empty() || key.split('/').any(|segment| matches!(segment, "." | "..")) {
+        skipped.unreadable += 1; // not addressable by a URL
+    } else if key.len() > FileEntry::MAX_KEY_BYTES || etag.len() > FileEntry::MAX_ETAG_BYTES {
+        skipped.unreadable += 1;
+    } else {
+        return Some(FileEntry { key: key.into_bytes(), size: bytes, etag });
+    }
+    None
 }
 
 impl Listing {

@@ -10,14 +10,17 @@
 //! checked before and after the scan, and an object is fetched with a conditional request on its etag.
 
 mod bucket;
+mod bucket_span;
 mod memfd;
 pub(crate) mod unmounted;
 mod upload;
 
 use std::{collections::BTreeMap, fs::File, path::PathBuf, sync::Mutex};
 
-use corpus::{FileEntry, ListingSummary, Source};
+use corpus::{FileEntry, KeySpan, ListingSummary, Presence, Source, SpanListing};
 use store::Store;
+use tokio::task::spawn_blocking;
+use types::Mount;
 
 pub use bucket::Bucket;
 pub use corpus::OpenError;
@@ -31,6 +34,8 @@ pub enum Error {
     Bucket(#[from] store::Error),
     #[error("the corpus is a directory, but this worker reads buckets only; use a URL such as s3://bucket/prefix")]
     BucketsOnly,
+    #[error("a blocking task panicked or was cancelled")]
+    Task(#[from] tokio::task::JoinError),
 }
 
 impl Error {
@@ -122,6 +127,32 @@ impl Origin {
         }
     }
 
+    /// Returns whether listings are in key order, or can be put in order without listing everything.
+    pub async fn is_sorted(&self) -> Result<bool, Error> {
+        match self {
+            Self::Bucket(bucket) => Ok(bucket.is_sorted().await?),
+            Self::Directory(_) | Self::Uploaded(_) => Ok(true),
+        }
+    }
+
+    /// Lists the first `limit` entries of `span`. See [`Source::list_span`].
+    pub async fn list_span(&self, span: KeySpan, limit: usize, mounts: Vec<Mount>) -> Result<SpanListing, Error> {
+        match self.clone() {
+            Self::Directory(source) => Ok(spawn_blocking(move || source.list_span(&span, limit, &mounts)).await??),
+            Self::Bucket(bucket) => Ok(Box::pin(bucket.list_span(&span, limit)).await?),
+            Self::Uploaded(_) => Ok(SpanListing::default()),
+        }
+    }
+
+    /// Returns what a listing would find at each key. See [`Source::look_up`].
+    pub async fn look_up(&self, keys: Vec<Vec<u8>>, mounts: Vec<Mount>) -> Result<Vec<Presence>, Error> {
+        match self.clone() {
+            Self::Directory(source) => Ok(spawn_blocking(move || source.look_up(&keys, &mounts)).await??),
+            Self::Bucket(bucket) => Ok(Box::pin(bucket.look_up(keys)).await?),
+            Self::Uploaded(_) => Ok(vec![Presence::Absent; keys.len()]),
+        }
+    }
+
     /// Returns an opener for a sequence of files. Bucket objects are fetched concurrently. Blocks.
     pub fn opener<'o>(&'o self, files: Vec<&'o FileEntry>, max_bytes: u64) -> Opener<'o> {
         match self {
@@ -174,10 +205,22 @@ impl Iterator for Listing {
 
 impl Listing {
     /// See [`corpus::Listing::track_mounts`]. Buckets have no mounts.
-    pub fn track_mounts(&mut self, recorded: Vec<types::Mount>) {
+    pub fn track_mounts(&mut self, recorded: Vec<Mount>) {
         if let Self::Directory(listing) = self {
             listing.track_mounts(recorded);
         }
+    }
+
+    /// See [`corpus::Listing::limit_directories`]. Buckets are listed in pages of bounded size.
+    pub fn limit_directories(&mut self, max_names: usize) {
+        if let Self::Directory(listing) = self {
+            listing.limit_directories(max_names);
+        }
+    }
+
+    /// See [`corpus::Listing::is_too_large`].
+    pub fn is_too_large(&self) -> bool {
+        matches!(self, Self::Directory(listing) if listing.is_too_large())
     }
 
     /// Returns the change time of the entry that was returned last. Objects in a bucket have no change time, and need

@@ -38,6 +38,8 @@ pub struct SegmentFiles {
     /// Files that were removed from the corpus. They are not opened, because a file that was restored since is also in
     /// a new segment and would be counted twice.
     pub gone: BTreeSet<FileOrdinal>,
+    /// If set, the scan also builds each file's signature for a content index of this size.
+    pub index_percent: Option<u8>,
 }
 
 impl SegmentFiles {
@@ -52,6 +54,7 @@ impl SegmentFiles {
             password_id: 0,
             member_enrichment: BTreeMap::new(),
             gone: BTreeSet::new(),
+            index_percent: None,
         }
     }
 
@@ -68,6 +71,16 @@ impl SegmentFiles {
     pub(super) fn unpack(&self, file: FileOrdinal) -> Option<Unpack> {
         let member_enrichment = self.member_enrichment.get(&file).cloned().unwrap_or_default();
         self.unpack.clone().map(|unpack| Unpack { member_enrichment, ..unpack })
+    }
+
+    /// Returns whether a scan would open the file. Otherwise its outcome is `gone` or `too_large`.
+    pub fn is_opened(&self, file: FileOrdinal) -> bool {
+        !self.gone.contains(&file) && self.size(file) <= self.max_file_bytes
+    }
+
+    /// Returns the ordinals of all files.
+    pub fn ordinals(&self) -> impl Iterator<Item = FileOrdinal> + use<> {
+        (0..).take(self.manifest.files.len()).map(FileOrdinal)
     }
 
     /// Opens files of one batch.

@@ -395,6 +395,7 @@ fn scan_input(batch: &Batch, file: FileOrdinal, open: File) -> ScanInput<InFligh
         hash: files.hash_policy(file),
         enrichment: files.enrichment(file),
         unpack: files.unpack(file),
+        index_percent: files.index_percent,
     }
 }
 
@@ -409,14 +410,15 @@ fn log_send_error(result: Result<(), wire::Error>) {
     }
 }
 
-/// Converts a scanner's result. The file is `gone` if it has changed since it was listed.
+/// Converts a scanner's result, and records its signature. The file is `gone` if it has changed since it was listed.
 fn file_outcome(task: &Task, file: FileOrdinal, open: &File, outcome: ScanOutcome) -> FileOutcome {
     if !task.files.is_unchanged(file, open) {
         return FileOutcome::Excepted(Exception::Gone);
     }
     match outcome {
         // Use the listed size, because receipts sum those.
-        ScanOutcome::Scanned { size: _, sha256, hits, rule_failures, unpacked, output: _ } => {
+        ScanOutcome::Scanned { size: _, sha256, hits, rule_failures, unpacked, output: _, signature } => {
+            task.record_signature(file, &signature);
             let (bytes, sha256) = (task.files.size(file), sha256.map(Digest::from_bytes));
             let archive = unpacked.map(|unpacked| Box::new((*unpacked).into()));
             FileOutcome::Scanned { bytes, sha256, hits, rule_failures, archive }

@@ -15,7 +15,7 @@ use crate::{
 /// Returns a job that opens archives.
 pub(crate) fn job(fixture: &Fixture, segment: &Segment, targets: Vec<v1::ScanTarget>) -> v1::ScanJob {
     let corpus = v1::CorpusRef { archives: Some(ArchiveLimits::DEFAULT.into()), ..fixture.corpus() };
-    v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, gone: Vec::new() }
+    v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, ..v1::ScanJob::default() }
 }
 
 pub(crate) async fn run(fixture: &Fixture, job: v1::ScanJob) -> (v1::LeaseId, Results) {

@@ -100,7 +100,8 @@ async fn scan(
 fn grant(fixture: &Fixture, datasets: &[&str], segment: &Segment, targets: Vec<v1::ScanTarget>) -> v1::LeaseId {
     let datasets = datasets.iter().map(ToString::to_string).collect();
     let corpus = v1::CorpusRef { datasets, ..fixture.corpus() };
-    let job = v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, gone: Vec::new() };
+    let job =
+        v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, ..v1::ScanJob::default() };
     fixture.leader.grant(v1::grant::Job::Scan(job))
 }
 
@@ -467,7 +468,8 @@ async fn stolen_files_are_scanned_with_the_owners_enrichment() {
     scan(&owner, &["packages"], &segment, targets.clone()).await;
 
     let corpus = v1::CorpusRef { datasets: vec!["packages".to_owned()], ..owner.corpus() };
-    let job = v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, gone: Vec::new() };
+    let job =
+        v1::ScanJob { corpus: Some(corpus), segment: Some(segment.wire.clone()), targets, ..v1::ScanJob::default() };
     let stalled = Stalled::new(&owner, job).await;
     stalled.deliver(stalled.steal(stalled.first_offer().await).await).await;
     fs::remove_file(owner.path(LAST)).unwrap();

@@ -185,6 +185,9 @@ impl State {
                 self.listings.push(settle);
                 self.respond(request);
             }
+            other @ (from_worker::Message::SettleJob(_)
+            | from_worker::Message::Hints(_)
+            | from_worker::Message::WatchStatus(_)) => panic!("no such job or watch was assigned: {other:?}"),
             from_worker::Message::Heartbeat(_) => self.heartbeats += 1,
             from_worker::Message::SurveyedDatasets(survey) => self.dataset_report = Some(survey),
             from_worker::Message::Unpacker(unpacker) => self.unpackers.push(unpacker),

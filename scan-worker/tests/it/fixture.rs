@@ -133,7 +133,7 @@ impl Fixture {
             corpus: Some(self.corpus()),
             segment: Some(segment.wire.clone()),
             targets,
-            gone: Vec::new(),
+            ..v1::ScanJob::default()
         }))
     }
 
@@ -145,8 +145,9 @@ impl Fixture {
 
     /// Grants a list job and waits for its end.
     pub(crate) async fn list(&self) -> v1::SettleListing {
-        let lease =
-            self.leader.grant(v1::grant::Job::List(v1::ListJob { corpus: Some(self.corpus()), confirm_only: false }));
+        let lease = self
+            .leader
+            .grant(v1::grant::Job::List(v1::ListJob { corpus: Some(self.corpus()), ..v1::ListJob::default() }));
         self.leader.listed(lease).await
     }
 

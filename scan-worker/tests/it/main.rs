@@ -4,6 +4,7 @@
 
 mod archives;
 mod buckets;
+mod content_index;
 mod costs;
 mod enrichment;
 mod environment;

@@ -189,7 +189,7 @@ async fn each_tenant_gets_its_own_reused_scanner() {
         let (mut corpus, mut target) = (fixture.corpus(), target(1, &rules));
         (corpus.key, target.ruleset) = (of_tenant(corpus.key), of_tenant(target.ruleset));
         let segment = Some(segment.wire.clone());
-        let job = v1::ScanJob { corpus: Some(corpus), segment, targets: vec![target], gone: Vec::new() };
+        let job = v1::ScanJob { corpus: Some(corpus), segment, targets: vec![target], ..v1::ScanJob::default() };
         let lease = fixture.leader.grant(v1::grant::Job::Scan(job));
         let results = crate::fixture::Results(fixture.leader.settled(lease).await.results);
         assert_eq!(results.done(1).matched, 1);

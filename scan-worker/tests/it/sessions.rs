@@ -110,6 +110,7 @@ async fn a_worker_follows_the_hint_to_the_leader() {
     other.until("the worker", |state| (!state.hellos.is_empty()).then_some(())).await;
     let job = v1::ScanJob {
         gone: Vec::new(),
+        index_format: 0,
         corpus: Some(fixture.corpus()),
         segment: Some(segment.wire.clone()),
         targets: vec![target(1, &rules)],

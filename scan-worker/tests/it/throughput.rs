@@ -34,8 +34,9 @@ async fn throughput() {
     let version = fixture.ruleset(1, sources).await;
 
     let started = Instant::now();
-    let lease =
-        fixture.leader.grant(v1::grant::Job::List(v1::ListJob { corpus: Some(corpus.clone()), confirm_only: false }));
+    let lease = fixture
+        .leader
+        .grant(v1::grant::Job::List(v1::ListJob { corpus: Some(corpus.clone()), ..v1::ListJob::default() }));
     fixture.leader.listed(lease).await;
     let segments = fixture.leader.state().segments.clone();
     let (files, bytes) =
@@ -50,6 +51,7 @@ async fn throughput() {
             .map(|segment| {
                 fixture.leader.grant(v1::grant::Job::Scan(v1::ScanJob {
                     gone: Vec::new(),
+                    index_format: 0,
                     corpus: Some(corpus.clone()),
                     segment: Some(segment.clone()),
                     targets: vec![target(1, &version)],

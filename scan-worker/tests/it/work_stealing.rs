@@ -85,7 +85,12 @@ pub(crate) async fn numbered(fixture: &Fixture) -> Segment {
 }
 
 fn job(fixture: &Fixture, segment: &Segment, targets: Vec<v1::ScanTarget>) -> v1::ScanJob {
-    v1::ScanJob { corpus: Some(fixture.corpus()), segment: Some(segment.wire.clone()), targets, gone: Vec::new() }
+    v1::ScanJob {
+        corpus: Some(fixture.corpus()),
+        segment: Some(segment.wire.clone()),
+        targets,
+        ..v1::ScanJob::default()
+    }
 }
 
 const NINES: &str = r#"rule nine : digit { meta: score = 9 strings: $a = "9" condition: $a }"#;

@@ -150,6 +150,7 @@ pub fn merge(
         scanned_bytes,
         gaps: (!summary.is_empty()).then(|| summary.into()),
         archives: archives.map(Into::into),
+        ..v1::ScanDone::default()
     };
     Ok(Merged { rows, rule_failures: failures, done })
 }

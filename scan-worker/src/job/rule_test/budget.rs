@@ -72,11 +72,11 @@ impl Allowance {
 
 /// The weight of the next round. It starts at one file, because the speed of the rules is unknown.
 #[derive(Default)]
-pub(super) struct RoundSize(u64);
+pub(in crate::job) struct RoundSize(u64);
 
 impl RoundSize {
     /// Splits off the next round, which has at least one file unless `files` is empty.
-    pub(super) fn split<'f>(
+    pub(in crate::job) fn split<'f>(
         &mut self,
         files: &'f [SampledFile],
         max_file_bytes: u64,
@@ -95,7 +95,7 @@ impl RoundSize {
     }
 
     /// Scales the size by the duration of the last round, at most by a factor of 4.
-    pub(super) fn adapt(&mut self, elapsed: Duration) {
+    pub(in crate::job) fn adapt(&mut self, elapsed: Duration) {
         let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         self.0 = self.0.saturating_mul(TARGET_ROUND_US) / elapsed_us.max(TARGET_ROUND_US / 4);
     }

@@ -13,14 +13,14 @@ use crate::{
 const NAME: &str = "draft";
 
 /// Rules that belong to no ruleset.
-pub(super) struct Draft {
+pub(in crate::job) struct Draft {
     target: Target,
     part: Arc<Part>,
 }
 
 impl Draft {
     /// Analyzes an untrusted artifact, which can take seconds. Compiling is left to the scanner.
-    pub(super) fn new(tenant: Tenant, artifact: &[u8]) -> Result<Self, String> {
+    pub(in crate::job) fn new(tenant: Tenant, artifact: &[u8]) -> Result<Self, String> {
         let invalid = |error: &dyn std::error::Error| format!("the rules are invalid: {error}");
         // Scanners cache programs by this digest. It differs from that of a pushed version with the same sources.
         let digest = Digest::of(artifact);
@@ -45,6 +45,10 @@ impl Draft {
 
     pub(super) fn tenant(&self) -> &Tenant {
         &self.target.key.tenant
+    }
+
+    pub(in crate::job) fn units(&self) -> Arc<rules::Units> {
+        self.part.units.snapshot()
     }
 
     pub(super) fn prepare(&self) -> PreparedTarget {

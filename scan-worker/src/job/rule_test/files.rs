@@ -13,18 +13,40 @@ use super::{Failure, environment};
 use crate::{
     job::{Corpus, Runner},
     origin::{Origin, unmounted},
+    pool::SegmentFiles,
 };
 
 /// Number of concurrent segment reads, which hides the bucket's latency.
 const CONCURRENT_READS: usize = 32;
 
-pub(super) struct SampledFile {
-    pub(super) entry: FileEntry,
+pub(in crate::job) struct SampledFile {
+    pub(in crate::job) entry: FileEntry,
     /// The hash from an earlier scan. A hunt would not compute it again, so neither does the test.
-    pub(super) sha256: Option<Digest>,
+    pub(in crate::job) sha256: Option<Digest>,
 }
 
 impl Runner {
+    pub(in crate::job) async fn open_corpus(&self, corpus: &Corpus) -> Result<Origin, Failure> {
+        let (url, approved, buckets) = (corpus.url.clone(), corpus.approved_urls.clone(), Arc::clone(&self.buckets));
+        let opened = spawn_blocking(move || buckets.open(&url, &approved)).await.map_err(environment)?;
+        let source = opened.map_err(environment)?;
+        unmounted::check_root(&corpus.mounts, &source).await.map_err(environment)?;
+        Ok(source)
+    }
+
+    /// Loads all files of the segment with this manifest, as a query of its content index needs them.
+    pub(in crate::job) async fn load_files(
+        &self,
+        corpus: &Corpus,
+        source: &Origin,
+        digest: Digest,
+    ) -> Result<SegmentFiles, Failure> {
+        let (manifest, hashes) = read_manifest(self.inputs.store(), digest).await?;
+        let mut files = SegmentFiles::new(source.clone(), Arc::new(manifest), hashes, corpus.max_file_bytes);
+        self.enable_archives(&mut files, corpus.archives).await;
+        Ok(files)
+    }
+
     /// Opens the corpus and returns the sampled files in an order that depends only on their keys and `seed`.
     pub(super) async fn open_sample(
         &self,
@@ -32,11 +54,7 @@ impl Runner {
         segments: Vec<v1::SegmentSample>,
         seed: u32,
     ) -> Result<(Origin, Vec<SampledFile>), Failure> {
-        let (url, approved, buckets) = (corpus.url.clone(), corpus.approved_urls.clone(), Arc::clone(&self.buckets));
-        let opened = spawn_blocking(move || buckets.open(&url, &approved)).await.map_err(environment)?;
-        let source = opened.map_err(environment)?;
-        unmounted::check_root(&corpus.mounts, &source).await.map_err(environment)?;
-
+        let source = self.open_corpus(corpus).await?;
         let store = self.inputs.store();
         let reads: Vec<_> = segments.into_iter().map(|sample| read_segment(store.clone(), sample)).collect();
         let mut files: Vec<_> = stream::iter(reads).buffered(CONCURRENT_READS).try_concat().await?;
@@ -50,6 +68,16 @@ impl Runner {
 
 async fn read_segment(store: Store, sample: v1::SegmentSample) -> Result<Vec<SampledFile>, Failure> {
     let digest = sample.segment.unwrap_or_default().manifest().map_err(environment)?;
+    let (manifest, hashes) = read_manifest(&store, digest).await?;
+    let file = |index: u32| {
+        let sha256 = hashes.as_ref().and_then(|hashes| hashes.get(FileOrdinal(index)));
+        Some(SampledFile { entry: manifest.files.get(index as usize)?.clone(), sha256 })
+    };
+    Ok(sample.files.into_iter().filter_map(file).collect())
+}
+
+/// Returns a manifest, and its files' hashes if an earlier scan has stored them.
+async fn read_manifest(store: &Store, digest: Digest) -> Result<(Manifest, Option<Hashes>), Failure> {
     let (manifest_key, hashes_key) = (keys::manifest(&digest), keys::hashes(&digest));
     let (manifest, hashes) =
         tokio::try_join!(store.get(&manifest_key), store.get_optional(&hashes_key)).map_err(environment)?;
@@ -57,11 +85,7 @@ async fn read_segment(store: Store, sample: v1::SegmentSample) -> Result<Vec<Sam
         let manifest = Manifest::decode(&digest, &manifest).map_err(environment)?;
         let hashes = hashes.and_then(|bytes| Hashes::decode(&bytes).ok());
         let hashes = hashes.filter(|hashes| hashes.0.len() == manifest.files.len());
-        let file = |index: u32| {
-            let sha256 = hashes.as_ref().and_then(|hashes| hashes.get(FileOrdinal(index)));
-            Some(SampledFile { entry: manifest.files.get(index as usize)?.clone(), sha256 })
-        };
-        Ok(sample.files.into_iter().filter_map(file).collect())
+        Ok((manifest, hashes))
     };
     spawn_blocking(decode).await.map_err(environment)?
 }

@@ -6,6 +6,7 @@
 mod budget;
 mod draft;
 mod files;
+mod index;
 mod tally;
 
 use std::{sync::Arc, time::Duration};
@@ -18,10 +19,15 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 use types::{Name, SegmentOrdinal, Tenant};
 
-use self::{
-    budget::{Allowance, Budget, RoundSize},
+pub(super) use self::{
+    budget::RoundSize,
     draft::Draft,
     files::SampledFile,
+    tally::{incomplete_files, sample_match},
+};
+use self::{
+    budget::{Allowance, Budget},
+    index::IndexedSample,
     tally::Tally,
 };
 use super::{Corpus, Runner, merge::Merged, scan::ScanError};
@@ -31,11 +37,18 @@ use crate::{
 };
 
 /// The reason why a test, or its part for one corpus, ended early.
-enum Failure {
+pub(super) enum Failure {
     /// The rules cannot run on any corpus.
     Rules(String),
     /// A corpus, the storage or the scanner failed.
     Environment(String),
+}
+
+impl Failure {
+    pub(super) fn into_reason(self) -> String {
+        let (Self::Rules(reason) | Self::Environment(reason)) = self;
+        reason
+    }
 }
 
 impl Runner {
@@ -61,10 +74,15 @@ impl Runner {
         self.compile(&draft).await?;
 
         let mut budget = Budget::new(Duration::from_millis(time_limit_ms), max_bytes, &mut samples);
-        let (mut tally, mut results) = (Tally::default(), Vec::new());
+        let (mut tally, mut results, mut indexed) = (Tally::default(), Vec::new(), Vec::new());
         for sample in samples {
             let v1::CorpusSample { corpus, known_good, files, bytes, segments } = sample;
+            let has_index = corpus.as_ref().is_some_and(|corpus| corpus.index_percent > 0);
             let corpus = Corpus::from_wire(corpus.unwrap_or_default()).map_err(environment)?;
+            if has_index && !known_good {
+                let (corpus, segments) = (corpus.clone(), segments.clone());
+                indexed.push(IndexedSample { position: results.len(), corpus, segments });
+            }
             tally.start(&corpus.key.name, known_good, files, bytes);
             let allowance = budget.allot(known_good);
             let error = match self.scan_sample(&draft, &corpus, segments, seed, allowance, &mut tally).await {
@@ -76,12 +94,13 @@ impl Runner {
             budget.spend(result.scanned_bytes);
             results.push(result);
         }
+        Box::pin(self.estimate_with_index(draft.units(), indexed, &mut results)).await;
         let (matches, exceptions) = tally.into_listed();
         Ok(v1::TestRulesResponse { samples: results, matches, exceptions, costs: draft.costs(), ..Default::default() })
     }
 
     /// Starts the scanner and compiles the rules by scanning an empty file, so that neither counts as scan time.
-    async fn compile(&self, draft: &Draft) -> Result<(), Failure> {
+    pub(super) async fn compile(&self, draft: &Draft) -> Result<(), Failure> {
         let source = Origin::Uploaded(Upload::new(0).map_err(environment)?.finish());
         let entry = FileEntry { key: b"empty".to_vec(), size: 0, etag: String::new() };
         let manifest = Arc::new(Manifest { files: vec![entry], discriminator: 0 });
@@ -127,7 +146,7 @@ impl Runner {
         Ok(())
     }
 
-    async fn scan_round(
+    pub(super) async fn scan_round(
         &self,
         draft: &Draft,
         files: SegmentFiles,
@@ -151,12 +170,12 @@ impl Runner {
     }
 }
 
-fn environment(error: impl std::error::Error + 'static) -> Failure {
+pub(super) fn environment(error: impl std::error::Error + 'static) -> Failure {
     Failure::Environment(chain(&error))
 }
 
 /// Presents sampled files to the pool as if they were a segment.
-fn segment_files(source: &Origin, round: &[SampledFile], max_file_bytes: u64) -> SegmentFiles {
+pub(super) fn segment_files(source: &Origin, round: &[SampledFile], max_file_bytes: u64) -> SegmentFiles {
     let manifest = Manifest { files: round.iter().map(|file| file.entry.clone()).collect(), discriminator: 0 };
     let hashes = Hashes(round.iter().map(|file| file.sha256).collect());
     SegmentFiles::new(source.clone(), Arc::new(manifest), Some(hashes), max_file_bytes)

@@ -91,7 +91,7 @@ impl Tally {
 }
 
 /// Returns the exception and reason of each file that has no result or a partial one.
-fn incomplete_files(merged: &Merged) -> BTreeMap<u32, v1::SampleException> {
+pub(in crate::job) fn incomplete_files(merged: &Merged) -> BTreeMap<u32, v1::SampleException> {
     let Merged { rows: _, rule_failures, done } = merged;
     let mut files: BTreeMap<u32, v1::SampleException> = BTreeMap::new();
     for excepted in &done.excepted {
@@ -112,7 +112,7 @@ fn incomplete_files(merged: &Merged) -> BTreeMap<u32, v1::SampleException> {
     files
 }
 
-fn sample_match(corpus: &str, finding: Finding) -> v1::SampleMatch {
+pub(in crate::job) fn sample_match(corpus: &str, finding: Finding) -> v1::SampleMatch {
     let pattern = |Match { pattern, offset, length, mut data, xor_key: _ }| {
         data.truncate(MAX_PATTERN_BYTES);
         v1::SamplePattern { pattern, offset, length, data }

@@ -5,6 +5,7 @@ use std::{
     sync::Arc,
 };
 
+use content_index::Signature;
 use scanner::wire::{Hit, MAX_MEMBER_HASHES, RuleFailure};
 use types::{ArchiveProblem, Digest, Exception, FileOrdinal};
 
@@ -32,6 +33,8 @@ pub struct TaskResult {
     pub over_budget: BTreeSet<usize>,
     /// A transient failure, which invalidates the whole result.
     pub transient_failure: Option<String>,
+    /// The signatures of the scanned files, if the task builds a content index.
+    pub signatures: BTreeMap<FileOrdinal, Signature>,
     /// The budget that remains for further findings.
     budget: FindingsBudget,
 }
@@ -99,6 +102,16 @@ impl From<&FileOutcome> for Outcome {
             }
             FileOutcome::Scanned { .. } => Self::Matched,
             FileOutcome::Excepted(exception) => Self::Excepted(*exception),
+        }
+    }
+}
+
+impl Task {
+    /// Keeps the encoded signature of a file that is in flight, if it is valid and was requested.
+    pub(in crate::pool) fn record_signature(&self, file: FileOrdinal, encoded: &[u8]) {
+        let decode = |percent| Signature::decode(encoded, self.files.size(file), percent);
+        if let Some(signature) = self.files.index_percent.and_then(decode) {
+            self.lock().result.signatures.insert(file, signature);
         }
     }
 }

@@ -1,0 +1,77 @@
+//! Concatenates the manifests, hashes and change times of segments.
+
+use corpus::{Ctimes, Hashes, Manifest};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use store::{Store, keys};
+use types::{Digest, SegmentDescriptor};
+
+use super::{
+    CONCURRENT_READS, Error,
+    layout::{Layout, Source},
+};
+
+/// The objects that describe one segment's files.
+struct Records {
+    manifest: Manifest,
+    /// `None` if no file has been read yet.
+    hashes: Option<Hashes>,
+    /// `None` for a bucket, and for segments of releases that did not record change times.
+    ctimes: Option<Ctimes>,
+}
+
+/// Writes the merged segment's objects, and returns its descriptor and the manifests of its sources.
+pub(super) async fn merge(store: &Store, layout: &Layout) -> Result<(SegmentDescriptor, Vec<Manifest>), Error> {
+    let reads: Vec<_> = layout.sources.iter().map(|source| read(store, source)).collect();
+    let sources: Vec<Records> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+    let Records { manifest, hashes, ctimes } = concatenate(layout, &sources);
+    let (digest, bytes) = manifest.encode();
+    store.put(&keys::manifest(&digest), bytes).await?;
+    if let Some(hashes) = hashes {
+        store.put(&keys::hashes(&digest), hashes.encode()).await?;
+    }
+    if let Some(ctimes) = ctimes {
+        store.put(&keys::ctimes(&digest), ctimes.encode()).await?;
+    }
+    Ok((manifest.descriptor(), sources.into_iter().map(|source| source.manifest).collect()))
+}
+
+async fn read(store: &Store, source: &Source) -> Result<Records, Error> {
+    let (digest, files) = (&source.manifest, source.positions.len());
+    let (key, hashes_key, ctimes_key) = (keys::manifest(digest), keys::hashes(digest), keys::ctimes(digest));
+    let (manifest, hashes, ctimes) =
+        tokio::try_join!(store.get(&key), store.get_optional(&hashes_key), store.get_optional(&ctimes_key))?;
+    let manifest = Manifest::decode(digest, &manifest).map_err(|error| Error::damaged(&key, &error))?;
+    if manifest.files.len() != files {
+        return Err(Error::damaged(&key, &"it has the wrong number of files"));
+    }
+    let hashes = hashes.map(|bytes| Hashes::decode(&bytes)).transpose();
+    let hashes = hashes.map_err(|error| Error::damaged(&hashes_key, &error))?;
+    // Nothing repairs change times. A listing compares contents where they are unknown.
+    let ctimes = ctimes.and_then(|bytes| Ctimes::decode(&bytes).ok());
+    Ok(Records { manifest, hashes, ctimes })
+}
+
+fn concatenate(layout: &Layout, sources: &[Records]) -> Records {
+    let mut files = Vec::with_capacity(layout.files);
+    let (mut hashes, mut ctimes) = (None, None);
+    for (source, records) in layout.sources.iter().zip(sources) {
+        for (old, new) in source.moves() {
+            files.push(records.manifest.files[old.0 as usize].clone());
+            if let Some(hash) = records.hashes.as_ref().and_then(|hashes| hashes.get(old)) {
+                hashes.get_or_insert_with(|| Hashes::unknown(layout.files)).set(new, hash);
+            }
+            if let Some(ctime) = records.ctimes.as_ref().and_then(|ctimes| ctimes.get(old)) {
+                ctimes.get_or_insert_with(|| Ctimes::unknown(layout.files)).set(new, ctime);
+            }
+        }
+    }
+    Records { manifest: Manifest { files, discriminator: discriminator(layout) }, hashes, ctimes }
+}
+
+/// Distinguishes the merged manifest from others with equal entries, whose files may have had other contents.
+fn discriminator(layout: &Layout) -> u32 {
+    let ordinal = layout.ordinal.0.to_le_bytes();
+    let manifests = layout.sources.iter().map(|source| &source.manifest.as_bytes()[..]);
+    let [a, b, c, d, ..] = *Digest::of_parts(manifests.chain([&ordinal[..]])).as_bytes();
+    u32::from_le_bytes([a, b, c, d])
+}

@@ -1,0 +1,68 @@
+//! Compaction jobs: merge small segments and their results into one segment, without reading any scanned file.
+//!
+//! Everything is written under the new manifest's digest or the job's lease, so a job that fails or loses its lease
+//! changes nothing that readers see.
+
+mod files;
+mod index;
+mod layout;
+mod results;
+
+use protocol::{ConvertError, v1};
+use store::Store;
+use tracing::warn;
+use types::{CorpusKey, LeaseId, SegmentOrdinal};
+
+use layout::Layout;
+
+/// Maximum number of sources that are read at the same time.
+const CONCURRENT_READS: usize = 32;
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("the compaction job is invalid")]
+    Convert(#[from] ConvertError),
+    #[error("the compaction job is invalid: {0}")]
+    Invalid(&'static str),
+    #[error("failed to read or write the objects of a compaction")]
+    Store(#[from] store::Error),
+    #[error("the object {key} is damaged: {reason}")]
+    Damaged { key: String, reason: String },
+    #[error("the rule failures of segment {segment} are missing from {prefix}")]
+    RuleFailuresMissing { prefix: String, segment: SegmentOrdinal },
+    #[error("failed to encode the merged findings")]
+    Encode(#[source] findings::Error),
+    #[error("a blocking task panicked or was cancelled")]
+    Task(#[from] tokio::task::JoinError),
+}
+
+impl Error {
+    fn damaged(key: &str, reason: &dyn std::fmt::Display) -> Self {
+        Self::Damaged { key: key.to_owned(), reason: reason.to_string() }
+    }
+}
+
+/// Writes the merged segment's manifest, hashes, change times, findings, rule failures and content index.
+///
+/// Fails if a source's object is missing or damaged, so that a merge never hides a loss. The content index is the
+/// exception, because an index job can build it again.
+pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> Result<v1::CompactionDone, Error> {
+    let corpus: CorpusKey = job.corpus.clone().ok_or_else(ConvertError::missing("corpus"))?.try_into()?;
+    let layout = Layout::of(job)?;
+    let (descriptor, manifests) = files::merge(store, &layout).await?;
+    let mut results = Vec::new();
+    for target in &job.targets {
+        results.push(results::merge(store, &corpus, lease, &layout, target).await?);
+    }
+    let mut index_format = 0;
+    if job.index_format == content_index::FORMAT {
+        match index::merge(store, &layout, &manifests, descriptor.manifest).await {
+            Ok(()) => index_format = job.index_format,
+            Err(error) => warn!(%corpus, reason = telemetry::chain(&error), "failed to merge content indexes"),
+        }
+    }
+    Ok(v1::CompactionDone { segment: Some(v1::Segment::new(layout.ordinal, &descriptor)), results, index_format })
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,166 @@
+//! Rewrites one ruleset's findings and rule failures for the merged segment.
+//!
+//! Only the positions change. A finding's ID does not depend on them, so triage and alerts still refer to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use findings::{Finding, RuleFailureRecord};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use protocol::{ConvertError, v1};
+use store::{Store, keys};
+use tokio::task::spawn_blocking;
+use types::{CorpusKey, LeaseId, RuleFailures, RulesetKey, RulesetVersion, SegmentOrdinal};
+
+use super::{
+    CONCURRENT_READS, Error,
+    layout::{Layout, Source},
+};
+
+/// The objects of one ruleset in one corpus.
+struct Objects<'a> {
+    store: &'a Store,
+    ruleset: RulesetKey,
+    corpus: &'a CorpusKey,
+}
+
+/// One source's result.
+struct Input<'a> {
+    source: &'a Source,
+    version: RulesetVersion,
+    lease: LeaseId,
+    findings: u32,
+    has_rule_failures: bool,
+}
+
+pub(super) async fn merge(
+    store: &Store,
+    corpus: &CorpusKey,
+    lease: LeaseId,
+    layout: &Layout,
+    target: &v1::CompactTarget,
+) -> Result<v1::CompactedResult, Error> {
+    let ruleset = target.ruleset.clone().ok_or_else(ConvertError::missing("ruleset"))?.try_into()?;
+    let version = RulesetVersion(target.version.as_ref().ok_or_else(ConvertError::missing("version"))?.number);
+    let objects = Objects { store, ruleset, corpus };
+    let inputs = objects.locate(layout, version, &target.inputs).await?;
+    let (mut rows, failures) = objects.read_all(&inputs).await?;
+    for row in &mut rows {
+        (row.version, row.segment) = (version.0, layout.ordinal.0);
+    }
+    let result = summarize(target.ruleset_id, &rows, &counted(&failures, &inputs));
+    if !failures.is_empty() {
+        let key = keys::rule_failures(&objects.ruleset, version, corpus, layout.ordinal, lease);
+        store.put(&key, RuleFailureRecord::encode(&failures).into()).await?;
+    }
+    if !rows.is_empty() {
+        let bytes = spawn_blocking(move || findings::encode(&rows)).await?.map_err(Error::Encode)?;
+        store.put(&keys::findings(&objects.ruleset, version, corpus, layout.ordinal, lease), bytes).await?;
+    }
+    Ok(result)
+}
+
+/// Returns the failures that receipts count. Release 0.1 stored its failures without counting them.
+fn counted<'f>(failures: &'f [RuleFailureRecord], inputs: &[Input<'_>]) -> Vec<&'f RuleFailureRecord> {
+    let sources = inputs.iter().filter(|input| input.has_rule_failures).map(|input| input.source);
+    let files: BTreeSet<_> = sources.flat_map(Source::moves).map(|(_, new)| new.0).collect();
+    failures.iter().filter(|failure| files.contains(&failure.file)).collect()
+}
+
+fn summarize(ruleset_id: u32, rows: &[Finding], failures: &[&RuleFailureRecord]) -> v1::CompactedResult {
+    let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
+    let matched: BTreeSet<_> = rows.iter().map(|row| row.file).collect();
+    let failed: BTreeSet<_> = failures.iter().map(|failure| failure.file).collect();
+    let mut summary = RuleFailures { files: failed.len() as u64, ..RuleFailures::default() };
+    summary.add_rules(failures.iter().map(|failure| (failure.rule.as_str(), failure.reason.as_str())));
+    let gaps = (!summary.is_empty()).then(|| summary.into());
+    v1::CompactedResult { ruleset_id, matched: count(matched.len()), findings: count(rows.len()), gaps }
+}
+
+impl Objects<'_> {
+    /// Determines the name of each input. The state has no lease for a result without findings, so the latest attempt
+    /// in storage applies, as in receipts.
+    async fn locate<'l>(
+        &self,
+        layout: &'l Layout,
+        done: RulesetVersion,
+        inputs: &[v1::CompactInput],
+    ) -> Result<Vec<Input<'l>>, Error> {
+        let named = |input: &v1::CompactInput| {
+            let object = input.object.as_ref()?;
+            Some((RulesetVersion(object.version), LeaseId::from(object.lease?)))
+        };
+        let prefix = keys::attempts(&self.ruleset, done, self.corpus);
+        let is_all_named = inputs.iter().all(|input| named(input).is_some());
+        let latest = if is_all_named { BTreeMap::new() } else { self.latest_rule_failures(&prefix).await? };
+        let locate = |input: &v1::CompactInput| {
+            let segment = SegmentOrdinal(input.segment);
+            let name = named(input).or_else(|| Some((done, *latest.get(&segment)?)));
+            let (version, lease) =
+                name.ok_or_else(|| Error::RuleFailuresMissing { prefix: prefix.clone(), segment })?;
+            let source = layout.source(segment)?;
+            Ok(Input { source, version, lease, findings: input.findings, has_rule_failures: input.has_gaps })
+        };
+        inputs.iter().map(locate).collect()
+    }
+
+    async fn latest_rule_failures(&self, prefix: &str) -> Result<BTreeMap<SegmentOrdinal, LeaseId>, Error> {
+        let mut latest = BTreeMap::new();
+        let objects = self.store.list(prefix).await?;
+        for attempt in objects.iter().filter_map(|it| keys::Attempt::parse(&it.key)).filter(|it| !it.is_findings) {
+            let lease = latest.entry(attempt.segment).or_insert(attempt.lease);
+            *lease = attempt.lease.max(*lease);
+        }
+        Ok(latest)
+    }
+
+    /// Returns the findings and rule failures of all inputs, with their files' new ordinals.
+    async fn read_all(&self, inputs: &[Input<'_>]) -> Result<(Vec<Finding>, Vec<RuleFailureRecord>), Error> {
+        let reads: Vec<_> = inputs.iter().map(|input| self.read(input)).collect();
+        let mut reads = stream::iter(reads).buffered(CONCURRENT_READS);
+        let (mut rows, mut failures) = (Vec::new(), Vec::new());
+        while let Some((more_rows, more_failures)) = reads.try_next().await? {
+            rows.extend(more_rows);
+            failures.extend(more_failures);
+        }
+        Ok((rows, failures))
+    }
+
+    async fn read(&self, input: &Input<'_>) -> Result<(Vec<Finding>, Vec<RuleFailureRecord>), Error> {
+        let &Input { source, version, lease, .. } = input;
+        let (mut rows, mut failures) = (Vec::new(), Vec::new());
+        if input.findings > 0 {
+            let key = keys::findings(&self.ruleset, version, self.corpus, source.ordinal, lease);
+            let bytes = self.store.get(&key).await?;
+            let decoded = spawn_blocking(move || findings::decode(bytes)).await?;
+            rows = decoded.map_err(|error| Error::damaged(&key, &error))?;
+            rows.retain(|row| (row.version, row.segment) == (version.0, source.ordinal.0));
+            if rows.len() != input.findings as usize {
+                return Err(Error::damaged(&key, &"it has the wrong number of findings"));
+            }
+            renumber(&mut rows, |row| &mut row.file, source, &key)?;
+        }
+        let key = keys::rule_failures(&self.ruleset, version, self.corpus, source.ordinal, lease);
+        let stored = if input.has_rule_failures {
+            Some(self.store.get(&key).await?)
+        } else {
+            self.store.get_optional(&key).await?
+        };
+        if let Some(bytes) = stored {
+            failures = RuleFailureRecord::decode(&bytes).map_err(|error| Error::damaged(&key, &error))?;
+            renumber(&mut failures, |failure| &mut failure.file, source, &key)?;
+        }
+        Ok((rows, failures))
+    }
+}
+
+/// Gives each record its file's new ordinal, and removes the records of omitted files.
+fn renumber<T>(records: &mut Vec<T>, file: fn(&mut T) -> &mut u32, source: &Source, key: &str) -> Result<(), Error> {
+    if records.iter_mut().any(|record| *file(record) as usize >= source.positions.len()) {
+        return Err(Error::damaged(key, &"it refers to a file that the segment does not have"));
+    }
+    records.retain_mut(|record| {
+        let file = file(record);
+        source.positions[*file as usize].inspect(|new| *file = new.0).is_some()
+    });
+    Ok(())
+}

@@ -1,0 +1,160 @@
+//! Tests compaction jobs on a local object storage.
+
+use corpus::{Ctimes, FileEntry, Hashes, Manifest};
+use findings::{Finding, RuleFailureRecord};
+use store::keys;
+use types::{Digest, FileOrdinal, RulesetKey, RulesetVersion, Tenant, Timestamp};
+
+use super::*;
+
+const VERSION: RulesetVersion = RulesetVersion(2);
+
+fn lease(index: u64) -> LeaseId {
+    v1::LeaseId { index, slot: 0 }.into()
+}
+
+fn finding(segment: u32, file: u32, key: &str) -> Finding {
+    Finding {
+        tenant: Tenant::default().to_string(),
+        ruleset: "rules".to_owned(),
+        version: VERSION.0,
+        corpus: "files".to_owned(),
+        segment,
+        file,
+        key: key.into(),
+        path: format!("/files/{key}").into(),
+        size: 1,
+        sha256: Digest::of(key.as_bytes()),
+        member: None,
+        namespace: "n".to_owned(),
+        rule: "r".to_owned(),
+        tags: Vec::new(),
+        metadata: "[]".to_owned(),
+        unit: Digest::of(b"unit"),
+        engine: "libyara".to_owned(),
+        engine_version: "4".to_owned(),
+        matches: Vec::new(),
+        matches_truncated: false,
+        found_in: 1,
+        first_found: Some(Timestamp(77)),
+        enrichment: Vec::new(),
+    }
+}
+
+fn failure(file: u32, reason: &str) -> RuleFailureRecord {
+    let (path, rule) = ("/files/e".to_owned(), "slow".to_owned());
+    RuleFailureRecord { file, path, rule, unit: Digest::of(b"unit"), reason: reason.to_owned() }
+}
+
+/// Segment 3 has the files a, b and c, which all match. Segment 5 has d and e, and a rule failed on e.
+struct Fixture {
+    store: Store,
+    ruleset: RulesetKey,
+    corpus: CorpusKey,
+    job: v1::CompactJob,
+    _dir: tempfile::TempDir,
+}
+
+impl Fixture {
+    async fn new(omit: &[u32]) -> Self {
+        let dir = tempfile::tempdir().unwrap();
+        let store = Store::open(&format!("file://{}", dir.path().display())).unwrap();
+        let ruleset = RulesetKey { tenant: Tenant::default(), name: "rules".parse().unwrap() };
+        let corpus = CorpusKey { tenant: Tenant::default(), name: "files".parse().unwrap() };
+        let mut sources = Vec::new();
+        for (ordinal, names, omit) in [(3, &["a", "b", "c"][..], omit), (5, &["d", "e"], &[])] {
+            let entry = |key: &&str| FileEntry { key: (*key).into(), size: 1, etag: "1".to_owned() };
+            let manifest = Manifest { files: names.iter().map(entry).collect(), discriminator: 0 };
+            let (digest, bytes) = manifest.encode();
+            store.put(&keys::manifest(&digest), bytes).await.unwrap();
+            let hashes = Hashes(names.iter().map(|key| Some(Digest::of(key.as_bytes()))).collect());
+            store.put(&keys::hashes(&digest), hashes.encode()).await.unwrap();
+            if ordinal == 5 {
+                store.put(&keys::ctimes(&digest), Ctimes::from_iter([40, 50]).encode()).await.unwrap();
+            }
+            let segment = Some(v1::Segment::new(SegmentOrdinal(ordinal), &manifest.descriptor()));
+            sources.push(v1::CompactSource { segment, omit: omit.to_vec() });
+        }
+        let rows = findings::encode(&[finding(3, 0, "a"), finding(3, 1, "b"), finding(3, 2, "c")]).unwrap();
+        store.put(&keys::findings(&ruleset, VERSION, &corpus, SegmentOrdinal(3), lease(1)), rows).await.unwrap();
+        for (index, reason) in [(9, "earlier"), (10, "latest")] {
+            let key = keys::rule_failures(&ruleset, VERSION, &corpus, SegmentOrdinal(5), lease(index));
+            store.put(&key, RuleFailureRecord::encode(&[failure(1, reason)]).into()).await.unwrap();
+        }
+        let object = |lease: Option<LeaseId>| Some(v1::FindingsRef { version: 2, lease: lease.map(Into::into) });
+        let target = v1::CompactTarget {
+            ruleset_id: 4,
+            ruleset: Some((&ruleset).into()),
+            version: Some(v1::VersionRef { number: VERSION.0, ..Default::default() }),
+            inputs: vec![
+                v1::CompactInput { segment: 3, object: object(Some(lease(1))), findings: 3, has_gaps: false },
+                v1::CompactInput { segment: 5, object: object(None), findings: 0, has_gaps: true },
+            ],
+        };
+        let job = v1::CompactJob {
+            corpus: Some((&corpus).into()),
+            ordinal: 8,
+            sources,
+            targets: vec![target],
+            index_format: content_index::FORMAT,
+        };
+        Self { store, ruleset, corpus, job, _dir: dir }
+    }
+
+    fn findings_key(&self, segment: u32, index: u64) -> String {
+        keys::findings(&self.ruleset, VERSION, &self.corpus, SegmentOrdinal(segment), lease(index))
+    }
+}
+
+#[tokio::test]
+async fn records_follow_their_files_and_omitted_files_leave_none() {
+    let fixture = Fixture::new(&[1]).await;
+    let Fixture { store, ruleset, corpus, job, .. } = &fixture;
+    let done = run(store, lease(20), job).await.unwrap();
+    assert_eq!(done.index_format, 0, "the sources' indexes are lost");
+    let (segment, result) = (done.segment.unwrap(), &done.results[0]);
+    assert_eq!((segment.ordinal, segment.files, segment.bytes), (8, 4, 4));
+    let failed_files = result.gaps.as_ref().unwrap().files;
+    assert_eq!((result.ruleset_id, result.matched, result.findings, failed_files), (4, 2, 2, 1));
+
+    let digest = segment.manifest().unwrap();
+    let manifest = Manifest::decode(&digest, &store.get(&keys::manifest(&digest)).await.unwrap()).unwrap();
+    assert_eq!(manifest.files.iter().flat_map(|file| file.key.clone()).collect::<Vec<_>>(), b"acde");
+    let hashes = Hashes::decode(&store.get(&keys::hashes(&digest)).await.unwrap()).unwrap();
+    assert_eq!(hashes.0, [b"a", b"c", b"d", b"e"].map(|key| Some(Digest::of(key))));
+    let ctimes = Ctimes::decode(&store.get(&keys::ctimes(&digest)).await.unwrap()).unwrap();
+    assert_eq!([0, 1, 2, 3].map(|file| ctimes.get(FileOrdinal(file))), [None, None, Some(40), Some(50)]);
+
+    let rows = findings::decode(store.get(&fixture.findings_key(8, 20)).await.unwrap()).unwrap();
+    assert_eq!(rows, [finding(8, 0, "a"), finding(8, 1, "c")]);
+    assert_eq!(rows[1].id(), finding(3, 2, "c").id());
+    let key = keys::rule_failures(ruleset, VERSION, corpus, SegmentOrdinal(8), lease(20));
+    assert_eq!(RuleFailureRecord::decode(&store.get(&key).await.unwrap()).unwrap(), [failure(3, "latest")]);
+}
+
+#[tokio::test]
+async fn lost_or_damaged_findings_fail_the_job() {
+    let fixture = Fixture::new(&[]).await;
+    let (store, key) = (&fixture.store, fixture.findings_key(3, 1));
+    let outside = [finding(3, 0, "a"), finding(3, 1, "b"), finding(3, 3, "c")];
+    for (rows, expected) in [(&outside[..2], "wrong number of findings"), (&outside[..], "does not have")] {
+        store.put(&key, findings::encode(rows).unwrap()).await.unwrap();
+        let error = run(store, lease(20), &fixture.job).await.unwrap_err().to_string();
+        assert!(error.contains(&key) && error.contains(expected), "{error}");
+    }
+    store.remove(&key).await.unwrap();
+    let error = run(store, lease(20), &fixture.job).await.unwrap_err();
+    assert!(matches!(error, Error::Store(store::Error::NotFound { .. })), "{error}");
+    assert_eq!(store.size(&fixture.findings_key(8, 20)).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn uncounted_rule_failures_are_kept_and_stay_uncounted() {
+    let Fixture { store, ruleset, corpus, job, .. } = &Fixture::new(&[]).await;
+    let key = |segment, index| keys::rule_failures(ruleset, VERSION, corpus, SegmentOrdinal(segment), lease(index));
+    store.put(&key(3, 1), RuleFailureRecord::encode(&[failure(2, "uncounted")]).into()).await.unwrap();
+    let done = run(store, lease(20), job).await.unwrap();
+    assert_eq!(done.results[0].gaps.as_ref().unwrap().files, 1);
+    let merged = RuleFailureRecord::decode(&store.get(&key(8, 20)).await.unwrap()).unwrap();
+    assert_eq!(merged, [failure(2, "uncounted"), failure(4, "latest")]);
+}

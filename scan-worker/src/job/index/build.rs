@@ -1,0 +1,96 @@
+//! Writes a segment's index, after a scan that built the signatures or in a job of its own.
+
+use std::collections::BTreeMap;
+
+use content_index::{FORMAT, Signature};
+use corpus::Hashes;
+use protocol::v1::{self, ruleset_result::Verdict};
+use store::keys;
+use telemetry::chain;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+use types::{FileOrdinal, LeaseId};
+
+use super::{Error, IndexPlan};
+use crate::{
+    job::{Runner, ScanJob, scan::ScannedSegment},
+    pool::{FindingsBudget, Meter, SegmentFiles, Task, TaskOwner, plan::Pass},
+};
+
+impl Runner {
+    /// Runs an index job. Returns `None` if it was cancelled. An error is the reason why no index was written.
+    pub async fn run_index(
+        &self,
+        lease: LeaseId,
+        job: v1::IndexJob,
+        meter: &Meter,
+        cancel: &CancellationToken,
+    ) -> Option<Result<(), String>> {
+        Box::pin(self.index_segment(lease, job, meter, cancel)).await.transpose()
+    }
+
+    async fn index_segment(
+        &self,
+        lease: LeaseId,
+        v1::IndexJob { corpus, segment, gone }: v1::IndexJob,
+        meter: &Meter,
+        cancel: &CancellationToken,
+    ) -> Result<Option<()>, String> {
+        let job = v1::ScanJob { corpus, segment, gone, ..v1::ScanJob::default() };
+        let job = ScanJob::from_wire(lease, job).map_err(|error| chain(&error))?;
+        let files = self.open_for_indexing(&job).await?;
+        // A pass without rules. It stores no hashes, because those identify the content that was scanned.
+        let pass = Pass { pass_targets: Vec::new(), files: files.ordinals().collect() };
+        let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: None };
+        let (task, result) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());
+        let Some(result) = self.run_task(task, result, cancel).await else { return Ok(None) };
+        if let Some(reason) = result.transient_failure {
+            return Err(reason);
+        }
+        if result.results.len() < job.segment.files as usize {
+            return Err("the scanners failed before they had read all files".to_owned());
+        }
+        self.write_index(&job, result.signatures).await.map(Some).map_err(|error| chain(&error))
+    }
+
+    async fn open_for_indexing(&self, job: &ScanJob) -> Result<SegmentFiles, String> {
+        let percent = job.corpus.index_percent.ok_or("the corpus has no content index")?;
+        let (manifest, source) = self.open_segment(job).await.map_err(|verdict| match verdict {
+            Verdict::Failed(reason) | Verdict::Hindered(reason) => reason,
+            Verdict::Done(_) => "the segment's manifest is lost, and all its files are gone".to_owned(),
+        })?;
+        let files = SegmentFiles::new(source, manifest, Some(Hashes::default()), job.corpus.max_file_bytes);
+        Ok(SegmentFiles { gone: job.gone.clone(), index_percent: Some(percent), ..files })
+    }
+
+    /// Writes the index that a scan has built. A failure does not affect the scan's result.
+    ///
+    /// If a file has no signature, for example because a rule timed out on it, the index is left to an index job.
+    pub(in crate::job) async fn write_scanned_index(
+        &self,
+        job: &ScanJob,
+        plan: &mut IndexPlan,
+        scanned: &mut ScannedSegment,
+    ) {
+        let (files, signatures) = (&scanned.files, std::mem::take(&mut scanned.result.signatures));
+        let is_missing = |file| files.is_opened(file) && !signatures.contains_key(&file);
+        if plan.percent_to_build().is_none() || files.ordinals().any(is_missing) {
+            return;
+        }
+        match self.write_index(job, signatures).await {
+            Ok(()) => plan.is_written = true,
+            Err(error) => warn!(segment = %job.ordinal, reason = chain(&error), "failed to write the content index"),
+        }
+    }
+
+    async fn write_index(&self, job: &ScanJob, mut signatures: BTreeMap<FileOrdinal, Signature>) -> Result<(), Error> {
+        let manifest = job.segment.manifest;
+        let signatures: Vec<_> = (0..job.segment.files).map(|file| signatures.remove(&FileOrdinal(file))).collect();
+        let bytes = spawn_blocking(move || content_index::encode(&manifest, &signatures)).await?;
+        let (key, len) = (keys::index(FORMAT, &manifest), bytes.len());
+        self.inputs.store().put(&key, bytes.into()).await?;
+        debug!(key, bytes = len, "content index written");
+        Ok(())
+    }
+}

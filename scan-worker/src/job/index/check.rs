@@ -1,0 +1,62 @@
+//! Detects false negatives of an index among the excluded files that were scanned anyway.
+
+use std::collections::BTreeSet;
+
+use content_index::FORMAT;
+use protocol::v1::ruleset_result::Verdict;
+use store::keys;
+use telemetry::chain;
+use tracing::{error, warn};
+
+use super::IndexPlan;
+use crate::{
+    job::{Runner, ScanJob, prepare::PreparedTarget, scan::ScannedSegment},
+    pool::{FileOutcome, FileResult},
+};
+
+impl Runner {
+    /// Fails if a file has a finding although the index excluded it. The job's other exclusions are then suspect too.
+    ///
+    /// The unit loses its precondition, as after a false negative of the prefilter, and the index is deleted so that
+    /// the next scan builds it again. The caller must synchronize the false negatives.
+    pub(in crate::job) async fn check_index(
+        &self,
+        job: &ScanJob,
+        plan: &IndexPlan,
+        prepared: &[PreparedTarget],
+        scanned: &ScannedSegment,
+    ) -> Result<(), Verdict> {
+        if !self.record_index_misses(plan, prepared, scanned) {
+            return Ok(());
+        }
+        if let Err(error) = self.inputs.store().remove(&keys::index(FORMAT, &job.segment.manifest)).await {
+            warn!(segment = %job.ordinal, reason = chain(&error), "failed to delete a content index");
+        }
+        Err(Verdict::Hindered("the content index excluded a matching file; the segment will be scanned again".into()))
+    }
+
+    /// Disables the prefilter for each unit that matched an excluded file. Returns whether there is such a unit.
+    fn record_index_misses(&self, plan: &IndexPlan, prepared: &[PreparedTarget], scanned: &ScannedSegment) -> bool {
+        let mut missed = BTreeSet::new();
+        for FileResult { file, pass_targets, outcome } in &scanned.result.results {
+            let FileOutcome::Scanned { hits, .. } = outcome else { continue };
+            for hit in hits {
+                let Some(pass_target) = pass_targets.get(hit.part) else { continue };
+                let part = prepared[pass_target.target].parts.part(pass_target);
+                if plan.excludes(pass_target.target, *file)
+                    && let Some(unit) = part.owners.get(&hit.namespace, &hit.rule)
+                    && missed.insert((pass_target.target, unit))
+                {
+                    let path = scanned.files.source.path_of(&scanned.files.manifest.files[file.0 as usize]);
+                    error!(
+                        ruleset = part.name, rule = hit.rule, %unit, file = %String::from_utf8_lossy(&path),
+                        "content index false negative; the rule now runs on every file"
+                    );
+                    self.metrics.record_false_negative();
+                    part.units.disable_prefilter(&BTreeSet::from([unit]));
+                }
+            }
+        }
+        !missed.is_empty()
+    }
+}

@@ -1,0 +1,33 @@
+//! Uses and builds content indexes. The `content_index` crate has their format and evaluates queries.
+//!
+//! ```text
+//!  read: object storage ──rows──► candidates ──► plan: passes without the excluded files ──► check
+//!  build: signatures from the scanners ──► object storage
+//! ```
+
+mod build;
+mod check;
+mod plan;
+mod read;
+mod trust;
+
+pub(super) use plan::IndexPlan;
+pub(crate) use read::candidates;
+
+/// The reason why an index cannot be used. All files must then be read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error(transparent)]
+    Damaged(#[from] content_index::Error),
+    #[error("a blocking task panicked or was cancelled")]
+    Task(#[from] tokio::task::JoinError),
+}
+
+impl Error {
+    /// Returns whether the index is missing or damaged, so that it must be built again.
+    fn is_lost(&self) -> bool {
+        matches!(self, Self::Store(store::Error::NotFound { .. }) | Self::Damaged(_))
+    }
+}

@@ -1,0 +1,141 @@
+//! Decides which files a scan job skips, and whether it builds the segment's index.
+
+use std::collections::BTreeSet;
+
+use content_index::{FORMAT, Query};
+use telemetry::chain;
+use tracing::warn;
+use types::{Digest, FileOrdinal, LeaseId};
+
+use super::{Error, candidates};
+use crate::{
+    job::{Runner, ScanJob, merge::Merged, prepare::PreparedTarget},
+    pool::{SegmentFiles, plan::Pass},
+};
+
+/// One in this many excluded files is scanned anyway, to detect false negatives.
+const CHECK_EVERY: usize = 1024;
+
+/// A scan job's use of the content index.
+#[derive(Debug, Default)]
+pub(in crate::job) struct IndexPlan {
+    /// For each prepared target, the files that its new units cannot match. Empty if no index is used.
+    excluded: Vec<BTreeSet<FileOrdinal>>,
+    /// Whether the index that the leader announced is missing or damaged.
+    is_lost: bool,
+    percent_to_build: Option<u8>,
+    pub(super) is_written: bool,
+}
+
+impl Runner {
+    /// Queries the segment's index, if it has one. If that fails, no file is excluded.
+    pub(in crate::job) async fn plan_index(
+        &self,
+        job: &ScanJob,
+        files: &SegmentFiles,
+        prepared: &[PreparedTarget],
+    ) -> IndexPlan {
+        let mut plan = IndexPlan::default();
+        // Without new units, the job reads only the files that have no result.
+        if job.corpus.index_percent.is_none() || !prepared.iter().any(|it| it.parts.delta.adds_units()) {
+            return plan;
+        }
+        if job.index_format == FORMAT {
+            match self.excluded_files(job, files, prepared).await {
+                Ok(excluded) => plan.excluded = excluded,
+                Err(error) => {
+                    plan.is_lost = error.is_lost();
+                    let (corpus, segment, reason) = (&job.corpus.key, job.ordinal, chain(&error));
+                    warn!(%corpus, %segment, reason, "content index is unusable; reading all files");
+                }
+            }
+        }
+        plan.percent_to_build = job.corpus.index_percent.filter(|_| plan.is_lost || job.index_format < FORMAT);
+        plan
+    }
+
+    async fn excluded_files(
+        &self,
+        job: &ScanJob,
+        files: &SegmentFiles,
+        prepared: &[PreparedTarget],
+    ) -> Result<Vec<BTreeSet<FileOrdinal>>, Error> {
+        let queries: Vec<_> = prepared.iter().map(|it| Query::any_unit(it.parts.delta.units.snapshot())).collect();
+        // Listings need the hash of every file that has a result, and only reading the file computes it.
+        let Some(hashes) = files.hashes.as_ref().filter(|_| !queries.iter().all(Query::selects_everything)) else {
+            return Ok(Vec::new());
+        };
+        let candidates = candidates(self.inputs.store(), &job.segment.manifest, files, queries).await?;
+        let excluded = |(PreparedTarget { target, parts, .. }, candidates): (&PreparedTarget, BTreeSet<_>)| {
+            let lacks_result = |file: &FileOrdinal| target.excepted.contains(file) || target.kept.contains_key(file);
+            let adds_units = parts.delta.adds_units();
+            let with_hash = files.ordinals().filter(|file| adds_units && hashes.get(*file).is_some());
+            with_hash.filter(|file| !candidates.contains(file) && !lacks_result(file)).collect()
+        };
+        Ok(prepared.iter().zip(candidates).map(excluded).collect())
+    }
+}
+
+impl IndexPlan {
+    /// Returns the size of the index that the scan should build, if any.
+    pub(in crate::job) fn percent_to_build(&self) -> Option<u8> {
+        self.percent_to_build
+    }
+
+    pub(super) fn excludes(&self, target: usize, file: FileOrdinal) -> bool {
+        self.excluded.get(target).is_some_and(|excluded| excluded.contains(&file))
+    }
+
+    /// Removes the files that all targets of their pass exclude, except for a sample that depends on `lease`. Returns
+    /// the number of removed files.
+    pub(in crate::job) fn restrict(&self, passes: &mut Vec<Pass>, lease: LeaseId) -> usize {
+        let [low, high, ..] = *Digest::of(lease.to_string().as_bytes()).as_bytes();
+        let (mut position, mut removed) = (usize::from(u16::from_le_bytes([low, high])), 0);
+        for Pass { pass_targets, files } in passes.iter_mut() {
+            files.retain(|file| {
+                let is_excluded = pass_targets.iter().all(|it| !it.full && self.excludes(it.target, *file));
+                position += usize::from(is_excluded);
+                let is_removed = is_excluded && !position.is_multiple_of(CHECK_EVERY);
+                removed += usize::from(is_removed);
+                !is_removed
+            });
+        }
+        passes.retain(|pass| !pass.files.is_empty());
+        removed
+    }
+
+    /// Adds the index's part to the result of the prepared target at position `target`.
+    ///
+    /// An excluded file counts even if it was read for another target or as a check, so the count is reproducible.
+    pub(in crate::job) fn report(&self, target: usize, mut merged: Merged) -> Merged {
+        let Merged { rows, done, rule_failures: _ } = &mut merged;
+        let not_clean: BTreeSet<_> =
+            rows.iter().map(|row| row.file).chain(done.excepted.iter().map(|excepted| excepted.file)).collect();
+        let clean = self.excluded.get(target).into_iter().flatten().filter(|file| !not_clean.contains(&file.0));
+        done.index_excluded = u32::try_from(clean.count()).expect("a segment's file count fits in u32");
+        done.index_written = if self.is_written { FORMAT } else { 0 };
+        done.index_lost = self.is_lost && !self.is_written;
+        merged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pool::plan::{TargetWork, passes};
+
+    #[test]
+    fn file_is_skipped_only_if_every_target_excludes_it() {
+        let files = |range: std::ops::Range<u32>| range.map(FileOrdinal).collect::<BTreeSet<_>>();
+        let plan = IndexPlan { excluded: vec![files(0..2_059), files(10..3_000)], ..IndexPlan::default() };
+        let work = [files(0..0), files(10..11)].map(|excepted| TargetWork { adds_units: true, excepted });
+        let samples = [1, 2].map(|index| {
+            let mut passes = passes(3_000, &work);
+            assert_eq!(plan.restrict(&mut passes, LeaseId { index, slot: 0 }), 2_046);
+            let read: BTreeSet<_> = passes.into_iter().flat_map(|pass| pass.files).collect();
+            assert!(read.is_superset(&files(0..11)) && read.is_superset(&files(2_059..3_000)));
+            &read & &files(11..2_059)
+        });
+        assert_ne!(samples[0], samples[1], "each lease checks other files");
+    }
+}

@@ -1,0 +1,58 @@
+//! Finds the files that must be read whatever their signatures say.
+
+use std::{collections::BTreeSet, fs::Metadata, os::unix::fs::MetadataExt as _};
+
+use content_index::Index;
+use corpus::Ctimes;
+use store::{Store, keys};
+use tokio::task::spawn_blocking;
+use types::{Digest, FileOrdinal};
+
+use super::Error;
+use crate::{origin::Origin, pool::SegmentFiles};
+
+/// Returns the files that the index must not exclude.
+///
+/// A file in a directory can be rewritten with its old size and modification time. Listings detect that by comparing it
+/// with its stored hash, so a signature is valid if it has the same hash. A file without a stored hash must not have
+/// been touched since it was listed. Objects in a bucket need no such check, because their etag covers their content.
+pub(super) async fn untrusted_files(
+    store: &Store,
+    manifest: &Digest,
+    files: &SegmentFiles,
+    index: &Index,
+) -> Result<BTreeSet<FileOrdinal>, Error> {
+    let (mut untrusted, mut without_hash) = (BTreeSet::new(), Vec::new());
+    for file in files.ordinals() {
+        let (position, sha256) = (file.0 as usize, files.hashes.as_ref().and_then(|hashes| hashes.get(file)));
+        let has_members = files.unpack.is_some() && index.may_be_archive(position);
+        if !files.is_opened(file) || has_members || sha256.is_some_and(|it| !index.has_content(position, &it)) {
+            untrusted.insert(file);
+        } else if sha256.is_none() && !matches!(files.source, Origin::Bucket(_)) {
+            without_hash.push(file);
+        }
+    }
+    if !without_hash.is_empty() {
+        let stored = store.get_optional(&keys::ctimes(manifest)).await?;
+        let (ctimes, files) = (stored.and_then(|bytes| Ctimes::decode(&bytes).ok()), files.clone());
+        untrusted.extend(spawn_blocking(move || touched(&files, without_hash, ctimes.as_ref())).await?);
+    }
+    Ok(untrusted)
+}
+
+/// Returns those of the `suspects` that may have changed since they were listed. Blocks.
+fn touched(files: &SegmentFiles, mut suspects: Vec<FileOrdinal>, ctimes: Option<&Ctimes>) -> Vec<FileOrdinal> {
+    let entry = |file: &FileOrdinal| &files.manifest.files[file.0 as usize];
+    let mut open = files.source.opener(suspects.iter().map(entry).collect(), files.max_file_bytes);
+    suspects.retain(|file| {
+        let metadata = open(entry(file)).ok().and_then(|open| open.metadata().ok());
+        !metadata.is_some_and(|metadata| is_untouched(&metadata, ctimes.and_then(|ctimes| ctimes.get(*file))))
+    });
+    suspects
+}
+
+fn is_untouched(metadata: &Metadata, listed_ctime_ns: Option<i64>) -> bool {
+    let nanoseconds = |seconds: i64, rest: i64| i128::from(seconds) * 1_000_000_000 + i128::from(rest);
+    let expected = listed_ctime_ns.map_or_else(|| nanoseconds(metadata.mtime(), metadata.mtime_nsec()), i128::from);
+    nanoseconds(metadata.ctime(), metadata.ctime_nsec()) == expected
+}

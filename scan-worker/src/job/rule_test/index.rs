@@ -1,0 +1,115 @@
+//! Asks the content index how much of a sample a hunt would read, in total and for each rule.
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use content_index::Query;
+use protocol::v1;
+use rules::Units;
+use tokio::time::{Instant, timeout_at};
+use types::FileOrdinal;
+
+use super::{Failure, environment};
+use crate::{
+    job::{Corpus, Runner, index::candidates},
+    origin::Origin,
+    pool::SegmentFiles,
+};
+
+/// Time after which no more segments are started, shared by the corpora of a test.
+const TIME_LIMIT: Duration = Duration::from_secs(2);
+/// Time after which the estimates are abandoned. Thousands of rules take seconds for one segment.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The sample of a corpus that has an index.
+pub(super) struct IndexedSample {
+    /// The position of its result.
+    pub(super) position: usize,
+    pub(super) corpus: Corpus,
+    pub(super) segments: Vec<v1::SegmentSample>,
+}
+
+/// An estimate, and the size of each unit's candidates.
+struct Totals {
+    estimate: v1::IndexEstimate,
+    unit_bytes: Vec<u64>,
+}
+
+impl Runner {
+    /// Adds an estimate to the result of each sample, unless its corpus or all of its manifests cannot be read.
+    pub(super) async fn estimate_with_index(
+        &self,
+        units: Arc<Units>,
+        samples: Vec<IndexedSample>,
+        results: &mut [v1::SampleResult],
+    ) {
+        let time_limit = TIME_LIMIT / u32::try_from(samples.len().max(1)).unwrap_or(u32::MAX);
+        let abort_at = Instant::now() + TIMEOUT;
+        for IndexedSample { position, corpus, mut segments } in samples {
+            let Ok(source) = self.open_corpus(&corpus).await else { continue };
+            // Digests are random, so the segments that fit into the time are a random sample too.
+            segments.sort_by_cached_key(|sample| sample.segment.as_ref().map(|segment| segment.manifest.clone()));
+            let mut totals = Totals { estimate: v1::IndexEstimate::default(), unit_bytes: vec![0; units.len()] };
+            let stop_at = Instant::now() + time_limit;
+            for segment in segments {
+                // A segment that fails is left out of the estimate.
+                let _ = timeout_at(abort_at, self.add_segment(&units, &corpus, &source, segment, &mut totals)).await;
+                if Instant::now() >= stop_at.min(abort_at) {
+                    break;
+                }
+            }
+            results[position].index = (totals.estimate.files > 0).then(|| totals.finish(&units));
+        }
+    }
+
+    async fn add_segment(
+        &self,
+        units: &Arc<Units>,
+        corpus: &Corpus,
+        source: &Origin,
+        sample: v1::SegmentSample,
+        totals: &mut Totals,
+    ) -> Result<(), Failure> {
+        let digest = sample.segment.unwrap_or_default().manifest().map_err(environment)?;
+        let files = self.load_files(corpus, source, digest).await?;
+        // The first query matches nothing, so it returns the files that are read whatever the rules are.
+        let per_unit = (0..units.len()).map(|position| Query::unit(Arc::clone(units), position));
+        let queries = [Query::any_literal(Vec::new())].into_iter().chain(per_unit).collect();
+        let found = candidates(self.inputs.store(), &digest, &files, queries).await.unwrap_or_default();
+        sample.files.into_iter().for_each(|file| totals.add(&files, FileOrdinal(file), &found));
+        Ok(())
+    }
+}
+
+impl Totals {
+    /// Adds a file. `found` is empty if its segment has no usable index.
+    fn add(&mut self, files: &SegmentFiles, file: FileOrdinal, found: &[BTreeSet<FileOrdinal>]) {
+        let size = files.manifest.files.get(file.0 as usize).map(|entry| entry.size);
+        let Some(size) = size.filter(|size| *size <= files.max_file_bytes) else { return };
+        let mut is_candidate = true;
+        if let Some((always, per_unit)) = found.split_first()
+            && !always.contains(&file)
+        {
+            self.estimate.indexed_bytes += size;
+            is_candidate = false;
+            for (bytes, _) in self.unit_bytes.iter_mut().zip(per_unit).filter(|(_, found)| found.contains(&file)) {
+                *bytes += size;
+                is_candidate = true;
+            }
+        }
+        self.estimate.files += 1;
+        self.estimate.bytes += size;
+        self.estimate.candidate_files += u64::from(is_candidate);
+        self.estimate.candidate_bytes += if is_candidate { size } else { 0 };
+    }
+
+    fn finish(self, units: &Units) -> v1::IndexEstimate {
+        let with_candidates = units.iter().zip(self.unit_bytes).filter(|(_, bytes)| *bytes > 0);
+        let rules = with_candidates.flat_map(|(unit, bytes)| {
+            let namespace = units.namespace(unit);
+            let candidates =
+                move |rule: &String| v1::RuleCandidates { namespace: namespace.to_owned(), rule: rule.clone(), bytes };
+            unit.rules.iter().map(candidates)
+        });
+        v1::IndexEstimate { rules: rules.collect(), ..self.estimate }
+    }
+}

@@ -1,0 +1,113 @@
+//! Reads and writes catalogs. A catalog that is missing or damaged is not an error, because manifests can replace it.
+
+use std::{collections::HashMap, ops::Range, sync::Arc};
+
+use bytes::Bytes;
+use corpus::{CatalogEntry, CatalogHeader, KeySpan};
+use store::keys;
+use tokio::task::spawn_blocking;
+use types::Digest;
+
+use super::{Error, Lister, lock};
+
+/// Size of the first read of a catalog. It holds the header for about 500,000 typical files.
+const FIRST_READ_BYTES: u64 = 64 << 10;
+/// Memory for cached headers, which is enough for about 100 million files.
+const MAX_CACHED_BYTES: usize = 16 << 20;
+
+/// Cache of catalog headers, so that looking up a key takes one read. It is emptied when it is full.
+#[derive(Debug, Default)]
+pub(super) struct HeaderCache {
+    headers: HashMap<Digest, Arc<CatalogHeader>>,
+    bytes: usize,
+}
+
+impl HeaderCache {
+    fn insert(&mut self, digest: Digest, header: Arc<CatalogHeader>) {
+        if self.bytes > MAX_CACHED_BYTES {
+            *self = Self::default();
+        }
+        self.bytes += header.memory() + size_of::<(Digest, CatalogHeader)>();
+        self.headers.insert(digest, header);
+    }
+}
+
+impl Lister {
+    /// Returns a catalog's entries within `span`, or `None` if it is lost.
+    pub(super) async fn read_catalog(&self, digest: Digest, span: KeySpan) -> Result<Option<Vec<CatalogEntry>>, Error> {
+        let Some(bytes) = self.store.get_optional(&keys::catalog(&digest)).await.map_err(Error::Catalog)? else {
+            return Ok(None);
+        };
+        let decode = move || {
+            let mut entries = CatalogHeader::decode(&digest, &bytes).ok()?.decode_all(&bytes).ok()?;
+            entries.retain(|entry| span.contains(&entry.key));
+            entries.shrink_to_fit();
+            Some(entries)
+        };
+        Ok(spawn_blocking(decode).await?)
+    }
+
+    /// Returns a catalog's entries for sorted `keys`, or `None` if it is lost. Reads only the blocks that can hold them.
+    pub(super) async fn search_catalog(
+        &self,
+        digest: Digest,
+        keys: &[Vec<u8>],
+    ) -> Result<Option<Vec<CatalogEntry>>, Error> {
+        let Some(header) = self.catalog_header(digest).await? else { return Ok(None) };
+        let mut blocks: Vec<_> = keys.iter().filter_map(|key| header.block_of(key)).collect();
+        blocks.dedup();
+        let mut found = Vec::new();
+        for block in blocks {
+            let block = &header.blocks()[block];
+            let bytes = self.read_part(digest, block.bytes()).await?;
+            let Some(entries) = bytes.and_then(|bytes| block.decode(&bytes).ok()) else { return Ok(None) };
+            found.extend(entries.into_iter().filter(|entry| keys.binary_search(&entry.key).is_ok()));
+        }
+        Ok(Some(found))
+    }
+
+    /// Writes a catalog of `entries`, unless it equals `existing`, and returns its digest.
+    pub(super) async fn write_catalog(
+        &self,
+        mut entries: Vec<CatalogEntry>,
+        existing: Option<Digest>,
+    ) -> Result<Digest, Error> {
+        let encode = move || {
+            entries.sort_unstable();
+            corpus::encode_catalog(&entries)
+        };
+        let (digest, bytes) = spawn_blocking(encode).await?;
+        if existing != Some(digest) {
+            self.store.put(&keys::catalog(&digest), bytes).await.map_err(Error::Catalog)?;
+        }
+        Ok(digest)
+    }
+
+    async fn catalog_header(&self, digest: Digest) -> Result<Option<Arc<CatalogHeader>>, Error> {
+        let cached = lock(&self.headers).headers.get(&digest).cloned();
+        if cached.is_some() {
+            return Ok(cached);
+        }
+        let mut start = self.read_part(digest, 0..FIRST_READ_BYTES).await?.unwrap_or_default();
+        let Ok(length) = CatalogHeader::length(&start) else { return Ok(None) };
+        if length > start.len() {
+            start = self.read_part(digest, 0..length as u64).await?.unwrap_or_default();
+        }
+        let Ok(header) = CatalogHeader::decode(&digest, &start).map(Arc::new) else { return Ok(None) };
+        lock(&self.headers).insert(digest, Arc::clone(&header));
+        Ok(Some(header))
+    }
+
+    /// Reads part of a catalog. Returns `None` if the catalog is missing or ends before the part.
+    async fn read_part(&self, digest: Digest, range: Range<u64>) -> Result<Option<Bytes>, Error> {
+        let (key, start) = (keys::catalog(&digest), range.start);
+        match self.store.get_range(&key, range).await {
+            Ok(bytes) => Ok(Some(bytes)),
+            Err(store::Error::NotFound { .. }) => Ok(None),
+            Err(error) => match self.store.size(&key).await {
+                Ok(Some(size)) if size <= start => Ok(None),
+                Ok(_) | Err(_) => Err(Error::Catalog(error)),
+            },
+        }
+    }
+}

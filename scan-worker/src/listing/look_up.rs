@@ -1,0 +1,55 @@
+//! Look-up jobs, which compare the files that events name with the stored ones.
+//!
+//! Only the current state of a file counts, so duplicate, late and reordered events all have the same result.
+
+use corpus::{ListingSummary, Presence};
+use protocol::v1;
+
+use super::{
+    Error, Job, Lister, Outcome,
+    known::{Range, position},
+    tail::Wanted,
+};
+
+impl Lister {
+    pub(super) async fn look_up_keys(
+        &self,
+        job: &Job<'_>,
+        mut keys: Vec<Vec<u8>>,
+        ranges: Vec<v1::KeyRange>,
+    ) -> Result<Outcome, Error> {
+        let mut ranges = ranges.iter().map(Range::from_wire).collect::<Result<Vec<_>, _>>()?;
+        if ranges.is_empty() {
+            ranges.push(Range::default());
+        }
+        // Without its range, a stored file would look new. Excluded keys are left to listings.
+        keys.retain(|key| position(&ranges, key).is_some() && job.corpus.patterns.matches(key));
+        keys.sort_unstable();
+        keys.dedup();
+        if keys.is_empty() {
+            return Ok(Outcome::LookedUp);
+        }
+
+        let origin = self.open_origin(job).await?;
+        let look_up = async { Ok(origin.look_up(keys.clone(), job.corpus.mounts.clone()).await?) };
+        let presences = job.unless_cancelled(Box::pin(look_up)).await?;
+        let (mut settled, mut found) = (Vec::new(), Vec::new());
+        for (key, presence) in keys.into_iter().zip(presences) {
+            match presence {
+                Presence::Present(file) => found.push(file),
+                Presence::Absent => {}
+                Presence::Unknown => continue,
+            }
+            settled.push(key);
+        }
+
+        let (wanted, mut known) = (Wanted::keys(&settled), Vec::new());
+        let mut add = |entry| known.push(entry);
+        let stored = job.unless_cancelled(Box::pin(self.find_stored(job, &ranges, &wanted, &mut add))).await?;
+        known.sort_unstable();
+        known.dedup_by_key(|entry| (entry.segment, entry.file));
+        let differences = corpus::reconcile(known, found, &ListingSummary::default());
+        Box::pin(self.commit(job, &origin, &stored, differences)).await?;
+        Ok(Outcome::LookedUp)
+    }
+}

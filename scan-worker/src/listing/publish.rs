@@ -1,0 +1,181 @@
+//! Stores new segments, and reports them and the gone files to the leader.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use bytes::Bytes;
+use corpus::{CatalogEntry, Ctimes, Differences, ListedFile};
+use protocol::v1;
+use store::keys;
+use tokio::task::spawn_blocking;
+use tracing::info;
+use types::{Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
+
+use super::{
+    Error, Job, Lister,
+    known::Stored,
+    packer::{NewSegment, SegmentPacker},
+    segments,
+};
+use crate::{leader::RequestOutcome, origin::Origin};
+
+/// Maximum number of gone files per message (a few hundred kilobytes).
+const GONE_FILES_PER_APPEND: usize = 65_536;
+/// Number of manifests that are written concurrently and reported in one message.
+const SEGMENTS_PER_BATCH: usize = 16;
+
+/// The state of a job's keys after its changes were committed.
+pub(super) struct Committed {
+    /// The live files, in no particular order.
+    pub(super) files: Vec<CatalogEntry>,
+    /// Number of files that could not be read to check for a rewrite.
+    pub(super) unreadable: u64,
+}
+
+impl Lister {
+    /// Checks the touched files for rewrites, then commits the new files, and then the gone ones.
+    pub(super) async fn commit(
+        &self,
+        job: &Job<'_>,
+        origin: &Origin,
+        stored: &Stored,
+        differences: Differences,
+    ) -> Result<Committed, Error> {
+        let Differences { mut kept, mut new, mut gone, mut touched } = differences;
+        if job.confirm_only {
+            (new, touched) = (Vec::new(), BTreeMap::new());
+        }
+        let rewritten = self.find_rewrites(job, origin, &stored.segments, touched).await?;
+        let verified: HashMap<_, _> =
+            rewritten.verified.iter().map(|(segment, touched)| ((*segment, touched.file), touched.ctime.ns)).collect();
+        let mut replaced = HashSet::new();
+        for (segment, files) in rewritten.gone {
+            replaced.extend(files.iter().map(|file| (segment, *file)));
+            gone.entry(segment).or_default().extend(files);
+        }
+        kept.retain_mut(|file| {
+            file.ctime_ns = verified.get(&(file.segment, file.file)).copied().or(file.ctime_ns);
+            !replaced.contains(&(file.segment, file.file))
+        });
+        new.extend(rewritten.files);
+
+        let files = new.len();
+        self.store_files(job, new, stored.next, &mut kept).await?;
+        gone.values_mut().for_each(|files| files.sort_unstable());
+        let gone = job.report_gone(gone.into_iter().collect()).await?;
+        if files + gone > 0 {
+            info!(lease = %job.lease, corpus = %job.corpus.key, files, gone, "listing found changes");
+        }
+        Ok(Committed { files: kept, unreadable: rewritten.unreadable })
+    }
+
+    /// Stores files as new segments, whose ordinals will be at least `next`, and adds their entries to `entries`.
+    async fn store_files(
+        &self,
+        job: &Job<'_>,
+        files: Vec<ListedFile>,
+        next: u32,
+        entries: &mut Vec<CatalogEntry>,
+    ) -> Result<(), Error> {
+        entries.reserve_exact(files.len());
+        let segments = SegmentPacker::after(next as usize).pack(files);
+        let mut ignored = self.append_segments(job, segments, next, entries).await?;
+        // The leader ignores a segment that equals an earlier one, as happens when deleted files are restored.
+        let [a, b, c, d, ..] = *Digest::of(job.lease.to_string().as_bytes()).as_bytes();
+        ignored.iter_mut().for_each(|segment| segment.manifest.discriminator = u32::from_le_bytes([a, b, c, d]));
+        if self.append_segments(job, ignored, next, entries).await?.is_empty() { Ok(()) } else { Err(Error::NotStored) }
+    }
+
+    /// Appends segments and adds their files to `entries`. Returns the segments that the leader ignored.
+    async fn append_segments(
+        &self,
+        job: &Job<'_>,
+        segments: Vec<NewSegment>,
+        next: u32,
+        entries: &mut Vec<CatalogEntry>,
+    ) -> Result<Vec<NewSegment>, Error> {
+        if segments.is_empty() {
+            return Ok(segments);
+        }
+        let (mut segments, mut written) = (segments.into_iter(), Vec::new());
+        while segments.len() > 0 {
+            let batch: Vec<_> = segments.by_ref().take(SEGMENTS_PER_BATCH).map(|new| self.write_segment(new)).collect();
+            let batch = job.unless_cancelled(futures::future::try_join_all(batch)).await?;
+            // The log assigns ordinals.
+            let appended =
+                batch.iter().map(|(descriptor, _)| v1::Segment::new(SegmentOrdinal(0), descriptor)).collect();
+            job.append(appended, Vec::new()).await?;
+            written.extend(batch);
+        }
+        let request = v1::ListSegmentsRequest { omit_gone: true, ..segments::tail_request(job.corpus.id, next) };
+        let appended = self.fetch_segments(request).await?.live;
+        let ordinals: HashMap<_, _> = appended.into_iter().map(|(ordinal, found)| (found.manifest, ordinal)).collect();
+        let mut ignored = Vec::new();
+        for (descriptor, segment) in written {
+            match ordinals.get(&descriptor.manifest) {
+                Some(ordinal) => entries.extend(segment.into_entries(*ordinal)),
+                None => ignored.push(segment),
+            }
+        }
+        Ok(ignored)
+    }
+
+    async fn write_segment(&self, segment: NewSegment) -> Result<(SegmentDescriptor, NewSegment), Error> {
+        let encode = move || (segment.manifest.descriptor(), segment.manifest.encode().1, segment);
+        let (descriptor, bytes, segment) = spawn_blocking(encode).await?;
+        self.put_segment(&descriptor.manifest, bytes, segment.ctimes.as_ref()).await?;
+        Ok((descriptor, segment))
+    }
+
+    /// Writes a manifest and its change times.
+    pub(super) async fn put_segment(
+        &self,
+        digest: &Digest,
+        bytes: Bytes,
+        ctimes: Option<&Ctimes>,
+    ) -> Result<(), Error> {
+        let put_ctimes = async {
+            let Some(ctimes) = ctimes else { return Ok(()) };
+            self.store.put(&keys::ctimes(digest), ctimes.encode()).await
+        };
+        let key = keys::manifest(digest);
+        futures::future::try_join(self.store.put(&key, bytes), put_ctimes).await?;
+        Ok(())
+    }
+}
+
+impl Job<'_> {
+    pub(super) async fn append(&self, segments: Vec<v1::Segment>, gone: Vec<v1::SegmentFiles>) -> Result<(), Error> {
+        match self.session.append(self.lease, segments, gone).await {
+            RequestOutcome::Accepted => Ok(()),
+            RequestOutcome::Rejected(reason) => Err(Error::Rejected(reason)),
+            RequestOutcome::SessionEnded => Err(Error::Dropped),
+        }
+    }
+
+    /// Reports files as gone, and returns their number.
+    pub(super) async fn report_gone(&self, gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>) -> Result<usize, Error> {
+        let count = gone.iter().map(|(_, files)| files.len()).sum();
+        for gone in chunks(gone) {
+            self.append(Vec::new(), gone).await?;
+        }
+        Ok(count)
+    }
+}
+
+/// Splits the gone files into messages of bounded size.
+fn chunks(gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>) -> Vec<Vec<v1::SegmentFiles>> {
+    let mut chunks: Vec<Vec<v1::SegmentFiles>> = Vec::new();
+    let mut files_in_last = GONE_FILES_PER_APPEND;
+    for (ordinal, files) in gone {
+        if files_in_last + files.len() > GONE_FILES_PER_APPEND {
+            chunks.push(Vec::new());
+            files_in_last = 0;
+        }
+        files_in_last += files.len();
+        let files = files.into_iter().map(|file| file.0).collect();
+        if let Some(chunk) = chunks.last_mut() {
+            chunk.push(v1::SegmentFiles { ordinal: ordinal.0, files });
+        }
+    }
+    chunks
+}

@@ -1,0 +1,179 @@
+//! List range jobs, which list as much of their key ranges as fits in one job and leave the rest pending.
+//!
+//! ```text
+//!  catalogs + newer manifests ──► stored files ──┐
+//!  corpus ──► files in key order ──► reconcile ──┴──► AppendSegments ──► new catalog ──► SettleListing
+//! ```
+//!
+//! Both lists are limited by `--range-files`, so memory does not depend on the size of the corpus.
+
+use corpus::{CatalogEntry, KeySpan, ListingSummary, Selection, Smallest, SpanListing};
+use protocol::{ConvertError, v1};
+use types::{Mount, Skipped};
+
+use super::{
+    Error, Job, Lister, Outcome,
+    known::{Range, Stored},
+    replace,
+    tail::Wanted,
+};
+use crate::origin::{Origin, unmounted::Unmounted};
+
+/// The stored and the found files of the part of a job's ranges that it lists.
+struct Part {
+    span: KeySpan,
+    known: Vec<CatalogEntry>,
+    stored: Stored,
+    listing: SpanListing,
+}
+
+impl Lister {
+    pub(super) async fn list_ranges(&self, job: &Job<'_>, granted: Vec<v1::KeyRange>) -> Result<Outcome, Error> {
+        let ranges = granted.iter().map(Range::from_wire).collect::<Result<Vec<_>, _>>()?;
+        let origin = self.open_origin(job).await?;
+        let part = job.unless_cancelled(Box::pin(self.read_part_of(job, &origin, &ranges))).await?;
+        let Part { span, mut known, stored, listing: SpanListing { mut files, rest, summary } } = part;
+
+        let count = files.len();
+        files.retain(|file| job.corpus.patterns.matches(&file.entry.key));
+        let filtered = (count - files.len()) as u64;
+        let unmounted = find_unmounted(&known, &stored, &summary).map(|directory| Unmounted::at(&origin, directory));
+        let lost = match unmounted {
+            None if !job.confirm_only => Box::pin(self.repair_lost(job, &stored, &mut known)).await?,
+            None | Some(_) => Vec::new(),
+        };
+        let differences = corpus::reconcile(known, files, &summary);
+        let committed = Box::pin(self.commit(job, &origin, &stored, differences)).await?;
+        job.report_gone(lost).await?;
+        if let Some(unmounted) = unmounted {
+            return Err(unmounted.into());
+        }
+
+        let skipped =
+            Skipped { filtered, unreadable: summary.skipped.unreadable + committed.unreadable, ..summary.skipped };
+        let files = committed.files.len() as u64;
+        let existing = ranges[0].catalog.filter(|_| stored.lost_catalogs.is_empty());
+        let listed = v1::KeyRange {
+            start: span.start.clone(),
+            end: span.end.clone(),
+            catalog: self.write_catalog(committed.files, existing).await?.as_bytes().to_vec(),
+            through: stored.next,
+            files,
+            skipped: Some(skipped.into()),
+            pending: false,
+        };
+        let pending = replace::pending_ranges(granted, &rest);
+        let mounts = mounts_to_record(&span, &job.corpus.mounts, summary);
+        Ok(Outcome::Ranges { ranges: std::iter::once(listed).chain(pending).collect(), mounts })
+    }
+
+    /// Reads the stored files and lists the corpus, from the start of `ranges` until either reaches its limit.
+    async fn read_part_of(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<Part, Error> {
+        let (first, last) = ranges.first().zip(ranges.last()).ok_or_else(ConvertError::missing("ranges"))?;
+        let mut span = KeySpan { start: first.span.start.clone(), end: last.span.end.clone() };
+        let mut smallest = Smallest::new(self.range_files * 3 / 4 + 1);
+        let stored = self.find_stored(job, ranges, &Wanted::Span(&span), &mut |entry| smallest.push(entry)).await?;
+        let (mut known, known_rest) = cut_known(smallest.finish(), self.range_files);
+        span.end = known_rest.first().cloned().or(span.end);
+
+        let mut listing = origin.list_span(span.clone(), self.range_files, job.corpus.mounts.clone()).await?;
+        listing.rest.extend(known_rest);
+        span.end = listing.rest.first().cloned().or(span.end);
+        known.retain(|entry| span.ends_after(&entry.key));
+        known.dedup_by_key(|entry| (entry.segment, entry.file));
+        Ok(Part { span, known, stored, listing })
+    }
+}
+
+/// Returns the stored files and the keys at which to divide them, as in [`SpanListing::rest`].
+///
+/// More than three quarters of `limit` are cut into parts of half of it, which leaves each part room to grow.
+fn cut_known(selection: Selection<CatalogEntry>, limit: usize) -> (Vec<CatalogEntry>, Vec<Vec<u8>>) {
+    let Selection { mut items, samples, stride } = selection;
+    if items.len() <= limit * 3 / 4 {
+        return (items, Vec::new());
+    }
+    // All versions of a key stay together.
+    let last = &items[limit / 2 - 1].key;
+    let count = items.partition_point(|entry| entry.key <= *last);
+    let next = items.get(count).map_or_else(|| [last.as_slice(), b"\0"].concat(), |entry| entry.key.clone());
+    let rest = items.drain(count..).map(|entry| (entry.key, 1));
+    let rest = rest.chain(samples.into_iter().map(|entry| (entry.key, stride))).filter(|(key, _)| *key >= next);
+    let mut cuts = corpus::cuts(rest.collect(), limit as u64 / 2);
+    cuts.insert(0, next);
+    cuts.dedup();
+    (items, cuts)
+}
+
+/// Returns a directory that seems to be unmounted and had files.
+fn find_unmounted<'s>(known: &[CatalogEntry], stored: &Stored, summary: &'s ListingSummary) -> Option<&'s [u8]> {
+    summary.unmounted.iter().map(Vec::as_slice).find(|directory| {
+        // The files of a lost manifest have unknown keys, but all of them are below the root.
+        if directory.is_empty() {
+            return !known.is_empty() || !stored.lost.is_empty();
+        }
+        let prefix = [*directory, &b"/"[..]].concat();
+        known.get(known.partition_point(|entry| entry.key < prefix)).is_some_and(|entry| entry.key.starts_with(&prefix))
+    })
+}
+
+/// Returns the root and the mount points in `span`, or nothing if the root seems to be unmounted.
+///
+/// A mount keeps its record if it seems to be unmounted, or if its files are beyond the span. Other ranges may need the
+/// record to tell that their files were not deleted.
+fn mounts_to_record(span: &KeySpan, recorded: &[Mount], summary: ListingSummary) -> Vec<Mount> {
+    let ListingSummary { mut mounts, unmounted, .. } = summary;
+    if unmounted.iter().any(Vec::is_empty) {
+        return Vec::new();
+    }
+    let is_kept = |mount: &&Mount| {
+        !mount.key.is_empty()
+            && (unmounted.contains(&mount.key) || !span.ends_after(&[mount.key.as_slice(), b"/"].concat()))
+    };
+    mounts.extend(recorded.iter().filter(is_kept).cloned());
+    mounts.retain(|mount| mount.key.is_empty() || span.contains(&mount.key));
+    mounts.sort_by(|a, b| a.key.cmp(&b.key));
+    mounts.dedup_by(|a, b| a.key == b.key);
+    mounts.truncate(Mount::MAX_PER_CORPUS);
+    mounts
+}
+
+#[cfg(test)]
+mod tests {
+    use corpus::FileEntry;
+    use types::{FileOrdinal, SegmentOrdinal};
+
+    use super::*;
+
+    fn cut(keys: impl IntoIterator<Item = u8>) -> (usize, Vec<Vec<u8>>) {
+        let mut smallest = Smallest::new(13);
+        for (segment, key) in (0..).zip(keys) {
+            let entry = FileEntry { key: vec![key], size: 0, etag: String::new() };
+            smallest.push(CatalogEntry::new(entry, SegmentOrdinal(segment), FileOrdinal(0), None));
+        }
+        let (known, rest) = cut_known(smallest.finish(), 16);
+        (known.len(), rest)
+    }
+
+    #[test]
+    fn stored_files_are_cut_between_keys() {
+        assert_eq!(cut(0..12), (12, vec![]));
+        assert_eq!(cut((0..30).rev()), (8, vec![vec![8], vec![16], vec![24]]));
+        assert_eq!(cut((0..14).chain([7])), (9, vec![vec![8]]));
+    }
+
+    #[test]
+    fn unmounted_volume_keeps_its_record() {
+        let mount = |key: &str, inode| Mount { key: key.into(), inode, created_ns: None };
+        let span = KeySpan { start: b"b".to_vec(), end: Some(b"m/".to_vec()) };
+        let recorded = [mount("", 1), mount("a", 1), mount("c", 1), mount("d", 1), mount("e", 1), mount("m", 1)];
+        let summary = |unmounted: &str| ListingSummary {
+            mounts: vec![mount("", 2), mount("c", 2)],
+            unmounted: vec![unmounted.into()],
+            ..ListingSummary::default()
+        };
+        let expected = [mount("", 2), mount("c", 2), mount("d", 1), mount("m", 1)];
+        assert_eq!(mounts_to_record(&span, &recorded, summary("d")), expected);
+        assert_eq!(mounts_to_record(&span, &recorded, summary("")), []);
+    }
+}

@@ -1,0 +1,168 @@
+//! Finds stored files in manifests, for segments that no catalog covers.
+//!
+//! A summary of each manifest's keys is cached, so that later jobs read only the manifests that concern them.
+
+use std::{
+    collections::HashMap,
+    hash::{DefaultHasher, Hasher as _},
+    time::Duration,
+};
+
+use corpus::{CatalogEntry, KeySpan, Manifest};
+use futures::{StreamExt as _, stream};
+use tokio::time::Instant;
+use types::{Digest, FileOrdinal, SegmentDescriptor, SegmentOrdinal};
+
+use super::{Error, Lister, index, lock, segments::Segments};
+
+/// Number of manifests that are read concurrently. Each takes about 1 MB of memory.
+const CONCURRENT_READS: usize = 8;
+/// Memory for summaries. At 4 bytes per file, it holds the longest tail of a corpus with a billion files.
+const MAX_CACHED_BYTES: usize = 48 << 20;
+/// Time after which an unused summary is evicted from a full cache.
+const MAX_UNUSED: Duration = Duration::from_secs(600);
+
+/// The keys that a job needs the stored files of.
+pub(super) enum Wanted<'a> {
+    Span(&'a KeySpan),
+    /// Sorted keys, and the hash of each.
+    Keys(&'a [Vec<u8>], Vec<u32>),
+}
+
+impl<'a> Wanted<'a> {
+    pub(super) fn keys(keys: &'a [Vec<u8>]) -> Self {
+        Self::Keys(keys, keys.iter().map(|key| hash(key)).collect())
+    }
+
+    fn contains(&self, key: &[u8]) -> bool {
+        match self {
+            Self::Span(span) => span.contains(key),
+            Self::Keys(keys, _) => keys.binary_search_by(|wanted| wanted.as_slice().cmp(key)).is_ok(),
+        }
+    }
+}
+
+/// A manifest's keys in brief.
+#[derive(Debug)]
+struct Summary {
+    first: Vec<u8>,
+    last: Vec<u8>,
+    /// Sorted hashes of the keys. Only look-ups need and compute them.
+    hashes: Option<Vec<u32>>,
+    used_at: Instant,
+}
+
+impl Summary {
+    fn new(manifest: &Manifest, wanted: &Wanted<'_>, now: Instant) -> Self {
+        let keys = || manifest.files.iter().map(|file| file.key.as_slice());
+        let mut hashes = matches!(wanted, Wanted::Keys(..)).then(|| keys().map(hash).collect::<Vec<_>>());
+        hashes.iter_mut().for_each(|hashes| hashes.sort_unstable());
+        let [first, last] = [keys().min(), keys().max()].map(|key| key.unwrap_or_default().to_vec());
+        Self { first, last, hashes, used_at: now }
+    }
+
+    fn may_hold(&self, wanted: &Wanted<'_>) -> bool {
+        match wanted {
+            Wanted::Span(span) => span.overlaps(&self.first, &self.last),
+            Wanted::Keys(keys, hashes) => {
+                let within =
+                    keys.partition_point(|key| *key < self.first)..keys.partition_point(|key| *key <= self.last);
+                hashes[within].iter().any(|hash| self.hashes.as_ref().is_none_or(|own| own.binary_search(hash).is_ok()))
+            }
+        }
+    }
+
+    fn memory(&self) -> usize {
+        let hashes = self.hashes.as_deref().map_or(0, size_of_val);
+        size_of::<(Digest, Self)>() + self.first.len() + self.last.len() + hashes
+    }
+}
+
+/// Cache of summaries by manifest digest. When it is full of summaries in use, it takes no more.
+#[derive(Debug, Default)]
+pub(super) struct SummaryCache {
+    summaries: HashMap<Digest, Summary>,
+    bytes: usize,
+}
+
+impl SummaryCache {
+    /// Returns the segments that may hold a wanted key.
+    fn select(&mut self, segments: &Segments, wanted: &Wanted<'_>) -> Vec<(SegmentOrdinal, SegmentDescriptor)> {
+        let now = Instant::now();
+        let may_hold = |(_, descriptor): &(SegmentOrdinal, SegmentDescriptor)| {
+            let Some(summary) = self.summaries.get_mut(&descriptor.manifest) else { return true };
+            summary.used_at = now;
+            summary.may_hold(wanted)
+        };
+        let selected = segments.with_files().filter(may_hold).collect();
+        if self.bytes >= MAX_CACHED_BYTES {
+            self.summaries.retain(|_, summary| now - summary.used_at < MAX_UNUSED);
+            self.bytes = self.summaries.values().map(Summary::memory).sum();
+        }
+        selected
+    }
+
+    fn insert(&mut self, digest: Digest, summary: Summary) {
+        if self.bytes < MAX_CACHED_BYTES && self.summaries.get(&digest).is_none_or(|old| old.hashes.is_none()) {
+            self.bytes += summary.memory();
+            self.bytes -= self.summaries.insert(digest, summary).map_or(0, |old| old.memory());
+        }
+    }
+}
+
+impl Lister {
+    /// Passes each wanted, live file of `segments` to `found`. Returns the segments whose manifest is lost.
+    pub(super) async fn read_manifests(
+        &self,
+        segments: &Segments,
+        wanted: &Wanted<'_>,
+        found: &mut (dyn FnMut(CatalogEntry) + Send),
+    ) -> Result<Vec<SegmentOrdinal>, Error> {
+        let selected = lock(&self.summaries).select(segments, wanted);
+        let read = |(ordinal, descriptor): (SegmentOrdinal, SegmentDescriptor)| async move {
+            (ordinal, descriptor.manifest, index::read_unless_lost(&self.store, ordinal.0, descriptor.manifest).await)
+        };
+        let (mut manifests, mut lost) = (stream::iter(selected).map(read).buffered(CONCURRENT_READS), Vec::new());
+        while let Some((ordinal, digest, manifest)) = manifests.next().await {
+            let Some(manifest) = manifest? else {
+                lost.push(ordinal);
+                continue;
+            };
+            let summary = Summary::new(&manifest, wanted, Instant::now());
+            lock(&self.summaries).insert(digest, summary);
+            for (file, entry) in (0..).map(FileOrdinal).zip(manifest.files) {
+                if wanted.contains(&entry.key) && segments.is_live(ordinal, file) {
+                    found(CatalogEntry::new(entry, ordinal, file, None));
+                }
+            }
+        }
+        Ok(lost)
+    }
+}
+
+fn hash(key: &[u8]) -> u32 {
+    let mut hasher = DefaultHasher::new();
+    hasher.write(key);
+    let [a, b, c, d, ..] = hasher.finish().to_le_bytes();
+    u32::from_le_bytes([a, b, c, d])
+}
+
+#[cfg(test)]
+mod tests {
+    use corpus::FileEntry;
+
+    use super::*;
+
+    #[test]
+    fn summary_excludes_only_absent_keys() {
+        let files = ["m", "c", "x"].map(|key| FileEntry { key: key.into(), size: 0, etag: String::new() });
+        let manifest = Manifest { files: files.into(), discriminator: 0 };
+        let with_hashes = Summary::new(&manifest, &Wanted::keys(&[]), Instant::now());
+        let without = Summary::new(&manifest, &Wanted::Span(&KeySpan::default()), Instant::now());
+        let answers = |summary: &Summary| {
+            ["a", "c", "d", "m", "x", "z"].map(|key| summary.may_hold(&Wanted::keys(&[key.into()])))
+        };
+        assert_eq!(answers(&with_hashes), [false, true, false, true, true, false]);
+        assert_eq!(answers(&without), [false, true, true, true, true, false]);
+    }
+}

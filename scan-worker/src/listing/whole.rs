@@ -1,0 +1,158 @@
+//! List jobs, which compare a whole corpus with a cached index of its segments.
+//!
+//! ```text
+//!  leader: ListSegments ──► CorpusIndex ──────────────┐
+//!  corpus ──► walk (own thread) ──► diff ──► packer ──► manifests ──► storage, then AppendSegments
+//! ```
+//!
+//! Segments are reported as they fill, so that scanning starts during the walk. Deleted files are reported at the end,
+//! and only if the walk was complete.
+
+use std::{collections::HashSet, sync::Arc};
+
+use bytes::Bytes;
+use corpus::Manifest;
+use protocol::v1;
+use tokio::{sync::mpsc, time::Instant};
+use tracing::info;
+use types::{Digest, SegmentDescriptor, SegmentOrdinal, Skipped};
+
+use super::{
+    Error, Job, Lister, Outcome, cache,
+    index::CorpusIndex,
+    packer::{NewSegment, SegmentPacker},
+    walk::{self, Scope, WalkEnd, Walked},
+};
+
+/// Maximum number of full segments queued between the walk and storage. Each takes up to 1 MB of memory.
+const SEGMENT_QUEUE_CAPACITY: usize = 4;
+/// Maximum number of segments per message.
+const SEGMENTS_PER_APPEND: usize = 64;
+
+/// Counts of the changes that a listing reported.
+#[derive(Debug, Default)]
+struct Summary {
+    segments: usize,
+    files: u64,
+}
+
+impl Lister {
+    /// Lists a corpus, or asks to split it if that is allowed and it has more files than one job should list.
+    pub(super) async fn list_whole(&self, job: &Job<'_>, may_split: bool) -> Result<Outcome, Error> {
+        let (mut index, unused) = self.indexes().take(job.corpus.id, Instant::now());
+        let outcome = self.list_or_split(job, may_split, &mut index).await;
+        if matches!(outcome, Ok(Outcome::Split)) {
+            info!(corpus = %job.corpus.key, limit = self.range_files, "splitting the corpus into key ranges");
+            index = CorpusIndex::default();
+            let _ = tokio::task::spawn_blocking(cache::trim_heap).await;
+        }
+        self.indexes().put(job.corpus.id, job.corpus.url.clone(), index, unused, Instant::now());
+        outcome
+    }
+
+    async fn list_or_split(&self, job: &Job<'_>, may_split: bool, index: &mut CorpusIndex) -> Result<Outcome, Error> {
+        let outcome = Box::pin(self.list(job, if may_split { self.range_files } else { usize::MAX }, index)).await?;
+        // Without key order, every range would have to list the whole bucket.
+        if matches!(outcome, Outcome::Split) && !self.open_origin(job).await?.is_sorted().await? {
+            return Box::pin(self.list(job, usize::MAX, index)).await;
+        }
+        Ok(outcome)
+    }
+
+    async fn list(&self, job: &Job<'_>, max_files: usize, index: &mut CorpusIndex) -> Result<Outcome, Error> {
+        let Job { corpus, confirm_only, cancel, .. } = *job;
+        if !self.refresh_index(corpus, index, max_files, cancel).await? {
+            return Ok(Outcome::Split);
+        }
+        let origin = self.open_origin(job).await?;
+        let stored = Arc::clone(&index.manifests);
+        let (segments, found) = mpsc::channel(SEGMENT_QUEUE_CAPACITY);
+        let mounts = if corpus.mounts.is_empty() { index.mounts.clone() } else { corpus.mounts.clone() };
+        let scope = Scope { patterns: corpus.patterns.clone(), mounts, confirm_only, max_files };
+        let (owned_index, source, stop) = (std::mem::take(index), origin.clone(), cancel.child_token());
+        // Stop the walk on every exit path.
+        let _stop = stop.clone().drop_guard();
+        let walk = tokio::task::spawn_blocking(move || {
+            (walk::walk(&source, scope, &owned_index, &segments, &stop), owned_index)
+        });
+        let mut summary = Summary::default();
+        let published = self.publish_segments(job, found, &stored, &mut summary).await;
+        let (walked, returned) = walk.await?;
+        *index = returned;
+        published?;
+        let Walked { mut gone, skipped, touched, mounts } = match walked? {
+            WalkEnd::Complete(walked) => walked,
+            WalkEnd::TooLarge => return Ok(Outcome::Split),
+            WalkEnd::Stopped => return Err(Error::Dropped),
+        };
+
+        let rewritten = self.find_rewrites(job, &origin, &index.segments, touched).await?;
+        for (segment, touched) in rewritten.verified {
+            index.files.record_verified(segment, touched.file, touched.ctime.ns);
+        }
+        self.publish_segments(job, pack(rewritten.files, index.next as usize), &stored, &mut summary).await?;
+        gone.extend(rewritten.gone);
+        if !confirm_only && mounts.is_ok() {
+            // The files that still exist were just stored in new segments.
+            gone.extend(index.lost_files());
+        }
+        let gone = job.report_gone(gone).await?;
+        index.mounts = mounts?;
+
+        let skipped = Skipped { unreadable: skipped.unreadable + rewritten.unreadable, ..skipped };
+        let Summary { segments, files } = summary;
+        if segments + gone > 0 {
+            info!(lease = %job.lease, corpus = %corpus.key, segments, files, gone, skipped = skipped.total(), "listing found changes");
+        }
+        Ok(Outcome::Listed { skipped, mounts: index.mounts.clone() })
+    }
+
+    /// Stores manifests and reports their segments to the leader as they arrive.
+    async fn publish_segments(
+        &self,
+        job: &Job<'_>,
+        mut found: mpsc::Receiver<NewSegment>,
+        stored: &Arc<HashSet<Digest>>,
+        summary: &mut Summary,
+    ) -> Result<(), Error> {
+        let mut pending = Vec::new();
+        while let Some(NewSegment { manifest, ctimes }) = found.recv().await {
+            let stored = Arc::clone(stored);
+            let (descriptor, bytes) = tokio::task::spawn_blocking(move || encode(manifest, &stored)).await?;
+            self.put_segment(&descriptor.manifest, bytes, ctimes.as_ref()).await?;
+            summary.segments += 1;
+            summary.files += u64::from(descriptor.files);
+            // The log assigns ordinals.
+            pending.push(v1::Segment::new(SegmentOrdinal(0), &descriptor));
+            if found.is_empty() || pending.len() >= SEGMENTS_PER_APPEND {
+                job.append(std::mem::take(&mut pending), Vec::new()).await?;
+            }
+        }
+        if !pending.is_empty() {
+            job.append(pending, Vec::new()).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Encodes a manifest so that its digest differs from every digest in `stored`. Files that were deleted and then
+/// restored would otherwise produce a duplicate segment, which would be ignored.
+fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescriptor, Bytes) {
+    let mut descriptor = manifest.descriptor();
+    while stored.contains(&descriptor.manifest) {
+        manifest.discriminator = manifest.discriminator.wrapping_add(1);
+        descriptor = manifest.descriptor();
+    }
+    (descriptor, manifest.encode().1)
+}
+
+/// Packs rewritten files into segments for [`Lister::publish_segments`]. `stored` is the corpus's current number of
+/// segments.
+fn pack(files: Vec<corpus::ListedFile>, stored: usize) -> mpsc::Receiver<NewSegment> {
+    let segments = SegmentPacker::after(stored).pack(files);
+    let (sender, receiver) = mpsc::channel(segments.len().max(1));
+    for segment in segments {
+        sender.try_send(segment).expect("the channel has capacity for all segments");
+    }
+    receiver
+}

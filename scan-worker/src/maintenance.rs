@@ -1,0 +1,57 @@
+//! Runs compaction and index jobs, and commits their results.
+
+use protocol::v1::{self, settle_job};
+use telemetry::chain;
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, warn};
+use types::LeaseId;
+
+use crate::{
+    compaction,
+    job::Runner,
+    leader::{self, RequestOutcome},
+    metrics::JobEnd,
+    pool::Meter,
+};
+
+pub(crate) async fn compact(
+    runner: &Runner,
+    lease: LeaseId,
+    job: &v1::CompactJob,
+    session: &leader::Handle,
+    cancel: &CancellationToken,
+) -> JobEnd {
+    match cancel.run_until_cancelled(Box::pin(compaction::run(runner.inputs.store(), lease, job))).await {
+        Some(Ok(done)) => settle(session, lease, settle_job::Result::Compacted(done)).await,
+        Some(Err(error)) => fail(session, lease, &chain(&error)).await,
+        None => JobEnd::Dropped,
+    }
+}
+
+pub(crate) async fn index(
+    runner: &Runner,
+    lease: LeaseId,
+    job: v1::IndexJob,
+    session: &leader::Handle,
+    cancel: &CancellationToken,
+) -> JobEnd {
+    let done = settle_job::Result::Indexed(v1::IndexDone { format: content_index::FORMAT });
+    match Box::pin(runner.run_index(lease, job, &Meter::default(), cancel)).await {
+        Some(Ok(())) => settle(session, lease, done).await,
+        Some(Err(reason)) => fail(session, lease, &reason).await,
+        None => JobEnd::Dropped,
+    }
+}
+
+pub(crate) async fn fail(session: &leader::Handle, lease: LeaseId, reason: &str) -> JobEnd {
+    warn!(reason, "job failed");
+    settle(session, lease, settle_job::Result::Failed(store::summarize(reason))).await
+}
+
+async fn settle(session: &leader::Handle, lease: LeaseId, result: settle_job::Result) -> JobEnd {
+    let outcome = session.settle_job(lease, result).await;
+    if let RequestOutcome::Rejected(reason) = &outcome {
+        debug!(reason, "result rejected");
+    }
+    JobEnd::from(outcome)
+}

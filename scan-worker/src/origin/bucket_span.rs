@@ -1,0 +1,185 @@
+//! Lists a key range of a bucket, and looks up single objects.
+
+use std::collections::BTreeSet;
+
+use corpus::{KeySpan, ListedFile, Presence, Selection, Smallest, SpanListing};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use store::{Entry, Error};
+use types::Skipped;
+
+use super::bucket::{Bucket, classify};
+
+/// Number of keys after a range whose order is checked too. A key out of order may belong to the range.
+const LOOKAHEAD: usize = 100;
+/// Number of keys that [`Bucket::is_sorted`] checks: 2 requests.
+const ORDER_SAMPLE: usize = 2_000;
+/// Maximum number of requests for dividing the rest of a range.
+const MAX_PROBES: usize = 32;
+const CONCURRENT_LOOK_UPS: usize = 32;
+
+impl Bucket {
+    /// Returns whether the server lists the first keys in byte order.
+    pub(super) async fn is_sorted(&self) -> Result<bool, Error> {
+        let entries: Vec<_> = self.store.entries().take(ORDER_SAMPLE).try_collect().await?;
+        Ok(entries.is_sorted_by(|a, b| a.key < b.key))
+    }
+
+    /// Lists the first `limit` objects of `span`.
+    pub(super) async fn list_span(&self, span: &KeySpan, limit: usize) -> Result<SpanListing, Error> {
+        let (entries, rest) = match self.list_sorted(span, limit).await? {
+            Some(listed) => listed,
+            None => self.list_unsorted(span, limit).await?,
+        };
+        let mut listing = SpanListing { rest, ..SpanListing::default() };
+        let (storage_prefix, skipped) = (self.storage_prefix.as_deref(), &mut listing.summary.skipped);
+        let files = entries.into_iter().filter_map(|entry| classify(entry, storage_prefix, skipped));
+        listing.files = files.map(|entry| ListedFile { entry, ctime: None }).collect();
+        Ok(listing)
+    }
+
+    /// Returns the objects and [`SpanListing::rest`], or `None` if the server does not list in byte order.
+    async fn list_sorted(&self, span: &KeySpan, limit: usize) -> Result<Option<(Vec<Entry>, Vec<Vec<u8>>)>, Error> {
+        let mut stream = self.store.entries_from(&span.start);
+        let (mut entries, mut after, mut previous) = (Vec::new(), Vec::new(), None::<String>);
+        while after.len() < LOOKAHEAD
+            && let Some(entry) = stream.try_next().await?
+        {
+            if previous.replace(entry.key.clone()).is_some_and(|previous| previous >= entry.key) {
+                return Ok(None);
+            }
+            if entries.len() < limit && span.contains(entry.key.as_bytes()) {
+                entries.push(entry);
+            } else if entry.key.as_bytes() >= span.start.as_slice() {
+                after.push(entry.key);
+            }
+        }
+        after.retain(|key| span.contains(key.as_bytes()));
+        let mut rest: Vec<Vec<u8>> = after.first().map(|next| next.clone().into()).into_iter().collect();
+        if after.len() >= LOOKAHEAD.min(limit) {
+            rest.extend(self.probe_cuts(span, &entries, &after[0]).await?);
+        }
+        Ok(Some((entries, rest)))
+    }
+
+    /// Reads the whole listing of the bucket, and selects the objects from it.
+    async fn list_unsorted(&self, span: &KeySpan, limit: usize) -> Result<(Vec<Entry>, Vec<Vec<u8>>), Error> {
+        tracing::warn!(url = self.store.url(), "the bucket is not listed in key order, so each range lists all of it");
+        let (mut stream, mut smallest) = (self.store.entries(), Smallest::new(limit + 1));
+        while let Some(Entry { key, bytes, etag }) = stream.try_next().await? {
+            if span.contains(key.as_bytes()) {
+                smallest.push((key, bytes, etag));
+            }
+        }
+        let Selection { mut items, .. } = smallest.finish();
+        let rest = items.drain(limit.min(items.len())..).map(|(key, ..)| key.into_bytes()).collect();
+        items.dedup_by(|a, b| a.0 == b.0);
+        Ok((items.into_iter().map(|(key, bytes, etag)| Entry { key, bytes, etag }).collect(), rest))
+    }
+
+    /// Finds keys that divide the part of `span` after `next`, by skipping from one key prefix to the next.
+    ///
+    /// It starts at the first character in which the listed keys differ, in steps of half the characters that they
+    /// cover. Once a level is exhausted, it continues at the level of the next key that exists.
+    async fn probe_cuts(&self, span: &KeySpan, listed: &[Entry], next: &str) -> Result<Vec<Vec<u8>>, Error> {
+        let mut level = listed.first().map_or(0, |first| common_prefix(&first.key, next));
+        let covered: BTreeSet<_> = listed.iter().filter_map(|entry| entry.key.get(level..)?.chars().next()).collect();
+        let mut step = u32::try_from(covered.len() / 2).unwrap_or(1).max(1);
+        let (mut cuts, mut current) = (Vec::new(), next.to_owned());
+        while cuts.len() < MAX_PROBES
+            && let Some(probe) = skip(&current, level, step)
+            && let Some(found) = self.store.first_entry_from(probe.as_bytes()).await?
+            && span.contains(found.key.as_bytes())
+        {
+            let common = common_prefix(&current, &found.key);
+            if common < level {
+                (level, step) = (common, 1);
+            }
+            current = found.key;
+            cuts.push(current.as_bytes()[..=level].to_vec());
+        }
+        Ok(cuts)
+    }
+
+    pub(super) async fn look_up(&self, keys: Vec<Vec<u8>>) -> Result<Vec<Presence>, Error> {
+        let found = stream::iter(keys).map(|key| self.look_up_one(key)).buffered(CONCURRENT_LOOK_UPS);
+        let found: Vec<_> = found.try_collect().await?;
+        if found.contains(&Presence::Absent) {
+            // The response for a missing bucket looks like the one for a missing object, but a listing fails.
+            self.store.first_entry_from(b"").await?;
+        }
+        Ok(found)
+    }
+
+    async fn look_up_one(&self, key: Vec<u8>) -> Result<Presence, Error> {
+        let file = |entry| classify(entry, self.storage_prefix.as_deref(), &mut Skipped::default());
+        // A key that listings skip is never sent, because `..` would address an object outside the corpus.
+        let key = String::from_utf8(key).ok();
+        let key = key.filter(|key| file(Entry { key: key.clone(), bytes: 1, etag: String::new() }).is_some());
+        let Some(key) = key else { return Ok(Presence::Absent) };
+        let found = self.store.entry(&key).await?.and_then(file);
+        Ok(found.map_or(Presence::Absent, |entry| Presence::Present(ListedFile { entry, ctime: None })))
+    }
+}
+
+/// Returns the length in bytes of the characters that both keys start with.
+fn common_prefix(a: &str, b: &str) -> usize {
+    a.chars().zip(b.chars()).take_while(|(a, b)| a == b).map(|(a, _)| a.len_utf8()).sum()
+}
+
+/// Returns the first `level` bytes of `key`, followed by the character that is `step` above the next one.
+fn skip(key: &str, level: usize, step: u32) -> Option<String> {
+    let (prefix, rest) = key.split_at_checked(level)?;
+    let next = char::from_u32(u32::from(rest.chars().next()?) + step)?;
+    Some(format!("{prefix}{next}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use object_store::memory::InMemory;
+    use store::Store;
+
+    use super::*;
+
+    async fn bucket(keys: impl IntoIterator<Item = String>) -> Bucket {
+        let store = Store::with_backend("s3://bucket", Box::new(InMemory::new()));
+        for key in keys {
+            store.put(&key, "x".into()).await.unwrap();
+        }
+        Bucket::new(store).exclude("s3://bucket/own")
+    }
+
+    fn keys(listing: &SpanListing) -> Vec<String> {
+        listing.files.iter().map(|file| corpus::display_key(&file.entry.key)).collect()
+    }
+
+    #[tokio::test]
+    async fn rest_is_cut_at_prefixes_that_exist() {
+        let names = (0..0x600).map(|number| format!("samples/{number:03x}")).chain(["z/é".to_owned()]);
+        let listing = bucket(names).await.list_span(&KeySpan::default(), 0x200).await.unwrap();
+        assert_eq!(listing.files.len(), 0x200);
+        let rest: Vec<_> = listing.rest.iter().map(|key| corpus::display_key(key)).collect();
+        assert_eq!(rest, ["samples/200", "samples/3", "samples/4", "samples/5", "z"]);
+    }
+
+    #[tokio::test]
+    async fn span_includes_its_start_with_or_without_server_order() {
+        let bucket = bucket(["a/1", "b", "b/1", "b0", "c", "own/state"].map(str::to_owned)).await;
+        let span = KeySpan { start: b"b".to_vec(), end: Some(b"c".to_vec()) };
+        let listing = bucket.list_span(&span, 3).await.unwrap();
+        assert_eq!((keys(&listing), listing.rest.len()), (["b", "b/1", "b0"].map(str::to_owned).into(), 0));
+        let sorted = bucket.list_sorted(&span, 2).await.unwrap().unwrap();
+        assert_eq!(sorted.1, [b"b0"]);
+        assert_eq!(bucket.list_unsorted(&span, 2).await.unwrap(), sorted);
+    }
+
+    #[tokio::test]
+    async fn look_up_agrees_with_a_listing() {
+        let bucket = bucket(["a/1", "own/state"].map(str::to_owned)).await;
+        let mut listing = bucket.list_span(&KeySpan::default(), 10).await.unwrap();
+        assert_eq!((listing.files.len(), listing.summary.skipped.special), (1, 1));
+        let keys = [&b"a/1"[..], b"a", b"", b"a/../a/1", b"own/state", b"\xff"].map(<[u8]>::to_vec);
+        let found = bucket.look_up(keys.into()).await.unwrap();
+        assert_eq!(found[0], Presence::Present(listing.files.remove(0)));
+        assert_eq!(found[1..], vec![Presence::Absent; 5]);
+    }
+}

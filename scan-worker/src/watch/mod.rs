@@ -1,0 +1,63 @@
+//! Runs the watches that the leader assigns to this worker: SQS queues and inotify.
+//!
+//! A watch holds no lease and no job slot. It only sends hints, for which the leader grants look-up jobs.
+
+mod sink;
+mod source;
+
+use std::collections::BTreeMap;
+
+use protocol::v1;
+use tokio::task::JoinSet;
+use tokio_util::sync::{CancellationToken, DropGuard};
+use tracing::{Instrument as _, info, info_span};
+
+use self::sink::SessionSink;
+pub(crate) use self::source::Limits;
+use crate::{leader, metrics::Metrics};
+
+/// The running watches.
+pub(crate) struct Watches {
+    session: leader::Handle,
+    metrics: Metrics,
+    /// Each watch by corpus ID, with the guard that stops it.
+    running: BTreeMap<u32, (v1::Watch, DropGuard)>,
+}
+
+impl Watches {
+    pub(crate) fn new(session: leader::Handle, metrics: Metrics) -> Self {
+        Self { session, metrics, running: BTreeMap::new() }
+    }
+
+    /// Starts the watches that are new or changed, and stops those that are no longer wanted.
+    pub(crate) fn replace(&mut self, wanted: Vec<v1::Watch>, limits: &Limits, tasks: &mut JoinSet<()>) {
+        let mut previous = std::mem::take(&mut self.running);
+        for watch in wanted {
+            let Some(corpus) = watch.corpus.as_ref().map(|corpus| corpus.id) else { continue };
+            let running = previous.remove(&corpus).filter(|(running, _)| *running == watch);
+            let running = running.unwrap_or_else(|| self.start(corpus, watch, limits.clone(), tasks));
+            self.running.insert(corpus, running);
+        }
+        self.metrics.set_watches(self.running.len());
+    }
+
+    pub(crate) fn stop_all(&mut self) {
+        self.running.clear();
+        self.metrics.set_watches(0);
+    }
+
+    fn start(&self, corpus: u32, watch: v1::Watch, limits: Limits, tasks: &mut JoinSet<()>) -> (v1::Watch, DropGuard) {
+        let (sink, stop) =
+            (SessionSink::new(corpus, self.session.clone(), self.metrics.clone()), CancellationToken::new());
+        let running = (watch.clone(), stop.clone().drop_guard());
+        let task = async move {
+            tokio::select! {
+                () = stop.cancelled() => info!("watch stopped"),
+                never = Box::pin(source::run(watch, limits, &sink)) => match never {},
+                () = sink.report_health() => {}
+            }
+        };
+        tasks.spawn(task.instrument(info_span!("watch", corpus)));
+        running
+    }
+}

@@ -1,0 +1,84 @@
+//! Forwards a watch's hints and health to the leader.
+
+use discovery::{Changes, Sink};
+use futures::future::BoxFuture;
+use protocol::v1;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+use crate::{
+    leader::{self, RequestOutcome},
+    metrics::Metrics,
+};
+
+pub(super) struct SessionSink {
+    corpus_id: u32,
+    session: leader::Handle,
+    metrics: Metrics,
+    /// `None` until the watch has started or failed.
+    health: watch::Sender<Option<Result<(), String>>>,
+}
+
+impl SessionSink {
+    pub(super) fn new(corpus_id: u32, session: leader::Handle, metrics: Metrics) -> Self {
+        Self { corpus_id, session, metrics, health: watch::Sender::new(None) }
+    }
+
+    /// Sends each change of health to the leader. Runs until it is dropped.
+    pub(super) async fn report_health(&self) {
+        let mut health = self.health.subscribe();
+        loop {
+            let current = health.borrow_and_update().clone();
+            if let Some(current) = current {
+                let error = current.err().unwrap_or_default();
+                self.session.report_watch(v1::WatchStatus { corpus_id: self.corpus_id, error }).await;
+            }
+            if health.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    async fn send(&self, changes: Changes) -> Result<(), String> {
+        for batch in changes.into_batches(protocol::MAX_CHANGES) {
+            let count = batch.len();
+            match self.session.send_hints(self.corpus_id, to_wire(batch)).await {
+                RequestOutcome::Accepted => self.metrics.record_hints(count as u64),
+                RequestOutcome::Rejected(reason) => return Err(reason),
+                RequestOutcome::SessionEnded => return Err("the session ended".to_owned()),
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Sink for SessionSink {
+    fn deliver(&self, changes: Changes) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(self.send(changes))
+    }
+
+    fn set_problem(&self, problem: Option<String>) {
+        let health = Some(problem.map_or(Ok(()), Err));
+        self.health.send_if_modified(|previous| {
+            let has_changed = *previous != health;
+            match &health {
+                Some(Err(reason)) if has_changed => warn!(reason, "watch failed; retrying"),
+                Some(Ok(())) if has_changed => info!("watching for events"),
+                Some(_) | None => {}
+            }
+            *previous = health;
+            // Errors are repeated, because the leader may have assigned the watch to this worker again.
+            has_changed || matches!(previous, Some(Err(_)))
+        });
+    }
+
+    fn count_invalid(&self) {
+        self.metrics.record_invalid_event();
+    }
+}
+
+fn to_wire(Changes { keys, objects, relist }: Changes) -> v1::Changes {
+    let objects =
+        objects.into_iter().map(|object| v1::ChangedObject { bucket: object.bucket, name: object.key.into() });
+    v1::Changes { keys, objects: objects.collect(), relist }
+}

@@ -1,0 +1,65 @@
+//! Opens the event source of a watch.
+
+use std::{convert::Infallible, env, path::PathBuf, sync::Arc};
+
+use discovery::{
+    Sink,
+    inotify::{self, Directory},
+    sqs::{self, Queue},
+};
+use protocol::v1;
+use telemetry::chain;
+use url::Url;
+
+use crate::{
+    job::Corpus,
+    origin::{Buckets, Origin},
+};
+
+/// The worker's restrictions on local directories, which apply to watches as they do to listings.
+#[derive(Clone, Debug)]
+pub(crate) struct Limits {
+    pub(crate) buckets_only: bool,
+    pub(crate) excluded_dirs: Vec<PathBuf>,
+    pub(crate) storage_url: String,
+}
+
+/// Runs a watch until the future is dropped. If its settings are unusable, it only reports that.
+pub(super) async fn run(watch: v1::Watch, limits: Limits, sink: &dyn Sink) -> Infallible {
+    let Err(reason) = try_run(watch, limits, sink).await;
+    sink.set_problem(Some(reason));
+    std::future::pending().await
+}
+
+async fn try_run(watch: v1::Watch, limits: Limits, sink: &dyn Sink) -> Result<Infallible, String> {
+    let source = watch.source.unwrap_or_default();
+    match source.kind() {
+        v1::EventSourceKind::Sqs => {
+            let variables =
+                env::vars_os().filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+            let queue = Queue::new(&source.queue_url, variables.collect()).map_err(|error| chain(&error))?;
+            Ok(sqs::watch(&queue, sink).await)
+        }
+        v1::EventSourceKind::Inotify => {
+            let corpus = Corpus::from_wire(watch.corpus.unwrap_or_default()).map_err(|error| chain(&error))?;
+            Ok(inotify::watch(Arc::new(move || locate(&corpus, &limits)), sink).await)
+        }
+        v1::EventSourceKind::Unspecified | v1::EventSourceKind::Webhook => {
+            Err("the worker does not support this event source; upgrade it".to_owned())
+        }
+    }
+}
+
+/// Checks that the worker may read the corpus's directory, and returns it. Blocks.
+fn locate(corpus: &Corpus, limits: &Limits) -> Result<Directory, String> {
+    let origin = Buckets::new(limits.buckets_only).open(&corpus.url, &corpus.approved_urls);
+    let (Origin::Directory(_), Some(root)) = (origin.map_err(|error| chain(&error))?, local_path(&corpus.url)) else {
+        return Err("inotify can watch only a directory".to_owned());
+    };
+    let excluded = limits.excluded_dirs.iter().cloned().chain(local_path(&limits.storage_url)).collect();
+    Ok(Directory { root, excluded })
+}
+
+fn local_path(url: &str) -> Option<PathBuf> {
+    Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()
+}

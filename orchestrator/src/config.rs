@@ -132,8 +132,8 @@ pub struct Args {
     #[arg(value_parser = parse::duration_or_secs)]
     check_interval: Duration,
 
-    /// Retention period for superseded versions and for the hunts and findings of retired rulesets. Backups
-    /// younger than this can be restored completely. 0 keeps everything
+    /// Retention period for superseded versions, the hunts and findings of retired rulesets, and the records and
+    /// findings of deleted files. Backups younger than this can be restored completely. 0 keeps everything
     #[arg(long, alias = "forget-after-s", value_name = "DURATION", default_value = "0")]
     #[arg(env = "DRAGNET_FORGET_AFTER_S", value_parser = parse::duration_or_secs)]
     retention: Duration,

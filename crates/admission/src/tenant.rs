@@ -68,6 +68,7 @@ by_key!(
     DeleteFeedRequest.key,
     PollFeedRequest.key,
     ApproveFeedRequest.key,
+    NotifyChangesRequest.corpus,
     HuntAgainRequest.ruleset
 );
 by_tenant!(
@@ -97,6 +98,7 @@ by_tenant!(
     ReadTablesRequest,
     ScanFileWish,
     TestRulesRequest,
+    SearchRequest,
     InspectFileRequest,
     DownloadFileRequest,
     ListTenantsRequest,

@@ -2,7 +2,9 @@
 
 use std::fmt::Display;
 
-use scheduling::{ApprovalCommand, Command, Priority, RescanScope, Ruleset, SetTriage, Share, State, TokenCommand};
+use scheduling::{
+    ApprovalCommand, Command, CompactionCommand, Priority, RescanScope, Ruleset, SetTriage, Share, State, TokenCommand,
+};
 use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, RulesetId, RulesetVersion};
 
 use super::outbound::{describe_alert, describe_feed};
@@ -55,6 +57,10 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
             versions.len(),
             version_names(state, versions)
         ),
+        Command::Compaction(CompactionCommand::Expire { corpora, .. }) => {
+            let names = corpora.iter().filter_map(|id| Some(&state.corpus(*id)?.key));
+            format!("applied the retention period to the gone files of {}", list(names))
+        }
         Command::Alerts(command) => describe_alert(state, command),
         Command::Feeds(command) => describe_feed(state, command),
         Command::SetTriage(command) => describe_triage(command),
@@ -83,6 +89,10 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
         | Command::Cell(_) // described by the caller
         | Command::EnableTriage
         | Command::EnableAlerts
+        | Command::EnableScale
+        | Command::Relist { .. }
+        | Command::SettleIndex { .. }
+        | Command::Compaction(CompactionCommand::Settle { .. })
         | Command::AllocateNode => String::new(),
     }
 }
@@ -126,6 +136,10 @@ fn corpus_settings(spec: &CorpusSpec) -> Vec<Setting> {
         ("include", list(&spec.include)),
         ("exclude", list(&spec.exclude)),
         ("archives", spec.archives.map_or_else(|| "off".to_owned(), archive_limits)),
+        ("adaptive_listing", if spec.adaptive_listing { "on" } else { "off" }.to_owned()),
+        ("events", spec.events.as_ref().map_or_else(|| "off".to_owned(), ToString::to_string)),
+        ("index", spec.index.map_or_else(|| "off".to_owned(), |index| format!("{}%", index.percent))),
+        ("no_compaction", if spec.no_compaction { "on" } else { "off" }.to_owned()),
     ]
 }
 

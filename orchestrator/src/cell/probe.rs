@@ -106,7 +106,7 @@ impl WorkerProbe<'_> {
 
     /// Tries a file of the first, the middle and the last segment, because any file may have been deleted lately.
     async fn probe_corpus(&self, corpus: &Corpus, reference: &v1::CorpusRef, rules: Digest) -> Result<Outcome, Status> {
-        let segments = (0..corpus.next_ordinal().0).map(SegmentOrdinal);
+        let segments = corpus.segments().map(|(ordinal, _)| ordinal);
         let live: Vec<_> = segments.filter(|segment| !corpus.is_all_gone(*segment)).collect();
         let positions = BTreeSet::from([0, live.len() / 2, live.len().saturating_sub(1)]);
         let mut outcome = Outcome::Opened(Vec::new());

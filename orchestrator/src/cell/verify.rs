@@ -5,7 +5,6 @@ use protocol::v1;
 use scheduling::{Phase, State};
 use store::Store;
 use tonic::Status;
-use types::SegmentOrdinal;
 
 use super::{
     Cell, MoveId, WorkerProbe, blocking,
@@ -51,8 +50,8 @@ impl Cell {
 
 /// Returns the keys of the objects whose absence the scrubber would report as damage.
 fn required_keys(state: &State) -> Vec<String> {
-    let segments = state.corpora().flat_map(|(id, corpus)| (0..corpus.next_ordinal().0).map(move |it| (id, it)));
-    let of_segments = segments.flat_map(|(corpus, segment)| Object::of_segment(state, corpus, SegmentOrdinal(segment)));
+    let segments = state.corpora().flat_map(|(id, corpus)| corpus.segments().map(move |(it, _)| (id, it)));
+    let of_segments = segments.flat_map(|(corpus, segment)| Object::of_segment(state, corpus, segment));
     Object::rulesets(state).into_iter().chain(of_segments).filter_map(|object| object.key(state)).collect()
 }
 

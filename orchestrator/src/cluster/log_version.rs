@@ -14,7 +14,7 @@ use std::{
 
 use futures::future::join_all;
 use protocol::v1::{self, cluster_client::ClusterClient};
-use scheduling::{ARCHIVES_FORMAT, NEWEST_FORMAT, State};
+use scheduling::{ARCHIVES_FORMAT, NEWEST_FORMAT, SCALE_FORMAT, State};
 use tokio::time::{MissedTickBehavior, interval, timeout};
 use tonic::Status;
 
@@ -40,7 +40,12 @@ impl NegotiatedVersion {
     /// Returns whether every member can read `format`. Also returns `true` if the log already has an entry of that
     /// format, because a member that cannot read the entry has already stopped.
     pub(crate) fn supports(&self, state: &State, format: u32) -> bool {
-        state.format() >= format || self.0.load(Ordering::Relaxed) >= format
+        self.newest(state) >= format
+    }
+
+    /// Returns the newest format that [`Self::supports`] accepts.
+    pub(crate) fn newest(&self, state: &State) -> u32 {
+        state.format().max(self.0.load(Ordering::Relaxed))
     }
 
     pub(crate) fn set(&self, format: u32) {
@@ -144,13 +149,16 @@ impl LogVersions {
     /// Removes the parts of a job result that an older member cannot read.
     pub(crate) fn downgrade_result(&self, settle: &mut v1::Settle) {
         let supports = |format| self.replica.view.read(|state| self.negotiated.supports(state, format));
-        if supports(ARCHIVES_FORMAT) {
+        if supports(SCALE_FORMAT) {
             return;
         }
+        let keeps_archives = supports(ARCHIVES_FORMAT);
         let (keeps_reasons, keeps_rule_failures) = (supports(REASONS_FORMAT), supports(RULE_FAILURES_FORMAT));
         for result in &mut settle.results {
             if let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict {
-                done.archives = None; // no corpus has archives on yet
+                // No corpus has an index or archives on before their formats are readable.
+                (done.index_excluded, done.index_written, done.index_lost) = (0, 0, false);
+                done.archives = done.archives.take().filter(|_| keeps_archives);
                 done.reasons.retain(|_| keeps_reasons);
                 done.gaps = done.gaps.take().filter(|_| keeps_rule_failures);
             }

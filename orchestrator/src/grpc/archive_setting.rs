@@ -16,7 +16,7 @@ pub(super) async fn resolve(
     match (requested.map(v1::ArchiveSetting::to_limits).transpose()?, before) {
         (Some(None), _) => Ok(None),
         (Some(Some(limits)), _) => {
-            log_versions.require_format(ARCHIVES_FORMAT).await.map_err(explain)?;
+            log_versions.require_format(ARCHIVES_FORMAT).await.map_err(|it| explain("turn archives on", it))?;
             Ok(Some(limits))
         }
         (None, Some(before)) => Ok(before.archives),
@@ -24,10 +24,11 @@ pub(super) async fn resolve(
     }
 }
 
-fn explain(status: Status) -> Status {
+/// Adds the refused `change` to the error about a member that cannot read a log format.
+pub(super) fn explain(change: &str, status: Status) -> Status {
     let is_redirect = status.metadata().contains_key(protocol::LEADER_METADATA);
     if status.code() != Code::FailedPrecondition || is_redirect {
         return status;
     }
-    Status::failed_precondition(format!("cannot turn archives on: {}", status.message()))
+    Status::failed_precondition(format!("cannot {change}: {}", status.message()))
 }

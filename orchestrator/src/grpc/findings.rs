@@ -34,6 +34,9 @@ pub(super) struct Object {
 }
 
 /// Returns the findings object that `request` identifies, if the object is current.
+///
+/// A segment may be merged after a client has listed it, so the objects of a dropped segment are served too. They remain
+/// until garbage collection.
 pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Object, Status> {
     let v1::ReadFindingsRequest { tenant, corpus, ruleset, corpus_id, ruleset_id, segment, object } = request;
     gate::check_read(state, &tenant)?;
@@ -44,8 +47,10 @@ pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Ob
     let ruleset_id = lookup::ruleset(state, &tenant, &ruleset, ruleset_id)?;
     let current = corpus_id.zip(ruleset_id).and_then(|(corpus_id, ruleset_id)| {
         let (corpus, ruleset) = (&state.corpus(corpus_id)?.key, &state.ruleset(ruleset_id)?.key);
-        let found = state.coverage(corpus_id, ruleset_id)?.findings_of(segment)?;
-        ((found.version, found.lease) == (version, lease) && corpus.tenant == ruleset.tenant).then(|| Object {
+        let found = state.coverage(corpus_id, ruleset_id)?.findings_of(segment);
+        let is_current = found.is_some_and(|found| (found.version, found.lease) == (version, lease));
+        let is_dropped = state.corpus(corpus_id)?.dropped().contains(segment.0);
+        ((is_current || is_dropped) && corpus.tenant == ruleset.tenant).then(|| Object {
             key: store::keys::findings(ruleset, version, corpus, segment, lease),
             ruleset: ruleset.clone(),
             corpus: corpus.name.clone(),

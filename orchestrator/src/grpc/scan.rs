@@ -14,7 +14,7 @@ use tokio::time::sleep;
 use tonic::{Request, Response, Status};
 use types::{CorpusKey, CorpusSelection, CorpusSpec, Name, RulesetKey, RulesetVersion, Timestamp};
 
-use super::{archive_setting, findings, gate, ruleset, segments, views};
+use super::{archive_setting, corpus_features, findings, gate, ruleset, segments, views};
 use crate::{
     audit,
     auth::{Caller, admit},
@@ -62,6 +62,10 @@ impl scan_server::Scan for Service {
             include,
             exclude,
             archives,
+            adaptive_listing,
+            events,
+            index_percent,
+            no_compaction,
         } = request;
         check_patterns("include", &include)?;
         check_patterns("exclude", &exclude)?;
@@ -80,7 +84,7 @@ impl scan_server::Scan for Service {
         })?;
         let archives = archive_setting::resolve(&self.0.log_versions, archives, before.as_ref()).await?;
         let or = |value: u64, default: u64| if value == 0 { default } else { value };
-        let spec = CorpusSpec {
+        let mut spec = CorpusSpec {
             url,
             max_file_bytes: or(max_file_bytes, DEFAULT_MAX_FILE_BYTES),
             listing_interval_ms: or(listing_interval_ms, DEFAULT_LISTING_INTERVAL_MS).max(MIN_LISTING_INTERVAL_MS),
@@ -88,7 +92,16 @@ impl scan_server::Scan for Service {
             include,
             exclude,
             archives,
+            adaptive_listing: false,
+            events: None,
+            index: None,
+            no_compaction: false,
         };
+        let has_interval = listing_interval_ms > 0;
+        let requested =
+            corpus_features::Requested { has_interval, adaptive_listing, events, index_percent, no_compaction };
+        corpus_features::resolve(&self.0, &caller, &key, requested, before.as_ref(), &mut spec).await?;
+        let features = Some((&spec).into());
         let action = caller.audit_action("Scan/PutCorpus").about(&key.tenant, &key.name);
         let dataset_notes = self.0.dataset_warnings.for_datasets(&key.tenant, &spec.datasets);
         let is_raised = before.as_ref().is_some_and(|before| before.max_file_bytes < spec.max_file_bytes);
@@ -104,7 +117,13 @@ impl scan_server::Scan for Service {
             _ => None,
         });
         let (id, created) = put.ok_or_else(|| Status::internal("the command did not create or update the corpus"))?;
-        Ok(Response::new(v1::PutCorpusResponse { id, created, dataset_notes, archives: Some(archives.into()) }))
+        Ok(Response::new(v1::PutCorpusResponse {
+            id,
+            created,
+            dataset_notes,
+            archives: Some(archives.into()),
+            features,
+        }))
     }
 
     async fn delete_corpus(
@@ -128,7 +147,7 @@ impl scan_server::Scan for Service {
         let (_, v1::ListCorporaRequest { tenant }) = admit(request)?;
         let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
         let corpora = state.corpora().filter(|(_, corpus)| gate::is_listed(&state, &tenant, &corpus.key.tenant));
-        let corpora = corpora.map(|(id, corpus)| views::corpus(id, corpus, &self.0.dataset_warnings)).collect();
+        let corpora = corpora.map(|(id, corpus)| views::corpus(&self.0, &state, id, corpus)).collect();
         Ok(Response::new(v1::ListCorporaResponse { corpora }))
     }
 

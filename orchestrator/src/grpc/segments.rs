@@ -1,7 +1,7 @@
 //! Builds the response of `Scan/ListSegments`.
 
 use protocol::v1;
-use scheduling::State;
+use scheduling::{Corpus, State};
 use tonic::Status;
 use types::SegmentOrdinal;
 
@@ -10,16 +10,36 @@ use super::lookup;
 /// Maximum number of segments per stream message.
 const SEGMENTS_PER_MESSAGE: usize = 1_000;
 
-/// Returns the messages with the corpus's segments, then its gone files, then the scanned segments.
+/// Returns the messages with the dropped ordinals, the corpus's segments, its gone files, and the scanned segments.
 pub(super) fn list(state: &State, request: v1::ListSegmentsRequest) -> Result<Vec<v1::ListSegmentsResponse>, Status> {
-    let v1::ListSegmentsRequest { tenant, corpus, corpus_id, from_ordinal, omit_gone, mut scanned_of } = request;
+    let v1::ListSegmentsRequest {
+        tenant,
+        corpus,
+        corpus_id,
+        from_ordinal,
+        omit_gone,
+        mut scanned_of,
+        mut ordinals,
+        tail_only,
+        with_dropped,
+    } = request;
     let found = lookup::corpus(state, &tenant, &corpus, corpus_id)?.and_then(|id| Some((id, state.corpus(id)?)));
     let (id, corpus) = found.ok_or_else(|| Status::not_found("there is no such corpus"))?;
     let end = corpus.next_ordinal().0;
-    let segments = (from_ordinal..end).map(SegmentOrdinal);
-    let segments = segments.filter_map(|ordinal| Some(v1::Segment::new(ordinal, corpus.segment(ordinal)?)));
-    let gone = corpus.gone().take_while(|_| !omit_gone);
-    let gone = gone.map(|(ordinal, files)| v1::SegmentFiles { ordinal: ordinal.0, files: files.iter().collect() });
+    ordinals.sort_unstable();
+    ordinals.dedup();
+    let selected = select(corpus, SegmentOrdinal(from_ordinal), &ordinals, tail_only);
+    let with_gone: Vec<_> = match (omit_gone, ordinals.is_empty() && !tail_only) {
+        (true, _) => Vec::new(),
+        (false, true) => corpus.gone().map(|(ordinal, _)| ordinal).collect(),
+        (false, false) => selected.clone(),
+    };
+    let segments = selected.into_iter().filter_map(|ordinal| Some(v1::Segment::new(ordinal, corpus.segment(ordinal)?)));
+    let gone = with_gone.into_iter().map(|ordinal| v1::SegmentFiles {
+        ordinal: ordinal.0,
+        files: corpus.gone_of(ordinal).map(|file| file.0).collect(),
+    });
+    let gone = gone.filter(|gone| !gone.files.is_empty());
     scanned_of.sort_unstable();
     scanned_of.dedup();
     let scanned = scanned_of.into_iter().take_while(|ordinal| *ordinal < end).filter_map(|ordinal| {
@@ -29,11 +49,101 @@ pub(super) fn list(state: &State, request: v1::ListSegmentsRequest) -> Result<Ve
     let segments = pages(segments).map(|segments| v1::ListSegmentsResponse { segments, ..Default::default() });
     let gone = pages(gone).map(|gone| v1::ListSegmentsResponse { gone, ..Default::default() });
     let scanned = pages(scanned).map(|scanned| v1::ListSegmentsResponse { scanned, ..Default::default() });
-    Ok(segments.chain(gone).chain(scanned).collect())
+    let header = with_dropped.then(|| v1::ListSegmentsResponse {
+        dropped: dropped(corpus),
+        next_ordinal: Some(end),
+        ..Default::default()
+    });
+    Ok(header.into_iter().chain(segments).chain(gone).chain(scanned).collect())
+}
+
+/// Returns the live segments from `first` on. Unless `ordinals` is empty, returns only those in it.
+fn select(corpus: &Corpus, first: SegmentOrdinal, ordinals: &[u32], tail_only: bool) -> Vec<SegmentOrdinal> {
+    let mut selected: Vec<_> = match ordinals {
+        [] => corpus.segments_from(first).map(|(ordinal, _)| ordinal).collect(),
+        _ => ordinals.iter().copied().map(SegmentOrdinal).filter(|ordinal| *ordinal >= first).collect(),
+    };
+    selected.retain(|ordinal| !(tail_only && corpus.discovery.catalogued().contains(ordinal.0)));
+    selected
+}
+
+/// Returns the gaps between live segments. Runs in O(live segments), however many were dropped.
+fn dropped(corpus: &Corpus) -> Vec<v1::OrdinalRange> {
+    let (mut gaps, mut start) = (Vec::new(), 0);
+    for end in corpus.segments().map(|(ordinal, _)| ordinal.0).chain([corpus.next_ordinal().0]) {
+        if start < end {
+            gaps.push(v1::OrdinalRange { start, end });
+        }
+        start = end.saturating_add(1);
+    }
+    gaps
 }
 
 fn pages<T>(items: impl Iterator<Item = T>) -> impl Iterator<Item = Vec<T>> {
     let mut items = items.fuse();
     std::iter::repeat_with(move || items.by_ref().take(SEGMENTS_PER_MESSAGE).collect::<Vec<_>>())
         .take_while(|page| !page.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use scheduling::{Command, CompactionCommand, CompactionResult, Grant, Stamp, Work};
+    use types::{CorpusId, Digest, FileOrdinal, LeaseId, SegmentDescriptor};
+
+    use super::*;
+    use crate::{
+        grpc::findings,
+        testing::fixtures::{SESSION, state_with},
+    };
+
+    /// Returns a state in which segments 1 and 2 of 4 were merged into segment 4, and the file of segment 0 is gone.
+    fn merged() -> State {
+        let (mut state, corpus) = (state_with(&[("red", 4)]), CorpusId(1));
+        let grant = |work| Command::GrantLeases { grants: vec![Grant { session: SESSION, work }] };
+        let [merge, listing] = [100, 102].map(|index| LeaseId { index, slot: 0 });
+        let segment = SegmentDescriptor { manifest: Digest::of(b"merged"), files: 2, bytes: 2 };
+        let result = CompactionResult::Done { segment, index_format: 0, results: Vec::new() };
+        let gone = vec![(SegmentOrdinal(0), vec![FileOrdinal(0)])];
+        let commands = [
+            grant(Work::Compact { corpus, sources: vec![SegmentOrdinal(1), SegmentOrdinal(2)] }),
+            Command::Compaction(CompactionCommand::Settle { lease: merge, result }),
+            grant(Work::List { corpus }),
+            Command::AppendSegments { lease: listing, segments: Vec::new(), gone },
+        ];
+        for (index, command) in (100..).zip(commands) {
+            state.apply(Stamp { index, at: state.now(), first_slot: 0 }, command);
+        }
+        state
+    }
+
+    #[test]
+    fn lists_live_or_selected_segments() {
+        let (state, all) = (merged(), v1::ListSegmentsRequest { corpus_id: 1, ..Default::default() });
+        let ordinals = |request| {
+            let pages = list(&state, request).unwrap();
+            let segments = pages.iter().flat_map(|page| &page.segments).map(|it| it.ordinal).collect::<Vec<_>>();
+            (segments, pages.iter().flat_map(|page| &page.gone).map(|it| it.ordinal).collect::<Vec<_>>())
+        };
+        assert_eq!(ordinals(all.clone()), (vec![0, 3, 4], vec![0]));
+        let later = v1::ListSegmentsRequest { from_ordinal: 1, ..all.clone() };
+        assert_eq!(ordinals(later.clone()), (vec![3, 4], vec![0]));
+        assert_eq!(ordinals(v1::ListSegmentsRequest { tail_only: true, ..later }), (vec![3, 4], vec![]));
+        let selected = v1::ListSegmentsRequest { ordinals: vec![4, 1, 4, u32::MAX], ..all.clone() };
+        assert_eq!(ordinals(selected), (vec![4], vec![]));
+
+        let header = list(&state, v1::ListSegmentsRequest { with_dropped: true, ..all }).unwrap().remove(0);
+        assert_eq!((header.dropped, header.next_ordinal), (vec![v1::OrdinalRange { start: 1, end: 3 }], Some(5)));
+    }
+
+    #[test]
+    fn findings_stay_readable_after_their_segment_is_merged() {
+        let object = Some(v1::FindingsRef { version: 1, lease: Some(v1::LeaseId { index: 50, slot: 0 }) });
+        let key = |segment| {
+            let request =
+                v1::ReadFindingsRequest { corpus_id: 1, ruleset_id: 1, segment, object, ..Default::default() };
+            findings::find(&merged(), request).ok().map(|found| found.key)
+        };
+        assert_eq!(key(1).as_deref(), Some("findings/red/things/v1/things/1-50-0.parquet"));
+        assert_eq!((key(3), key(5)), (None, None));
+    }
 }

@@ -6,11 +6,12 @@ use protocol::{
     ADDRESSEE_METADATA, MAX_MESSAGE_BYTES,
     v1::{
         alerts_server::AlertsServer, approvals_server::ApprovalsServer, batch_server::BatchServer,
-        cluster_server::ClusterServer, feeds_server::FeedsServer, files_server::FilesServer,
-        on_demand_server::OnDemandServer, raft_server::RaftServer, receipts_server::ReceiptsServer,
-        retention_server::RetentionServer, rules_server::RulesServer, scan_server::ScanServer,
-        storage_server::StorageServer, tables_server::TablesServer, tenancies_server::TenanciesServer,
-        tokens_server::TokensServer, triage_server::TriageServer, worker_server::WorkerServer,
+        cluster_server::ClusterServer, discovery_server::DiscoveryServer, feeds_server::FeedsServer,
+        files_server::FilesServer, on_demand_server::OnDemandServer, raft_server::RaftServer,
+        receipts_server::ReceiptsServer, retention_server::RetentionServer, rules_server::RulesServer,
+        scan_server::ScanServer, search_server::SearchServer, storage_server::StorageServer,
+        tables_server::TablesServer, tenancies_server::TenanciesServer, tokens_server::TokensServer,
+        triage_server::TriageServer, worker_server::WorkerServer,
     },
 };
 use tokio::net::TcpListener;
@@ -62,6 +63,8 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(InterceptedService::new(service!(FeedsServer, feeds), addressee()))
         .add_service(InterceptedService::new(service!(BatchServer, batch), addressee()))
         .add_service(InterceptedService::new(service!(RulesServer, rules), addressee()))
+        .add_service(InterceptedService::new(service!(SearchServer, search), addressee()))
+        .add_service(InterceptedService::new(service!(DiscoveryServer, discovery), addressee()))
         .add_service(InterceptedService::new(tenancies, addressee()))
         .add_service(service!(WorkerServer, worker))
 }

@@ -16,8 +16,8 @@ use types::{CorpusId, CorpusSelection, RuleFailures, RulesetId, SegmentOrdinal, 
 use super::gate::is_listed;
 use crate::{
     cluster::Member,
-    leader::{dataset_warnings::DatasetWarnings, job},
-    metrics::Sessions,
+    leader::job,
+    metrics::{Sessions, WorkerFeature},
     node::Node,
 };
 
@@ -138,26 +138,48 @@ fn pending_work(state: &State, only_tenant: Option<&Tenant>) -> Vec<v1::Backlog>
     pending.collect()
 }
 
-pub(crate) fn corpus(id: CorpusId, corpus: &Corpus, warnings: &DatasetWarnings) -> v1::Corpus {
+pub(crate) fn corpus(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) -> v1::Corpus {
     v1::Corpus {
         id: id.0,
         key: Some((&corpus.key).into()),
         url: corpus.spec.url.clone(),
         max_file_bytes: corpus.spec.max_file_bytes,
         listing_interval_ms: corpus.spec.listing_interval_ms,
-        segments: corpus.next_ordinal().0,
+        segments: corpus.segment_count(),
         files: corpus.files,
         bytes: corpus.bytes,
         gone_files: corpus.gone_files,
         skipped: Some(corpus.listing.skipped.into()),
-        listing_now: corpus.listing.lease.is_some(),
+        listing_now: corpus.is_listing(),
         last_listed_at_ms: corpus.listing.last_done_at.map(|at| at.0),
-        listing_error: corpus.listing.last_error.clone().unwrap_or_default(),
+        listing_error: outdated_listers(state, &node.metrics.sessions, corpus)
+            .or_else(|| corpus.listing.last_error.clone())
+            .unwrap_or_default(),
         datasets: corpus.spec.datasets.iter().map(ToString::to_string).collect(),
         include: corpus.spec.include.clone(),
         exclude: corpus.spec.exclude.clone(),
-        dataset_notes: warnings.for_datasets(&corpus.key.tenant, &corpus.spec.datasets),
+        dataset_notes: node.dataset_warnings.for_datasets(&corpus.key.tenant, &corpus.spec.datasets),
         archives: corpus.spec.archives.map(Into::into),
+        features: Some((&corpus.spec).into()),
+        discovery: Some(discovery(node, state, id, corpus)),
+        indexed_segments: corpus.index.count(),
+        dropped_segments: u32::try_from(corpus.dropped().len()).unwrap_or(u32::MAX),
+    }
+}
+
+fn discovery(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) -> v1::DiscoveryStatus {
+    // There is no status until the driver's next tick after events were turned on.
+    let status = node.metrics.events.get(id);
+    let watcher = status.as_ref().and_then(|status| state.session(status.watch.as_ref()?.0));
+    v1::DiscoveryStatus {
+        ranges: corpus.discovery.range_count(),
+        pending_ranges: corpus.discovery.pending_ranges(),
+        next_listing_at_ms: corpus.listing.due_at.0,
+        files_from_events: corpus.discovery.files_from_events,
+        files_missed_by_events: corpus.discovery.files_missed_by_events,
+        queued_keys: status.as_ref().map_or(0, |status| status.queued_keys),
+        watched_by: watcher.map(|session| session.worker.clone()).unwrap_or_default(),
+        events_error: status.as_ref().and_then(|status| status.error(corpus)).unwrap_or_default().to_owned(),
     }
 }
 
@@ -220,12 +242,25 @@ pub(crate) fn explain_waits(state: &State, now: Timestamp, hunts: &mut [v1::Hunt
     }
 }
 
-/// Flags the running hunts that wait because none of their workers can open archives.
+/// Returns an error message if all of a corpus's workers are too old to list it.
+fn outdated_listers(state: &State, sessions: &Sessions, corpus: &Corpus) -> Option<String> {
+    let is_incremental = corpus.discovery.has_ranges() || !corpus.dropped().is_empty();
+    let ids = state.sessions().map(|(id, _)| id);
+    (is_incremental && sessions.all_lack(WorkerFeature::IncrementalListing, ids, &corpus.key.tenant))
+        .then(|| "the workers are too old to list a corpus with key ranges or merged segments; upgrade them".to_owned())
+}
+
+/// Flags the hunts that wait because none of their workers can list the corpus or open archives.
 pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &mut [v1::Hunt]) {
     let mut by_tenant = BTreeMap::new();
-    for hunt in hunts.iter_mut().filter(|hunt| hunt.state() == v1::HuntState::Running) {
-        if let Some(corpus) = state.corpus(CorpusId(hunt.corpus_id)).filter(|corpus| corpus.spec.archives.is_some()) {
-            let are_outdated = || sessions.are_all_outdated(state.sessions().map(|(id, _)| id), &corpus.key.tenant);
+    for hunt in hunts {
+        let Some(corpus) = state.corpus(CorpusId(hunt.corpus_id)) else { continue };
+        if let Some(error) = outdated_listers(state, sessions, corpus) {
+            hunt.listing_error = error;
+        }
+        if hunt.state() == v1::HuntState::Running && corpus.spec.archives.is_some() {
+            let are_outdated =
+                || sessions.all_lack(WorkerFeature::Archives, state.sessions().map(|(id, _)| id), &corpus.key.tenant);
             hunt.needs_newer_workers = *by_tenant.entry(&corpus.key.tenant).or_insert_with(are_outdated);
         }
     }
@@ -265,6 +300,7 @@ fn hunt(hunt: HuntView) -> v1::Hunt {
         worker_share: None,
         archives: Some(hunt.archives.into()),
         needs_newer_workers: false,
+        index_excluded: hunt.index_excluded,
     }
 }
 

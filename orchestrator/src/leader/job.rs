@@ -1,7 +1,10 @@
 //! Converts leases to the job messages that workers receive.
 
 use protocol::v1;
-use scheduling::{Clearance, Ruleset, State, Target, Work};
+use scheduling::{
+    Clearance, Command, CompactionCommand, CompactionResult, IndexResult, ListingResult, RangeView, Ruleset, State,
+    Target, Work,
+};
 use types::{CorpusId, LeaseId, RulesetVersion, SegmentOrdinal, Tenant};
 
 /// Returns the grant message for a lease, or `None` if the lease has ended.
@@ -9,22 +12,63 @@ pub(crate) fn grant(state: &State, id: LeaseId) -> Option<v1::Grant> {
     let lease = state.lease(id)?;
     let job = match &lease.work {
         Work::Scan { corpus, segment, targets } => v1::grant::Job::Scan(scan(state, *corpus, *segment, targets)?),
-        Work::List { corpus } => v1::grant::Job::List(list(state, *corpus)?),
+        Work::List { corpus } => {
+            v1::grant::Job::List(v1::ListJob { corpus: Some(with_mounts(state, *corpus)?), ..Default::default() })
+        }
+        Work::ListRange { corpus, start, end } => v1::grant::Job::ListRange(v1::ListRangeJob {
+            corpus: Some(with_mounts(state, *corpus)?),
+            ranges: state.corpus(*corpus)?.discovery.ranges_in(start, end.as_deref()).map(key_range).collect(),
+            confirm_only: false,
+        }),
+        Work::LookUp { corpus } => {
+            v1::grant::Job::LookUp(v1::LookUpJob { corpus: Some(with_mounts(state, *corpus)?), ..Default::default() })
+        }
+        Work::Compact { .. } => v1::grant::Job::Compact(super::compaction::job(state, id)?),
+        Work::Index { corpus, segment } => {
+            let v1::ScanJob { corpus, segment, gone, .. } = scan(state, *corpus, *segment, &[])?;
+            v1::grant::Job::Index(v1::IndexJob { corpus, segment, gone })
+        }
     };
     Some(v1::Grant { lease: Some(id.into()), attempt: lease.attempt, job: Some(job) })
 }
 
-fn list(state: &State, id: CorpusId) -> Option<v1::ListJob> {
+/// Returns the command that ends a lease without a result. A scan is released without counting as a failure.
+pub(super) fn release(state: &State, lease: LeaseId, reason: String) -> Command {
+    match state.lease(lease).map(|lease| &lease.work) {
+        Some(Work::Scan { .. }) | None => Command::SettleAttempt { lease, results: Vec::new() },
+        Some(Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. }) => {
+            Command::SettleListing { lease, result: ListingResult::Failed { reason } }
+        }
+        Some(Work::Compact { .. }) => {
+            Command::Compaction(CompactionCommand::Settle { lease, result: CompactionResult::Failed { reason } })
+        }
+        Some(Work::Index { .. }) => Command::SettleIndex { lease, result: IndexResult::Failed { reason } },
+    }
+}
+
+pub(super) fn key_range(RangeView { start, end, range }: RangeView<'_>) -> v1::KeyRange {
+    v1::KeyRange {
+        start: start.to_vec(),
+        end: end.map(<[u8]>::to_vec),
+        catalog: range.catalog.map(|digest| digest.as_bytes().to_vec()).unwrap_or_default(),
+        through: range.through.0,
+        files: range.files.unwrap_or(0),
+        skipped: Some(range.skipped.into()),
+        pending: range.pending,
+    }
+}
+
+/// Like [`corpus_ref`], with the mounts below the root.
+fn with_mounts(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
     let corpus = state.corpus(id)?;
     let mut reference = corpus_ref(state, id)?;
     reference.mounts = corpus.listing.mounts.iter().cloned().map(Into::into).collect();
-    Some(v1::ListJob { corpus: Some(reference), confirm_only: false })
+    Some(reference)
 }
 
 /// Returns the tenant that owns the lease's corpus, or `None` if the lease has ended.
 pub(super) fn tenant_of(state: &State, lease: LeaseId) -> Option<&Tenant> {
-    let (Work::Scan { corpus, .. } | Work::List { corpus }) = &state.lease(lease)?.work;
-    state.corpus(*corpus).map(|corpus| &corpus.key.tenant)
+    state.corpus(state.lease(lease)?.work.corpus()).map(|corpus| &corpus.key.tenant)
 }
 
 /// Returns whether a worker restricted to `tenant` may work on the lease. `None` means unrestricted.
@@ -39,6 +83,7 @@ fn scan(state: &State, id: CorpusId, segment: SegmentOrdinal, targets: &[Target]
         segment: Some(v1::Segment::new(segment, corpus.segment(segment)?)),
         targets: targets.iter().map(|target| scan_target(state, id, segment, target)).collect::<Option<_>>()?,
         gone: corpus.gone_of(segment).map(|file| file.0).collect(),
+        index_format: corpus.index.format_of(segment).unwrap_or(0),
     })
 }
 
@@ -88,5 +133,6 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         exclude: corpus.spec.exclude.clone(),
         mounts: corpus.listing.mounts.iter().take(1).cloned().map(Into::into).collect(),
         archives: corpus.spec.archives.map(Into::into),
+        index_percent: corpus.spec.index.map_or(0, |index| index.percent.into()),
     })
 }

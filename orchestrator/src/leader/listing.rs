@@ -1,29 +1,52 @@
-//! Chooses the log format for the result of a completed listing.
+//! Converts the results of listings, and chooses their log format.
 
-use protocol::v1;
-use scheduling::{Command, ListingResult, State, Work};
+use protocol::{ConvertError, v1};
+use scheduling::{Command, ListedRange, ListingResult, NewRange, State, Work};
 use types::{Mount, Skipped};
 
 use crate::cluster::log_version::NegotiatedVersion;
 
 /// Returns the result that a worker reported, without the mounts that exceed the limits.
 pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResult {
-    let mounts = mounts.into_iter().filter(|mount| mount.key.len() <= Mount::MAX_KEY_BYTES);
-    let mounts = mounts.take(Mount::MAX_PER_CORPUS).map(Mount::from).collect();
-    ListingResult::DoneWithMounts { skipped: skipped.into(), mounts }
+    ListingResult::DoneWithMounts { skipped: skipped.into(), mounts: limit_mounts(mounts) }
 }
 
-/// Converts a listing result to the older form [`ListingResult::Done`] if no information is lost, or if a member cannot
-/// read the newer form.
+/// Like [`done`], for a range listing. The state derives the end of each range, and all about a pending one.
+pub(super) fn ranges(ranges: Vec<v1::KeyRange>, mounts: Vec<v1::Mount>) -> Result<ListingResult, ConvertError> {
+    let new_range = |range: v1::KeyRange| {
+        let skipped = range.skipped.unwrap_or_default().into();
+        let listed = ListedRange { catalog: range.catalog()?, files: range.files, skipped };
+        Ok(NewRange { listed: (!range.pending).then_some(listed), start: range.start })
+    };
+    let ranges = ranges.into_iter().map(new_range).collect::<Result<_, ConvertError>>()?;
+    Ok(ListingResult::Ranges { ranges, mounts: limit_mounts(mounts) })
+}
+
+fn limit_mounts(mounts: Vec<v1::Mount>) -> Vec<Mount> {
+    let mounts = mounts.into_iter().filter(|mount| mount.key.len() <= Mount::MAX_KEY_BYTES);
+    mounts.take(Mount::MAX_PER_CORPUS).map(Mount::from).collect()
+}
+
+/// Converts a listing result to a form that every Raft member can read.
+///
+/// [`ListingResult::DoneWithMounts`] is kept only if all members support it and it carries extra information.
+/// Otherwise it becomes the older [`ListingResult::Done`].
+///
+/// [`ListingResult::Split`] becomes a failure unless all members support it. After that failure, the next listing does
+/// not split the corpus.
 pub(super) fn oldest_form(state: &State, format: &NegotiatedVersion, command: Command) -> Command {
     let is_readable = format.supports(state, command.format());
+    if let (Command::SettleListing { lease, result: ListingResult::Split { .. } }, false) = (&command, is_readable) {
+        let reason = "the corpus cannot be split until every member is reachable and upgraded".to_owned();
+        return Command::SettleListing { lease: *lease, result: ListingResult::Failed { reason } };
+    }
     let Command::SettleListing { lease, result: ListingResult::DoneWithMounts { skipped, mut mounts } } = command
     else {
         return command;
     };
     let recorded: &[Mount] = match state.lease(lease).map(|lease| &lease.work) {
         Some(Work::List { corpus }) => state.corpus(*corpus).map_or(&[], |corpus| corpus.listing.mounts.as_slice()),
-        Some(Work::Scan { .. }) | None => &[],
+        Some(_) | None => &[],
     };
     if mounts.is_empty() {
         mounts = recorded.to_vec(); // workers of older releases report none
@@ -61,6 +84,16 @@ mod tests {
     fn recorded(state: &State) -> (u64, Vec<u64>) {
         let listing = &state.corpus(CorpusId(1)).unwrap().listing;
         (listing.skipped.filtered, listing.mounts.iter().map(|mount| mount.inode).collect())
+    }
+
+    #[test]
+    fn split_is_logged_only_when_all_members_support_it() {
+        let (state, format) = (state_with(&[("default", 1)]), NegotiatedVersion::default());
+        let result = ListingResult::Split { boundaries: vec![b"m".to_vec()] };
+        let split = Command::SettleListing { lease: LeaseId { index: 100, slot: 0 }, result };
+        assert_eq!(oldest_form(&state, &format, split.clone()).format(), 0);
+        format.set(NEWEST_FORMAT);
+        assert_eq!(oldest_form(&state, &format, split.clone()), split);
     }
 
     #[test]

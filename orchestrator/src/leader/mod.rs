@@ -11,7 +11,10 @@
 //! state and restarts every session's TTL.
 
 mod archives;
+mod compaction;
 pub(crate) mod dataset_warnings;
+mod events;
+pub(crate) mod hints;
 pub(crate) mod job;
 mod listing;
 pub(crate) mod on_demand;
@@ -22,6 +25,7 @@ mod sessions;
 mod state;
 #[cfg(test)]
 mod tests;
+pub(crate) mod watches;
 mod wire;
 mod work_stealing;
 
@@ -36,13 +40,15 @@ use protocol::v1;
 use scheduling::{AuditAction, Command, Event};
 use tokio::sync::{mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
-use types::{SessionId, Tenant};
+use types::{CorpusId, SessionId, Tenant};
 
 use crate::{
     cluster::log_version::NegotiatedVersion,
     metrics::Metrics,
     raft::{Raft, Runtime, Term, machine::StateView},
 };
+use events::{HintReply, Sender};
+use hints::{Changes, HintError};
 use proposal::{Completed, Origin};
 pub(crate) use proposer::{Proposer, rejection_status};
 use state::LeaderState;
@@ -107,6 +113,7 @@ pub(crate) enum Input {
     Propose { command: Command, deed: Option<Box<AuditAction>>, follow_ups: Vec<Command>, reply: Reply },
     Attach { worker: Registration, to_worker: ToWorker, reply: oneshot::Sender<Result<Attached, Error>> },
     Worker { from: Attached, message: v1::worker_message::Message },
+    Notify { corpus: CorpusId, changes: Changes, reply: HintReply },
 }
 
 /// A cheaply cloneable handle for sending requests to the driver.
@@ -131,6 +138,14 @@ impl Handle {
         let (reply, result) = oneshot::channel();
         self.send(Input::Propose { command, deed: action.map(Box::new), follow_ups, reply }).await?;
         result.await.map_err(|_| Error::Stopping)?
+    }
+
+    /// Queues changes to a corpus, and waits until the result of looking them up is committed. They stay queued if the
+    /// future is dropped.
+    pub(crate) async fn notify(&self, corpus: CorpusId, changes: Changes) -> Result<Result<(), HintError>, Error> {
+        let (reply, result) = oneshot::channel();
+        self.send(Input::Notify { corpus, changes, reply }).await?;
+        result.await.map_err(|_| Error::Interrupted)?
     }
 
     /// Opens or resumes a session for a worker's stream.
@@ -220,6 +235,7 @@ impl Driver {
                         leader_state.tick(&self.config, quorum_is_fresh(&self.raft, crate::raft::HEARTBEAT * 4));
                         leader_state.split_jobs(&self.view);
                         leader_state.recheck(&self.view);
+                        leader_state.update_watches(&self.view);
                         leader_state.abort_stalled_moves(&self.view);
                     }
                 }
@@ -287,6 +303,9 @@ impl Driver {
                 leader_state.attach(&self.view, &self.config, self.next_stream, worker, to_worker, reply);
             }
             Input::Worker { from, message } => leader_state.on_worker_message(&self.view, from, message),
+            Input::Notify { corpus, changes, reply } => {
+                leader_state.enqueue_changes(&self.view, corpus, changes, Sender::Caller(reply));
+            }
         }
     }
 
@@ -339,6 +358,7 @@ fn reject(input: Input) {
     match input {
         Input::Propose { reply, .. } => drop(reply.send(Err(Error::NotLeader))), // the caller may have disconnected
         Input::Attach { reply, .. } => drop(reply.send(Err(Error::NotLeader))),
+        Input::Notify { reply, .. } => drop(reply.send(Err(Error::NotLeader))),
         Input::Worker { .. } => {} // its stream closed when the leader state was dropped
     }
 }

@@ -1,13 +1,15 @@
 //! Chooses the grants for the next log entry, and reserves work whose grants are not applied yet.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
+use protocol::v1;
 use scheduling::{
-    ArchiveRescans, Command, DueRechecks, Event, Grant, Planner, Rechecks, RescanScope, Reservations, State,
+    ArchiveRescans, Capabilities, Command, DueRechecks, Event, Grant, IndexResult, ListingResult, Planner, Rechecks,
+    RescanScope, Reservations, SCALE_FORMAT, State,
 };
 use types::{CorpusId, Exception, LeaseId, SessionId, Tenant, Timestamp, Unpacker};
 
-use super::{archives, listing, sessions::Sessions};
+use super::{archives, job, listing, sessions::Sessions};
 use crate::cluster::log_version::NegotiatedVersion;
 
 /// First log format with the compact encoding of grants and results.
@@ -34,8 +36,16 @@ impl Planning {
         self.replan = true;
     }
 
-    /// Records which jobs a session's worker can run: those of one tenant or of all, and with or without archives.
-    pub(super) fn attach(&mut self, session: SessionId, tenant: Option<Tenant>, unpacker: Option<Unpacker>) {
+    /// Records which jobs a session's worker can run: those of one tenant or of all, and of which kinds.
+    pub(super) fn attach(
+        &mut self,
+        session: SessionId,
+        tenant: Option<Tenant>,
+        unpacker: Option<Unpacker>,
+        capabilities: v1::Capabilities,
+    ) {
+        let v1::Capabilities { incremental, index_format, watches: _ } = capabilities;
+        self.planner.set_capabilities(session, Capabilities { incremental, index_format });
         self.planner.dedicate(session, tenant.clone());
         self.planner.set_opens_archives(session, unpacker.is_some());
         self.archive_rescans.attach(session, tenant, unpacker);
@@ -53,6 +63,11 @@ impl Planning {
         self.archive_rescans.take_due(state)
     }
 
+    /// Sets the corpora that have keys to look up.
+    pub(super) fn want_look_ups(&mut self, corpora: &BTreeSet<CorpusId>) {
+        self.planner.want_look_ups(corpora.clone());
+    }
+
     /// Returns commands that assign jobs to free workers, each with its grants. Returns nothing if nothing has changed
     /// since the last plan.
     pub(super) fn plan(&mut self, state: &State, at: Timestamp, sessions: &mut Sessions) -> Vec<(Command, Vec<Grant>)> {
@@ -63,6 +78,7 @@ impl Planning {
         if free.is_empty() {
             return Vec::new();
         }
+        self.planner.set_format(self.format.newest(state));
         let grants = self.planner.plan(state, &self.reservations, at, &free);
         for grant in &grants {
             self.reservations.reserve(&grant.work);
@@ -99,8 +115,24 @@ impl Planning {
         self.rechecks.is_confirm_only(corpus)
     }
 
+    /// Returns whether every member can read the commands of key ranges, look-ups, compaction and indexes.
+    pub(super) fn supports_scale(&self, state: &State) -> bool {
+        self.format.supports(state, SCALE_FORMAT)
+    }
+
+    /// Returns whether a worker's request ends a kind of job that cannot have been granted yet. A split is the exception:
+    /// it ends an ordinary listing.
+    pub(super) fn is_premature(&self, state: &State, command: &Command) -> bool {
+        let is_split = matches!(command, Command::SettleListing { result: ListingResult::Split { .. }, .. });
+        !is_split && !self.supports_scale(state) && command.format() >= SCALE_FORMAT
+    }
+
     /// Records a worker's request, and returns it in the form to write to the log.
     pub(super) fn accept(&mut self, state: &State, lease: LeaseId, mut command: Command) -> Command {
+        // The message of a failure does not say whether its job is a compaction or an index job.
+        if let Command::SettleIndex { result: IndexResult::Failed { reason }, .. } = command {
+            command = job::release(state, lease, reason);
+        }
         self.planner.observe(state, lease, &command);
         if let Command::AppendSegments { gone, .. } = &mut command {
             self.rechecks.defer_recent(state, lease, gone);
@@ -148,7 +180,6 @@ mod tests {
     use std::time::Duration;
 
     use openraft::Instant as _;
-    use protocol::v1;
     use scheduling::{FreeSlots, Stamp};
     use tokio::sync::mpsc;
 

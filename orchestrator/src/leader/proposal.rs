@@ -5,8 +5,9 @@ use openraft::{Instant as _, errors::ClientWriteError, impls::ProgressResponder}
 use scheduling::{AuditAction, Command, Event, Grant};
 use tokio::sync::oneshot;
 use tracing::Instrument as _;
+use types::{CorpusId, LeaseId};
 
-use super::{Attached, Error, Registration, ToWorker};
+use super::{Attached, Error, Registration, ToWorker, events::Sender};
 use crate::raft::{Applied, AuditedCommand, Instant, LogEntry, Raft, Term};
 
 /// The source of a command. The command's result is sent back to this source.
@@ -20,6 +21,14 @@ pub(crate) enum Origin {
     WorkerRequest {
         to: Attached,
         request: u64,
+        /// The lease, if the request reports a successful look-up.
+        looked_up: Option<LeaseId>,
+    },
+    /// Hints that asked for a listing. Their keys are queued once that is committed.
+    Relist {
+        corpus: CorpusId,
+        keys: Vec<Vec<u8>>,
+        sender: Sender,
     },
     OpenSession {
         stream: u64,
@@ -100,7 +109,7 @@ impl Origin {
         match self {
             Self::Caller { reply, .. } => drop(reply.send(Err(Error::Interrupted))), // the caller may have disconnected
             Self::OpenSession { reply, .. } => drop(reply.send(Err(Error::Interrupted))),
-            Self::WorkerRequest { .. } | Self::Grants(_) | Self::Driver => {}
+            Self::WorkerRequest { .. } | Self::Relist { .. } | Self::Grants(_) | Self::Driver => {}
         }
     }
 }
@@ -122,7 +131,11 @@ impl Batch {
     pub(crate) fn take_actions(&mut self) -> Vec<AuditedCommand> {
         let actions = self.origins.iter_mut().enumerate().filter_map(|(command, origin)| match origin {
             Origin::Caller { action, .. } => Some(AuditedCommand { command, action: *action.take()? }),
-            Origin::WorkerRequest { .. } | Origin::OpenSession { .. } | Origin::Grants(_) | Origin::Driver => None,
+            Origin::WorkerRequest { .. }
+            | Origin::Relist { .. }
+            | Origin::OpenSession { .. }
+            | Origin::Grants(_)
+            | Origin::Driver => None,
         });
         actions.collect()
     }

@@ -8,12 +8,15 @@ use std::{
 
 use openraft::Instant as _;
 use protocol::v1::{self, leader_message, worker_message};
-use scheduling::{AuditAction, Command, Event, Grant, ListingResult, Rejection, Session, State, Work};
+use scheduling::{AuditAction, Command, Event, Grant, ListingResult, Rejection, Session, State};
 use tokio::sync::oneshot;
-use types::{LeaseId, SessionId};
+use types::{CorpusId, LeaseId, SessionId};
 
 use super::{
-    Attached, Config, Error, Registration, ToWorker, job,
+    Attached, Config, Error, Registration, ToWorker,
+    events::{Events, Sender},
+    hints::{Changes, HintError},
+    job,
     planning::Planning,
     proposal::{Batch, Origin, Proposal},
     sessions::Sessions,
@@ -23,7 +26,7 @@ use super::{
 use crate::{
     cell::StalledMoves,
     cluster::log_version::NegotiatedVersion,
-    metrics::Metrics,
+    metrics::{Metrics, WorkerFeature},
     raft::{Applied, Instant, LogEntry, Term, machine::StateView},
 };
 
@@ -40,6 +43,7 @@ pub(crate) struct LeaderState {
     pub(crate) term: Term,
     sessions: Sessions,
     planning: Planning,
+    events: Events,
     work_stealing: StealCoordinator,
     stalled_moves: StalledMoves,
     queue: VecDeque<(Command, Origin)>,
@@ -52,7 +56,7 @@ impl LeaderState {
         let (sessions, planning) =
             view.read(|state| (Sessions::new(state, Instant::now()), Planning::new(state, format)));
         let (work_stealing, stalled_moves, queue) = Default::default();
-        Self { term, sessions, planning, work_stealing, stalled_moves, queue, metrics }
+        Self { term, sessions, planning, events: Events::new(), work_stealing, stalled_moves, queue, metrics }
     }
 
     pub(crate) fn enqueue_caller(
@@ -77,6 +81,19 @@ impl LeaderState {
         }
     }
 
+    /// Queues the hints of a webhook or a watch.
+    pub(crate) fn enqueue_changes(&mut self, view: &StateView, corpus: CorpusId, changes: Changes, sender: Sender) {
+        let Changes { keys, relist } = changes;
+        if !relist {
+            view.read(|state| self.events.push(state, corpus, keys, sender));
+            self.planning.wake();
+        } else if self.queue.len() < MAX_QUEUE {
+            self.queue.push_back((Command::Relist { corpus }, Origin::Relist { corpus, keys, sender }));
+        } else {
+            sender.answer(&mut self.sessions, Err(HintError::QueueFull));
+        }
+    }
+
     pub(crate) fn attach(
         &mut self,
         view: &StateView,
@@ -86,8 +103,7 @@ impl LeaderState {
         to_worker: ToWorker,
         reply: oneshot::Sender<Result<Attached, Error>>,
     ) {
-        let v1::Hello { worker, resume, holding, program_version: _, piece_format: _, unpacker: _ } =
-            &registration.hello;
+        let v1::Hello { worker, resume, holding, .. } = &registration.hello;
         let resumed = resume.map(SessionId::from).filter(|session| !self.sessions.is_ending(*session));
         // Check the name too: after a restore, the same session ID may have been issued to another worker.
         let is_owned = |session: &&Session| session.worker == *worker;
@@ -112,13 +128,8 @@ impl LeaderState {
     }
 
     fn release_lease(&mut self, view: &StateView, lease: LeaseId) {
-        let listing = view.read(|state| matches!(state.lease(lease).map(|lease| &lease.work), Some(Work::List { .. })));
-        let command = if listing {
-            let reason = "the grant was lost with the worker's connection".to_owned();
-            Command::SettleListing { lease, result: ListingResult::Failed { reason } }
-        } else {
-            Command::SettleAttempt { lease, results: Vec::new() }
-        };
+        let reason = "the grant was lost with the worker's connection".to_owned();
+        let command = view.read(|state| job::release(state, lease, reason));
         self.queue.push_back((command, Origin::Driver));
     }
 
@@ -141,8 +152,15 @@ impl LeaderState {
         });
         self.work_stealing.attach(attached.session, hello.piece_format, tenant.clone());
         self.metrics.sessions.set_tenant(attached.session, tenant.clone());
-        self.metrics.sessions.set_opens_archives(attached.session, hello.unpacker.is_some());
-        self.planning.attach(attached.session, tenant, hello.unpacker.map(Into::into));
+        self.metrics.sessions.set_feature(attached.session, WorkerFeature::Archives, hello.unpacker.is_some());
+        let capabilities = hello.capabilities.unwrap_or_default();
+        self.metrics.sessions.set_feature(
+            attached.session,
+            WorkerFeature::IncrementalListing,
+            capabilities.incremental,
+        );
+        self.events.watches.attach(attached.session, tenant.clone(), capabilities.watches);
+        self.planning.attach(attached.session, tenant, hello.unpacker.map(Into::into), capabilities);
         self.sessions.attach(attached, to_worker, Instant::now());
         self.sessions.send(attached.session, welcome);
         drop(reply.send(Ok(attached))); // if the stream broke, the worker resumes later
@@ -157,7 +175,7 @@ impl LeaderState {
             worker_message::Message::Ask(v1::Ask { jobs }) => self.add_credits(from.session, jobs),
             worker_message::Message::Goodbye(v1::Goodbye {}) => self.end_sessions([from.session]),
             worker_message::Message::Unpacker(unpacker) => {
-                self.metrics.sessions.set_opens_archives(from.session, true);
+                self.metrics.sessions.set_feature(from.session, WorkerFeature::Archives, true);
                 self.planning.announce(from.session, unpacker.into());
             }
             worker_message::Message::PieceOffer(offer) => {
@@ -167,6 +185,17 @@ impl LeaderState {
             worker_message::Message::PieceDone(done) => {
                 let now = view.time();
                 view.read(|state| self.work_stealing.on_done(state, now, &mut self.sessions, from.session, done));
+            }
+            worker_message::Message::Hints(hints) => {
+                let (corpus, sender) =
+                    (CorpusId(hints.corpus_id), Sender::Watch { stream: from, request: hints.request });
+                match view.read(|state| self.events.parse(state, from.session, hints)) {
+                    Ok(changes) => self.enqueue_changes(view, corpus, changes, sender),
+                    Err(error) => sender.answer(&mut self.sessions, Err(error)),
+                }
+            }
+            worker_message::Message::WatchStatus(v1::WatchStatus { corpus_id, error }) => {
+                self.events.watches.report(from.session, CorpusId(corpus_id), wire::truncate(error), view.time());
             }
             message => {
                 if let Some(request) = wire::request(message) {
@@ -195,6 +224,7 @@ impl LeaderState {
             view.read(|state| match state.lease(lease).map(|lease| lease.session) {
                 Some(owner) if owner != from.session => Err(format!("lease {lease} belongs to session {owner}")),
                 _ if command.estimated_size() > MAX_COMMAND_BYTES => Err(Error::TooLarge.to_string()),
+                _ if self.planning.is_premature(state, &command) => Err(Rejection::WrongWork.to_string()),
                 // The state machine rejects an ended lease, in log order.
                 _ => {
                     self.planning.record_cost(lease, cost_ms);
@@ -203,7 +233,13 @@ impl LeaderState {
             })
         });
         match checked {
-            Ok(command) => self.queue.push_back((command, Origin::WorkerRequest { to: from, request: number })),
+            Ok(command) => {
+                let looked_up = match command {
+                    Command::SettleListing { lease, result: ListingResult::LookedUp } => Some(lease),
+                    _ => None,
+                };
+                self.queue.push_back((command, Origin::WorkerRequest { to: from, request: number, looked_up }));
+            }
             Err(refusal) => self.respond(from, number, refusal),
         }
     }
@@ -216,6 +252,7 @@ impl LeaderState {
 
     /// Sends the queued messages to workers.
     pub(crate) fn flush(&mut self) {
+        self.events.flush(&mut self.sessions);
         self.sessions.flush();
     }
 
@@ -255,6 +292,12 @@ impl LeaderState {
         self.queue.extend(rescans.into_iter().map(|command| (command, Origin::Driver)));
     }
 
+    /// Assigns watches to workers, and updates the status of the corpora that take events.
+    pub(crate) fn update_watches(&mut self, view: &StateView) {
+        let now = view.time();
+        view.read(|state| self.events.tick(state, now, &mut self.sessions, &self.metrics.events));
+    }
+
     /// Aborts the moves that have kept a tenant frozen or draining for too long.
     pub(crate) fn abort_stalled_moves(&mut self, view: &StateView) {
         let now = view.time();
@@ -277,6 +320,7 @@ impl LeaderState {
             batch.push(command, origin);
         }
         let at = view.time();
+        self.planning.want_look_ups(self.events.ready());
         for (command, grants) in view.read(|state| self.planning.plan(state, at, &mut self.sessions)) {
             batch.push(command, Origin::Grants(grants));
         }
@@ -302,6 +346,12 @@ impl LeaderState {
         let grants = origins.iter().any(|origin| matches!(origin, Origin::Grants(_)));
         self.metrics.record_applied(submitted_at.elapsed(), grants);
         for (origin, events) in origins.into_iter().zip(applied.events) {
+            // This must precede the end of the lease, which counts as a failure of a look-up that is still running.
+            if let Origin::WorkerRequest { looked_up: Some(lease), .. } = origin
+                && refusal(&events).is_empty()
+            {
+                view.read(|state| self.events.end_look_up(state, lease, true));
+            }
             for event in &events {
                 self.on_event(view, event);
             }
@@ -312,7 +362,11 @@ impl LeaderState {
                     }
                     drop(reply.send(Ok(events))); // the caller may have disconnected
                 }
-                Origin::WorkerRequest { to, request } => {
+                Origin::Relist { corpus, keys, sender } => match refusal(&events).is_empty() {
+                    true => self.enqueue_changes(view, corpus, Changes { keys, relist: false }, sender),
+                    false => sender.answer(&mut self.sessions, Err(HintError::Inactive)),
+                },
+                Origin::WorkerRequest { to, request, .. } => {
                     self.record_throughput(view, to.session, &events);
                     self.respond(to, request, refusal(&events));
                 }
@@ -352,18 +406,28 @@ impl LeaderState {
             };
             let message = view.read(|state| {
                 self.planning.on_grant_applied(state, grant, lease);
-                job::grant(state, lease?) // `None` if the corpus was just deleted
+                self.grant_message(state, grant.work.corpus(), lease?)
             });
             match message {
-                Some(mut message) => {
-                    if let (Work::List { corpus }, Some(v1::grant::Job::List(job))) = (&grant.work, &mut message.job) {
-                        job.confirm_only = self.planning.is_confirm_only(*corpus);
-                    }
-                    self.sessions.send(grant.session, leader_message::Message::Grant(message));
-                }
+                Some(message) => self.sessions.send(grant.session, leader_message::Message::Grant(message)),
                 None => self.add_credits(grant.session, 1),
             }
         }
+    }
+
+    /// Returns a lease's job, completed with what only the leader knows. Returns `None` if the lease has just ended.
+    fn grant_message(&mut self, state: &State, corpus: CorpusId, lease: LeaseId) -> Option<v1::Grant> {
+        let mut message = job::grant(state, lease)?;
+        match message.job.as_mut()? {
+            v1::grant::Job::List(job) => {
+                job.confirm_only = self.planning.is_confirm_only(corpus);
+                job.may_split = self.planning.supports_scale(state);
+            }
+            v1::grant::Job::ListRange(job) => job.confirm_only = self.planning.is_confirm_only(corpus),
+            v1::grant::Job::LookUp(job) => self.events.start_look_up(state, corpus, lease, job),
+            v1::grant::Job::Scan(_) | v1::grant::Job::Compact(_) | v1::grant::Job::Index(_) => {}
+        }
+        Some(message)
     }
 
     /// Adds a completed segment to the session's metrics, once regardless of the number of rulesets.
@@ -390,6 +454,19 @@ impl LeaderState {
                 self.sessions.remove(*session);
                 self.work_stealing.remove(*session);
                 self.metrics.sessions.remove(*session);
+            }
+            Event::LeaseEnded { lease, .. } if self.events.is_look_up(*lease) => {
+                view.read(|state| self.events.end_look_up(state, *lease, false));
+            }
+            Event::SegmentsMerged { corpus, segment, sources, omitted } => {
+                tracing::info!(%corpus, %segment, sources, omitted, "segments merged");
+            }
+            Event::SegmentsDropped { corpus, segments, files } => {
+                tracing::info!(%corpus, segments, files, "expired segments dropped");
+            }
+            Event::CompactionFailed { corpus } => {
+                let reason = view.read(|state| state.corpus(*corpus)?.compaction.last_error.clone());
+                tracing::warn!(%corpus, reason, "compaction failed");
             }
             Event::AttemptFailed { corpus, segment, ruleset, .. } => {
                 let attempts = view.read(|state| Some(state.coverage(*corpus, *ruleset)?.attempts_of(*segment)));

@@ -4,7 +4,10 @@ use protocol::{
     ConvertError,
     v1::{self, worker_message::Message},
 };
-use scheduling::{AttemptResult, Command, Event, ListingResult, Reasons, RulesetResult, ScanDone};
+use scheduling::{
+    AttemptResult, Command, CompactionCommand, Event, IndexReport, IndexResult, ListingResult, Reasons, RulesetResult,
+    ScanDone,
+};
 use types::{FileOrdinal, LeaseId, RuleFailures, SegmentOrdinal};
 
 const MAX_REASON_CHARS: usize = 1_000;
@@ -27,7 +30,10 @@ pub(super) fn request(message: Message) -> Option<Request> {
         Message::Settle(settle) => (settle.request, settle.ask, settle.cost_ms, settle_command(settle)),
         Message::AppendSegments(append) => (append.request, 0, None, append_command(append)),
         Message::SettleListing(settle) => (settle.request, settle.ask, None, listing_command(settle)),
+        Message::SettleJob(settle) => (settle.request, settle.ask, None, job_command(settle)),
         Message::Hello(_)
+        | Message::Hints(_)
+        | Message::WatchStatus(_)
         | Message::Ask(_)
         | Message::Heartbeat(_)
         | Message::Goodbye(_)
@@ -50,7 +56,7 @@ pub(super) fn refusal(events: &[Event]) -> String {
 }
 
 /// Truncates a worker's error text. The state truncates it further.
-fn truncate(reason: String) -> String {
+pub(super) fn truncate(reason: String) -> String {
     reason.chars().take(MAX_REASON_CHARS).collect()
 }
 
@@ -74,6 +80,13 @@ fn reasons(done: &v1::ScanDone) -> Reasons {
     reasons
 }
 
+fn index_report(done: &v1::ScanDone) -> Option<IndexReport> {
+    match done.index_written {
+        0 => done.index_lost.then_some(IndexReport::Lost),
+        format => Some(IndexReport::Written { format }),
+    }
+}
+
 fn lease(lease: Option<v1::LeaseId>) -> Result<LeaseId, ConvertError> {
     lease.map(LeaseId::from).ok_or_else(ConvertError::missing("lease"))
 }
@@ -90,6 +103,8 @@ fn ruleset_result(result: v1::RulesetResult) -> Result<RulesetResult, ConvertErr
             let excepted = done.excepted.iter().map(TryFrom::try_from).collect::<Result<_, _>>()?;
             AttemptResult::Done(ScanDone {
                 reasons: reasons(&done),
+                index: index_report(&done),
+                index_excluded: done.index_excluded,
                 matched: done.matched,
                 findings: done.findings,
                 excepted,
@@ -119,8 +134,27 @@ fn listing_command(settle: v1::SettleListing) -> Result<(LeaseId, Command), Conv
     let result = match settle.result.ok_or_else(ConvertError::missing("result"))? {
         v1::settle_listing::Result::Done(skipped) => super::listing::done(skipped, settle.mounts),
         v1::settle_listing::Result::Failed(reason) => ListingResult::Failed { reason: truncate(reason) },
+        v1::settle_listing::Result::Split(v1::Split { boundaries }) => ListingResult::Split { boundaries },
+        v1::settle_listing::Result::Ranges(listed) => super::listing::ranges(listed.ranges, settle.mounts)?,
+        v1::settle_listing::Result::LookedUp(v1::LookedUp {}) => ListingResult::LookedUp,
     };
     Ok((lease, Command::SettleListing { lease, result }))
+}
+
+fn job_command(settle: v1::SettleJob) -> Result<(LeaseId, Command), ConvertError> {
+    let lease = lease(settle.lease)?;
+    let command = match settle.result.ok_or_else(ConvertError::missing("result"))? {
+        v1::settle_job::Result::Compacted(done) => {
+            Command::Compaction(CompactionCommand::Settle { lease, result: super::compaction::result(done)? })
+        }
+        v1::settle_job::Result::Indexed(v1::IndexDone { format }) => {
+            Command::SettleIndex { lease, result: IndexResult::Done { format } }
+        }
+        v1::settle_job::Result::Failed(reason) => {
+            Command::SettleIndex { lease, result: IndexResult::Failed { reason: truncate(reason) } }
+        }
+    };
+    Ok((lease, command))
 }
 
 #[cfg(test)]

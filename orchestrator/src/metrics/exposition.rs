@@ -17,7 +17,7 @@ use crate::node::Node;
 const PREFIX: &str = "dragnet_orchestrator_";
 /// Maximum number of tenants with their own series. Bounds label cardinality.
 const MAX_TENANTS: usize = 50;
-/// Maximum number of destinations, and of feeds, with their own series.
+/// Maximum number of destinations, of feeds, and of corpora with events that have their own series.
 const MAX_NAMED: usize = 500;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
@@ -110,10 +110,12 @@ fn state(node: &Node, out: &mut MetricWriter<'_>) -> fmt::Result {
         node.storage.damage.found_total(),
     )?;
     archives(&state, out)?;
+    super::discovery::encode_totals(&state, out)?;
     super::tenancies::encode(&state, out)?;
     if node.replica.raft.is_leader() {
         super::alerts::encode(node, &state, out)?;
         super::feeds::encode(node, &state, out)?;
+        super::discovery::encode_events(node, &state, out)?;
     }
     let pending = limit_tenants(state.pending_work());
     let mut family = |name: &str, help: &str, value: fn(&PendingWork) -> u64| {
@@ -155,7 +157,7 @@ fn limit_tenants(
     sums
 }
 
-/// Returns the labels of the destination or feed at `index`. Those after the first [`MAX_NAMED`] share `other`.
+/// Returns the labels of the destination, feed or corpus at `index`. Those after the first [`MAX_NAMED`] share `other`.
 pub(super) fn limit_names(index: usize, tenant: &types::Tenant, name: &types::Name) -> (String, String) {
     if index < MAX_NAMED { (tenant.to_string(), name.to_string()) } else { ("other".to_owned(), "other".to_owned()) }
 }
@@ -168,7 +170,7 @@ impl MetricWriter<'_> {
         ConstCounter::new(value).encode(self.0.encode_descriptor(&name, help, None, MetricType::Counter)?)
     }
 
-    fn gauge(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
+    pub(super) fn gauge(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
         let name = format!("{PREFIX}{name}");
         ConstGauge::new(signed(value)).encode(self.0.encode_descriptor(&name, help, None, MetricType::Gauge)?)
     }

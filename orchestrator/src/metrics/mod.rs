@@ -4,6 +4,7 @@
 //! current.
 
 mod alerts;
+mod discovery;
 mod exposition;
 mod feeds;
 mod sessions;
@@ -19,8 +20,9 @@ use prometheus_client::{
 use scheduling::Event;
 
 use crate::maintenance::backup::Backup;
+pub(crate) use discovery::{EventStatus, EventStatuses};
 pub(crate) use exposition::register as register_node;
-pub(crate) use sessions::Sessions;
+pub(crate) use sessions::{Sessions, WorkerFeature};
 
 /// Latency buckets, ranging from a commit on a fast disk to one delayed by an election.
 const LATENCY_BUCKETS: [f64; 14] =
@@ -43,6 +45,8 @@ pub(crate) struct Metrics {
     refused_commands: Counter,
     failed_attempts: Counter,
     abandoned_segments: Counter,
+    merged_segments: Counter,
+    failed_compactions: Counter,
     sessions_opened: Counter,
     sessions_ended: Counter,
     checked_commands: Counter,
@@ -54,6 +58,7 @@ pub(crate) struct Metrics {
     last_backup_bytes: Gauge,
     /// Per-session throughput since this node became the leader.
     pub(crate) sessions: Sessions,
+    pub(crate) events: EventStatuses,
 }
 
 impl Default for Metrics {
@@ -67,6 +72,8 @@ impl Default for Metrics {
             refused_commands: Counter::default(),
             failed_attempts: Counter::default(),
             abandoned_segments: Counter::default(),
+            merged_segments: Counter::default(),
+            failed_compactions: Counter::default(),
             sessions_opened: Counter::default(),
             sessions_ended: Counter::default(),
             checked_commands: Counter::default(),
@@ -77,6 +84,7 @@ impl Default for Metrics {
             last_backup: Gauge::default(),
             last_backup_bytes: Gauge::default(),
             sessions: Sessions::default(),
+            events: EventStatuses::default(),
         }
     }
 }
@@ -93,6 +101,8 @@ impl Metrics {
             refused_commands,
             failed_attempts,
             abandoned_segments,
+            merged_segments,
+            failed_compactions,
             sessions_opened,
             sessions_ended,
             checked_commands,
@@ -103,6 +113,7 @@ impl Metrics {
             last_backup,
             last_backup_bytes,
             sessions: _,
+            events: _,
         } = self;
         let seconds = || Unit::Seconds;
         let help = "Time from proposing a log entry until it is applied on the leader";
@@ -119,6 +130,8 @@ impl Metrics {
             "Segments abandoned after repeated failures",
             abandoned_segments.clone(),
         );
+        registry.register("merged_segments", "Segments that compaction merged into others", merged_segments.clone());
+        registry.register("failed_compactions", "Compaction jobs that failed", failed_compactions.clone());
         registry.register("sessions_opened", "Worker sessions opened", sessions_opened.clone());
         registry.register("sessions_ended", "Worker sessions ended", sessions_ended.clone());
         let help = "Commands replayed by consistency checks";
@@ -159,7 +172,10 @@ impl Metrics {
             Event::SegmentAbandoned { .. } => self.abandoned_segments.inc(),
             Event::SessionOpened { .. } => self.sessions_opened.inc(),
             Event::SessionEnded { .. } => self.sessions_ended.inc(),
+            Event::SegmentsMerged { sources, .. } => self.merged_segments.inc_by(u64::from(*sources)),
+            Event::CompactionFailed { .. } => self.failed_compactions.inc(),
             Event::CorpusPut { .. }
+            | Event::SegmentsDropped { .. }
             | Event::RulesetPut { .. }
             | Event::RulesetStateSet { .. }
             | Event::LeaseEnded { .. }

@@ -19,8 +19,16 @@ pub(crate) struct Sessions {
     totals: Mutex<BTreeMap<SessionId, Totals>>,
     /// The tenant of each session whose worker serves a single tenant.
     tenants: Mutex<BTreeMap<SessionId, Tenant>>,
-    /// The sessions whose workers cannot open archives.
-    outdated: Mutex<BTreeSet<SessionId>>,
+    /// The features that each session's worker lacks.
+    outdated: Mutex<BTreeSet<(SessionId, WorkerFeature)>>,
+}
+
+/// A feature that the workers of older releases lack.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum WorkerFeature {
+    Archives,
+    /// Listing a corpus that has key ranges or dropped segments.
+    IncrementalListing,
 }
 
 #[derive(Debug)]
@@ -61,7 +69,9 @@ impl Sessions {
     pub(crate) fn remove(&self, session: SessionId) {
         self.lock().remove(&session);
         self.set_tenant(session, None);
-        self.outdated().remove(&session);
+        for feature in [WorkerFeature::Archives, WorkerFeature::IncrementalListing] {
+            self.outdated().remove(&(session, feature));
+        }
     }
 
     pub(crate) fn set_tenant(&self, session: SessionId, tenant: Option<Tenant>) {
@@ -79,22 +89,34 @@ impl Sessions {
         self.tenants.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set_opens_archives(&self, session: SessionId, opens_archives: bool) {
-        if opens_archives {
-            self.outdated().remove(&session);
+    pub(crate) fn set_feature(&self, session: SessionId, feature: WorkerFeature, is_supported: bool) {
+        if is_supported {
+            self.outdated().remove(&(session, feature));
         } else {
-            self.outdated().insert(session);
+            self.outdated().insert((session, feature));
         }
     }
 
-    /// Returns whether some of `sessions` serve the tenant, and none of those can open archives.
-    pub(crate) fn are_all_outdated(&self, sessions: impl Iterator<Item = SessionId>, tenant: &Tenant) -> bool {
-        let (tenants, outdated) = (self.tenants(), self.outdated());
-        let mut serving = sessions.filter(|session| tenants.get(session).is_none_or(|own| own == tenant)).peekable();
-        !outdated.is_empty() && serving.peek().is_some() && serving.all(|session| outdated.contains(&session))
+    /// Returns whether any session's worker lacks a feature.
+    pub(crate) fn any_lacks(&self, feature: WorkerFeature) -> bool {
+        self.outdated().iter().any(|(_, lacked)| *lacked == feature)
     }
 
-    fn outdated(&self) -> MutexGuard<'_, BTreeSet<SessionId>> {
+    /// Returns whether some of `sessions` serve the tenant, and none of those has the feature.
+    pub(crate) fn all_lack(
+        &self,
+        feature: WorkerFeature,
+        sessions: impl Iterator<Item = SessionId>,
+        tenant: &Tenant,
+    ) -> bool {
+        let (tenants, outdated) = (self.tenants(), self.outdated());
+        let mut serving = sessions.filter(|session| tenants.get(session).is_none_or(|own| own == tenant)).peekable();
+        !outdated.is_empty()
+            && serving.peek().is_some()
+            && serving.all(|session| outdated.contains(&(session, feature)))
+    }
+
+    fn outdated(&self) -> MutexGuard<'_, BTreeSet<(SessionId, WorkerFeature)>> {
         self.outdated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

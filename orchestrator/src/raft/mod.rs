@@ -168,7 +168,7 @@ mod tests {
             datasets: vec![name.clone(); 16],
             include: patterns.clone(),
             exclude: patterns,
-            archives: None,
+            ..CorpusSpec::default()
         };
         let units = (0..1_000_u32).map(|number| Digest::of(&number.to_le_bytes())).collect();
         let ruleset = Command::PutRuleset {

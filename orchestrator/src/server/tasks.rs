@@ -78,6 +78,7 @@ impl Tasks {
         if let Some(period) = config.retention {
             self.spawn_job(node, move |node| async move { node.retention.gc_loop(period).await });
         }
+        self.spawn_job(node, |node| async move { Box::pin(node.retention.catalog_loop()).await });
         if let Some(schedule) = config.backup.clone() {
             // Not cancelled, so that a running backup can finish during the shutdown.
             let node = Arc::clone(node);

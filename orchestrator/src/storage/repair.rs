@@ -29,7 +29,7 @@ pub(crate) fn plan(state: &State, damaged: impl IntoIterator<Item = Object>) -> 
             Object::Ruleset(..) => {}
             Object::Manifest(..) => {
                 // A failing listing is retried soon anyway.
-                if state.corpus(corpus).is_some_and(|it| it.listing.lease.is_none() && it.listing.failed == 0) {
+                if state.corpus(corpus).is_some_and(|it| !it.is_listing() && it.listing.failed == 0) {
                     work.entry(corpus).or_default().list_now = true;
                 }
                 // Earlier releases abandon a segment whose manifest is lost.

@@ -1,5 +1,7 @@
 //! Scrubs the object storage: verifies all referenced objects in rate-limited rounds, and starts repairs.
 //!
+//! Catalogs and content indexes are left out. Workers verify them when they read them, and rebuild them if necessary.
+//!
 //! Segments that clients report as damaged are verified first. Objects are read one at a time, so memory use is bounded
 //! by the size of the largest object.
 
@@ -73,8 +75,8 @@ impl Round {
     fn queue_next_segment(&mut self, state: &State) {
         let Some((first, from)) = self.next.take() else { return };
         for (id, corpus) in state.corpora().filter(|(id, _)| *id >= first && state.is_corpus_writable(*id)) {
-            let segment = if id == first { from } else { SegmentOrdinal(0) };
-            if segment < corpus.next_ordinal() {
+            let from = if id == first { from } else { SegmentOrdinal(0) };
+            if let Some((segment, _)) = corpus.segments_from(from).next() {
                 self.queue.extend(Object::of_segment(state, id, segment));
                 self.next = Some((id, SegmentOrdinal(segment.0 + 1)));
                 return;
@@ -194,7 +196,7 @@ fn is_intact(object: Object, key: &str, content: &Bytes) -> bool {
         Object::Ruleset(_, digest) => serde_json::from_slice::<RulesetArtifact>(content)
             .is_ok_and(|artifact| artifact.validate().is_ok() && artifact.digest() == digest),
         Object::Manifest(..) => {
-            keys::parse_manifest(key).is_some_and(|digest| is_sound(Manifest::decode(&digest, content).err()))
+            keys::parse_manifest(key).is_some_and(|digest| is_sound(Manifest::verify(&digest, content).err()))
         }
         Object::Hashes(..) => is_sound(Hashes::decode(content).err()),
         Object::Findings(_) => findings::is_intact(content),

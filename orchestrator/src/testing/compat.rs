@@ -3,9 +3,12 @@
 
 use std::{fs, path::Path};
 
-use scheduling::{AuditRecord, State, model::Model};
+use scheduling::{
+    AttemptResult, AuditRecord, Command, CompactionCommand, CompactionResult, Event, Grant, ListingResult,
+    MergedResult, ScanDone, Stamp, State, Target, Work, model::Model,
+};
 use serde_json::{Value, json};
-use types::Digest;
+use types::{Digest, LeaseId, SegmentDescriptor};
 
 use crate::{
     cluster::identity,
@@ -111,7 +114,7 @@ fn logs_of_all_releases_replay_to_the_recorded_receipts() {
 }
 
 #[tokio::test]
-async fn backups_of_all_releases_restore() {
+async fn backups_of_all_releases_restore_and_compact() {
     for release in releases() {
         let dir = tempfile::tempdir().unwrap();
         let url = format!("file://{}", file_with_extension(&release, "backup").display());
@@ -121,5 +124,64 @@ async fn backups_of_all_releases_restore() {
         let (_, state) = Machine::open(snapshots).unwrap().view().freeze();
         assert_audit_and_failed_rules(&state, &release);
         assert_receipts(&state, &fs::read_to_string(release.join("receipts.ndjson")).unwrap());
+        assert_compacts(state);
     }
+}
+
+/// Adds a scanned segment to each corpus, merges everything that can be merged, and asserts that no receipt changes.
+fn assert_compacts(mut state: State) {
+    let (mut index, stored) = (1_000, state.clone());
+    let mut commit = |state: &mut State, command| {
+        index += 1;
+        state.apply(Stamp { index, at: state.now(), first_slot: 0 }, command)
+    };
+    let events = commit(&mut state, Command::OpenSession { worker: "merger".to_owned() });
+    let [Event::SessionOpened { session }] = events[..] else { panic!("{events:?}") };
+    let mut run = |state: &mut State, work, report: &dyn Fn(&State, LeaseId) -> Vec<Command>| {
+        let events = commit(state, Command::GrantLeases { grants: vec![Grant { session, work }] });
+        let [Event::LeaseGranted { lease, .. }] = events[..] else { panic!("{events:?}") };
+        report(state, lease).into_iter().for_each(|command| drop(commit(state, command)));
+    };
+    let mut merged = 0;
+    for (corpus, old) in stored.corpora() {
+        run(&mut state, Work::List { corpus }, &|_, lease| {
+            let segments = vec![SegmentDescriptor { manifest: Digest::of(b"new"), files: 1, bytes: 1 }];
+            let result = ListingResult::Done { skipped: old.listing.skipped };
+            vec![
+                Command::AppendSegments { lease, segments, gone: Vec::new() },
+                Command::SettleListing { lease, result },
+            ]
+        });
+        let active = stored.coverage_of(corpus).filter_map(|(id, coverage)| Some((id, stored.ruleset(id)?, coverage)));
+        for (ruleset, rules, coverage) in active.filter(|(_, rules, _)| stored.hunts_in(rules, old)) {
+            let targets = vec![Target { ruleset, from: None, to: rules.current().number }];
+            run(&mut state, Work::Scan { corpus, segment: old.next_ordinal(), targets }, &|_, lease| {
+                let archives = coverage.opens_archives().then(Default::default);
+                let outcome = AttemptResult::Done(ScanDone { archives, ..ScanDone::default() });
+                vec![Command::SettleCompact { lease, outcome, others: Vec::new() }]
+            });
+        }
+        let before: Vec<_> = state.hunts().collect();
+        let sources = state.corpus(corpus).unwrap().segments().map(|(ordinal, _)| ordinal).collect();
+        run(&mut state, Work::Compact { corpus, sources }, &|state, lease| vec![merge_result(state, lease)]);
+        assert_eq!(state.corpus(corpus).unwrap().segment_count(), 1);
+        assert_eq!(state.hunts().collect::<Vec<_>>(), before);
+        merged += old.files;
+    }
+    assert!(merged > 0);
+}
+
+/// Returns the report of a compaction that omits no files.
+fn merge_result(state: &State, lease: LeaseId) -> Command {
+    let job = state.compaction_job(lease).unwrap();
+    let corpus = state.corpus(job.corpus).unwrap();
+    let files = u32::try_from(corpus.files).unwrap();
+    let segment = SegmentDescriptor { manifest: Digest::of(b"merged"), files, bytes: corpus.bytes };
+    let results = job.targets.iter().map(|target| {
+        let hunt = state.coverage(job.corpus, target.ruleset).unwrap().hunt(target.version).unwrap();
+        let [matched, findings] = [hunt.outcomes.matched, hunt.findings].map(|count| u32::try_from(count).unwrap());
+        MergedResult { ruleset: target.ruleset, matched, findings, rule_failures: hunt.rule_failures.files }
+    });
+    let result = CompactionResult::Done { segment, index_format: 0, results: results.collect() };
+    Command::Compaction(CompactionCommand::Settle { lease, result })
 }

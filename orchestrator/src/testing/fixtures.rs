@@ -48,10 +48,7 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
             url: format!("file:///{tenant}"),
             max_file_bytes: 1,
             listing_interval_ms: u64::MAX,
-            datasets: Vec::new(),
-            include: Vec::new(),
-            exclude: Vec::new(),
-            archives: None,
+            ..CorpusSpec::default()
         };
         let key = CorpusKey { tenant: owner.clone(), name: name.clone() };
         let Some(Event::CorpusPut { corpus, .. }) = commit(Command::PutCorpus { key, spec }) else { panic!() };

@@ -8,9 +8,10 @@ use protocol::{
     client::{Moved, moved_hint},
     v1::{
         self, MoveStep, alerts_client::AlertsClient, approvals_client::ApprovalsClient, batch_client::BatchClient,
-        feeds_client::FeedsClient, files_client::FilesClient, on_demand_client::OnDemandClient,
-        receipts_client::ReceiptsClient, rules_client::RulesClient, scan_client::ScanClient, scan_file_request::Part,
-        state_part, storage_client::StorageClient, tables_client::TablesClient, tenancies_client::TenanciesClient,
+        discovery_client::DiscoveryClient, feeds_client::FeedsClient, files_client::FilesClient,
+        on_demand_client::OnDemandClient, receipts_client::ReceiptsClient, rules_client::RulesClient,
+        scan_client::ScanClient, scan_file_request::Part, search_client::SearchClient, state_part,
+        storage_client::StorageClient, tables_client::TablesClient, tenancies_client::TenanciesClient,
         tokens_client::TokensClient, triage_client::TriageClient,
     },
 };
@@ -132,6 +133,7 @@ async fn reads(cell: &Cluster) -> Replies {
         "Scan/ListExceptions" => scan.list_exceptions(of_tenant!(ListExceptionsRequest)),
         "Scan/ReadRuleset" => scan.read_ruleset(v1::ReadRulesetRequest { key: Some(key("one")), version: None }),
         "Rules/Test" => RulesClient::new(channel(cell)).test(of_tenant!(TestRulesRequest)),
+        "Search/Find" => SearchClient::new(channel(cell)).find(of_tenant!(SearchRequest)),
         "Storage/ListDamage" => storage.list_damage(of_tenant!(ListDamageRequest)),
         "Storage/VerifySegment" => storage.verify_segment(of_tenant!(VerifySegmentRequest)),
         "Receipts/ReadExceptions" =>
@@ -173,6 +175,8 @@ async fn writes(cell: &Cluster) -> Replies {
         "Feeds/PollFeed" => feeds.poll_feed(v1::PollFeedRequest { key: key(), ..Default::default() }),
         "Scan/PutCorpus" => scan.put_corpus(v1::PutCorpusRequest { key: key(), url: url(), ..Default::default() }),
         "Scan/DeleteCorpus" => scan.delete_corpus(v1::DeleteCorpusRequest { key: key() }),
+        "Discovery/NotifyChanges" =>
+            DiscoveryClient::new(channel(cell)).notify_changes(v1::NotifyChangesRequest { corpus: key(), changes: None }),
         "Rules/Save" => RulesClient::new(channel(cell))
             .save(v1::SaveRulesetRequest { key: key(), artifact: artifact.clone(), ..Default::default() }),
         "Scan/PutRuleset" => scan.put_ruleset(v1::PutRulesetRequest { key: key(), artifact, ..Default::default() }),

@@ -111,7 +111,18 @@ async fn new_format_is_not_written_while_a_member_is_unreachable() {
     let away = (cluster.wait_for_leader().await + 1) % 3;
     let id = cluster.wait_for_status(away).await.node_id;
     cluster.signal(away, Signal::STOP);
-    let (share, feed) = tokio::join!(set_share(&cluster), put_feed(&cluster));
+    let (share, feed, indexed, plain) = tokio::join!(
+        set_share(&cluster),
+        put_feed(&cluster),
+        put_corpus(&cluster, Some(4)),
+        put_corpus(&cluster, None)
+    );
+    assert_eq!(plain.unwrap().features, Some(v1::CorpusFeatures::default()), "adaptive listing is off");
+    let error = indexed.unwrap_err().to_string();
+    assert!(
+        error.starts_with(&format!("cannot change events, the content index or compaction: member {id}")),
+        "{error}"
+    );
     for refused in [share.unwrap_err(), feed.unwrap_err()] {
         let Error::Rejected(status) = refused else { panic!("{refused}") };
         assert_eq!(status.code(), Code::FailedPrecondition);
@@ -119,4 +130,13 @@ async fn new_format_is_not_written_while_a_member_is_unreachable() {
     }
     cluster.signal(away, Signal::CONT);
     eventually("the member responds again", async || set_share(&cluster).await.ok()).await;
+}
+
+async fn put_corpus(cluster: &Cluster, index_percent: Option<u32>) -> Result<v1::PutCorpusResponse, Error> {
+    let call = |channel| async move {
+        let (key, url) = (Some(key("files")), "file:///files".to_owned());
+        let request = v1::PutCorpusRequest { key, url, index_percent, ..Default::default() };
+        ScanClient::new(channel).put_corpus(request).await
+    };
+    Ok(cluster.client().call(TIMEOUT, call).await?.into_inner())
 }

@@ -93,6 +93,7 @@ async fn run_stream(
         program_version: "test".to_owned(),
         piece_format: String::new(),
         unpacker: script.unpacker,
+        capabilities: None,
     });
     send(&to_leader, hello).await;
     let mut client = WorkerClient::new(channel(address).unwrap());
@@ -154,7 +155,10 @@ async fn run_stream(
             other @ (leader_message::Message::AskForPiece(_)
             | leader_message::Message::Piece(_)
             | leader_message::Message::PieceDone(_)
-            | leader_message::Message::DropPiece(_)) => panic!("unexpected work-stealing message: {other:?}"),
+            | leader_message::Message::DropPiece(_)
+            | leader_message::Message::Watches(_)) => {
+                panic!("a worker without capabilities got this message: {other:?}")
+            }
         }
     }
 }
@@ -189,6 +193,7 @@ impl JobHolder {
                 let (corpus, targets) = match grant.job.unwrap() {
                     v1::grant::Job::Scan(job) => (job.corpus, job.targets),
                     v1::grant::Job::List(job) => (job.corpus, Vec::new()),
+                    job => panic!("a worker without capabilities got {job:?}"),
                 };
                 return Self { to_leader, messages, lease: grant.lease.unwrap(), corpus: corpus.unwrap(), targets };
             }
@@ -298,6 +303,7 @@ fn settle(script: &Script, grant: v1::Grant, request: &mut u64) -> Vec<(u64, wor
                         files: 1,
                         rules: vec![v1::RuleWithoutAnswer { rule: "slow".to_owned(), why: "too slow".to_owned() }],
                     }),
+                    ..Default::default()
                 })),
             });
             let settle =
@@ -338,5 +344,6 @@ fn settle(script: &Script, grant: v1::Grant, request: &mut u64) -> Vec<(u64, wor
             );
             vec![first, second]
         }
+        job => panic!("a worker without capabilities got {job:?}"),
     }
 }

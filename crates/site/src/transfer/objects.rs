@@ -49,6 +49,8 @@ pub(super) fn key(object: &TenantObject) -> String {
         TenantObject::Manifest(digest) => keys::manifest(digest),
         TenantObject::Hashes(digest) => keys::hashes(digest),
         TenantObject::Ctimes(digest) => keys::ctimes(digest),
+        TenantObject::Catalog(digest) => keys::catalog(digest),
+        TenantObject::Index(format, manifest) => keys::index(*format, manifest),
         TenantObject::Findings(ScanAttempt { ruleset, version, corpus, segment, lease }) => {
             keys::findings(ruleset, *version, corpus, *segment, *lease)
         }

@@ -86,10 +86,7 @@ mod tests {
                 url: format!("file://{path}"),
                 max_file_bytes: 1,
                 listing_interval_ms: 1,
-                datasets: Vec::new(),
-                include: Vec::new(),
-                exclude: Vec::new(),
-                archives: None,
+                ..CorpusSpec::default()
             };
             let action =
                 caller.map(|it| AuditAction::new(it.to_owned(), "Scan/PutCorpus").about(&key.tenant, &key.name));

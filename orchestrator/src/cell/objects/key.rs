@@ -16,6 +16,9 @@ pub(super) enum ObjectKey {
     /// The file hashes of the segment with this manifest.
     Hashes(Digest),
     Ctimes(Digest),
+    Catalog(Digest),
+    /// The content index of the segment with this manifest.
+    Index(Digest),
 }
 
 impl ObjectKey {
@@ -29,6 +32,8 @@ impl ObjectKey {
         let attempt = keys::Attempt::parse(key).filter(|attempt| attempt.corpus.tenant == *tenant);
         let parsed = attempt.map(|_| Self::Attempt);
         let parsed = parsed.or_else(|| keys::parse_ruleset(key).map(Self::Ruleset));
+        let parsed = parsed.or_else(|| keys::parse_catalog(key).map(Self::Catalog));
+        let parsed = parsed.or_else(|| keys::parse_index(key).map(|(_, manifest)| Self::Index(manifest)));
         parsed.or_else(|| keys::parse_manifest(key).map(of_segment)).ok_or_else(|| {
             let key: String = key.chars().take(300).collect();
             Status::permission_denied(format!("the object {key:?} does not belong to tenant {tenant}"))
@@ -51,7 +56,10 @@ impl ObjectKey {
             Self::Ruleset(digest) => state.rulesets().any(|(_, ruleset)| {
                 counts(&ruleset.key.tenant) && ruleset.versions.iter().any(|version| version.digest == digest)
             }),
-            Self::Manifest(digest) | Self::Hashes(digest) | Self::Ctimes(digest) => {
+            Self::Catalog(digest) => state
+                .corpora()
+                .any(|(_, corpus)| counts(&corpus.key.tenant) && corpus.discovery.catalogs().any(|it| it == digest)),
+            Self::Manifest(digest) | Self::Hashes(digest) | Self::Ctimes(digest) | Self::Index(digest) => {
                 state.corpora().any(|(_, corpus)| counts(&corpus.key.tenant) && corpus.has_manifest(&digest))
             }
         }
@@ -69,6 +77,8 @@ mod tests {
         let digest = manifest("red", 0);
         assert_eq!(parse("findings/red/rules/v1/things/0-7-0.parquet"), Some(ObjectKey::Attempt));
         assert_eq!(parse(&keys::ctimes(&digest)), Some(ObjectKey::Ctimes(digest)));
+        assert_eq!(parse(&keys::catalog(&digest)), Some(ObjectKey::Catalog(digest)));
+        assert_eq!(parse(&keys::index(1, &digest)), Some(ObjectKey::Index(digest)));
         for key in [
             "findings/blue/rules/v1/things/0-7-0.parquet",
             "findings/red/../v1/things/0-7-0.parquet",
@@ -87,6 +97,8 @@ mod tests {
         let users = |key: ObjectKey| (key.is_used_by(&state, &red), key.is_shared(&state, &red));
         assert_eq!(users(ObjectKey::Hashes(manifest("red", 0))), (true, false));
         assert_eq!(users(ObjectKey::Manifest(manifest("blue", 0))), (false, true));
+        assert_eq!(users(ObjectKey::Index(manifest("blue", 0))), (false, true));
+        assert_eq!(users(ObjectKey::Catalog(manifest("red", 0))), (false, false));
         assert_eq!(users(ObjectKey::Ruleset(Digest::of(b"rules"))), (true, true));
         assert_eq!(users(ObjectKey::Ruleset(Digest::of(b"other"))), (false, false));
     }

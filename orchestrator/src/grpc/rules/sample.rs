@@ -7,7 +7,7 @@
 
 use protocol::v1;
 use scheduling::Corpus;
-use types::{Digest, FileOrdinal, SegmentOrdinal};
+use types::{Digest, FileOrdinal};
 
 /// Limits on the expected size of a sample.
 #[derive(Clone, Copy, Debug)]
@@ -22,13 +22,16 @@ pub(super) struct SampleSize {
 /// Returns a sample of the files that are not gone, and their totals. Runs in O(segments + gone files + sampled
 /// segments × their files).
 pub(super) fn of(corpus: &Corpus, size: SampleSize, seed: u32) -> v1::CorpusSample {
-    let mut present: Vec<u32> = corpus.segments().iter().map(|segment| segment.files).collect();
+    let (ordinals, mut present): (Vec<_>, Vec<u32>) =
+        corpus.segments().map(|(ordinal, segment)| (ordinal, segment.files)).unzip();
     for (ordinal, gone) in corpus.gone() {
-        if let Some(files) = present.get_mut(ordinal.0 as usize) {
+        if let Ok(position) = ordinals.binary_search(&ordinal) {
+            let files = &mut present[position];
             *files = files.saturating_sub(u32::try_from(gone.len()).unwrap_or(u32::MAX));
         }
     }
-    let sampled = select(&present, size, seed).into_iter().filter_map(|(ordinal, ranks)| {
+    let sampled = select(&present, size, seed).into_iter().filter_map(|(position, ranks)| {
+        let ordinal = ordinals[position as usize];
         let segment = corpus.segment(ordinal)?;
         let files: Vec<_> = (0..segment.files).filter(|file| !corpus.is_gone(ordinal, FileOrdinal(*file))).collect();
         let files = ranks.into_iter().filter_map(|rank| files.get(rank as usize).copied()).collect();
@@ -37,9 +40,8 @@ pub(super) fn of(corpus: &Corpus, size: SampleSize, seed: u32) -> v1::CorpusSamp
     // The state has no sizes of single files, so gone files are assumed to have their segment's average size.
     let bytes = corpus
         .segments()
-        .iter()
         .zip(&present)
-        .map(|(segment, files)| segment.bytes.saturating_mul(u64::from(*files)) / u64::from(segment.files.max(1)));
+        .map(|((_, segment), files)| segment.bytes.saturating_mul(u64::from(*files)) / u64::from(segment.files.max(1)));
     v1::CorpusSample {
         files: present.iter().copied().map(u64::from).sum(),
         bytes: bytes.fold(0, u64::saturating_add),
@@ -48,20 +50,21 @@ pub(super) fn of(corpus: &Corpus, size: SampleSize, seed: u32) -> v1::CorpusSamp
     }
 }
 
-/// Selects files, given the number of files in each segment. Returns their positions within their segments.
-fn select(segments: &[u32], size: SampleSize, seed: u32) -> Vec<(SegmentOrdinal, Vec<u32>)> {
-    let nonempty = || (0..).map(SegmentOrdinal).zip(segments.iter().copied()).filter(|(_, files)| *files > 0);
+/// Selects files, given the number of files in each segment. Returns positions in `segments`, each with
+/// the positions of its selected files.
+fn select(segments: &[u32], size: SampleSize, seed: u32) -> Vec<(u32, Vec<u32>)> {
+    let nonempty = || (0..).zip(segments.iter().copied()).filter(|(_, files)| *files > 0);
     let total: f64 = nonempty().map(|(_, files)| f64::from(files)).sum();
     let rate = (size.files / total).min(size.small_segments / nonempty().count() as f64).min(1.0);
     let mut segment_picker = Picker::new(seed, u32::MAX);
-    let pick_files = |(ordinal, files): (SegmentOrdinal, u32)| {
+    let pick_files = |(position, files): (u32, u32)| {
         let probability = (size.large_segments * f64::from(files) / total).clamp(rate, 1.0);
         if !segment_picker.pick(probability) {
             return None;
         }
-        let mut picker = Picker::new(seed, ordinal.0);
+        let mut picker = Picker::new(seed, position);
         let picked: Vec<_> = (0..files).filter(|_| picker.pick(rate / probability)).collect();
-        (!picked.is_empty()).then_some((ordinal, picked))
+        (!picked.is_empty()).then_some((position, picked))
     };
     nonempty().filter_map(pick_files).collect()
 }
@@ -91,7 +94,7 @@ mod tests {
 
     #[test]
     fn small_corpus_is_selected_completely() {
-        let expected = [(SegmentOrdinal(0), vec![0, 1, 2]), (SegmentOrdinal(2), vec![0])];
+        let expected = [(0, vec![0, 1, 2]), (2, vec![0])];
         assert_eq!(select(&[3, 0, 1], SIZE, 7), expected);
         assert_eq!(select(&[0], SIZE, 7), []);
     }
@@ -101,8 +104,8 @@ mod tests {
         let segments = [vec![80; 10], vec![1; 100], vec![10; 10]].concat();
         let mut picks: Vec<Vec<u32>> = segments.iter().map(|files| vec![0; *files as usize]).collect();
         for seed in 0..2000 {
-            for (ordinal, files) in select(&segments, SIZE, seed) {
-                files.into_iter().for_each(|file| picks[ordinal.0 as usize][file as usize] += 1);
+            for (position, files) in select(&segments, SIZE, seed) {
+                files.into_iter().for_each(|file| picks[position as usize][file as usize] += 1);
             }
         }
         // 100 of 1,000 files give 200 picks each, with a standard deviation of 13.
@@ -113,7 +116,7 @@ mod tests {
     #[test]
     fn sample_of_a_large_corpus_is_bounded_and_spread_out() {
         let sample = select(&[4096; 10_000], SIZE, 1);
-        let quarters: Vec<_> = sample.iter().map(|(ordinal, _)| ordinal.0 / 2500).collect();
+        let quarters: Vec<_> = sample.iter().map(|(position, _)| position / 2500).collect();
         assert_eq!(quarters, [0, 1, 2, 3]);
         assert!(sample.iter().all(|(_, files)| (24..=26).contains(&files.len())), "{sample:?}");
         assert!((49..=51).contains(&select(&[1; 100_000], SampleSize { files: 1e4, ..SIZE }, 1).len()));

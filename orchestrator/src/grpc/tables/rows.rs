@@ -8,7 +8,7 @@ use std::{
 use protocol::v1::{self, cell::Value};
 use scheduling::{Corpus, HuntState, Priority, State, Work};
 use serde_json::json;
-use types::{CorpusId, CorpusSelection, Name, SegmentOrdinal};
+use types::{CorpusId, CorpusSelection, Name};
 
 use super::super::gate::is_listed;
 use crate::cluster::Member;
@@ -136,6 +136,7 @@ pub(super) const TABLES: &[Table] = &[
             "archive_expanded_bytes#",
             "archive_incomplete#",
             "archive_problems",
+            "index_excluded#",
         ],
         rows: hunts,
     },
@@ -245,13 +246,13 @@ fn corpora(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             text(&corpus.key.tenant),
             text(&corpus.key.name),
             text(&spec.url),
-            integer(corpus.next_ordinal().0),
+            integer(corpus.segment_count()),
             integer(corpus.files),
             integer(corpus.bytes),
             integer(corpus.gone_files),
             integer(spec.max_file_bytes),
             integer(spec.listing_interval_ms),
-            integer(listing.lease.is_some()),
+            integer(corpus.is_listing()),
             integer(corpus.created_at.0),
             or_null(listing.last_done_at, |at| integer(at.0)),
             or_null(listing.last_error.as_ref(), text),
@@ -267,12 +268,16 @@ fn corpora(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
 fn segments(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
     let scans = frozen.state.leases().filter_map(|(_, lease)| match &lease.work {
         Work::Scan { corpus, segment, .. } => Some((*corpus, *segment)),
-        Work::List { .. } => None,
+        Work::List { .. }
+        | Work::ListRange { .. }
+        | Work::LookUp { .. }
+        | Work::Compact { .. }
+        | Work::Index { .. } => None,
     });
     let leased: BTreeSet<_> = scans.collect();
     for (id, corpus) in frozen.corpora() {
         let gone: BTreeMap<_, _> = corpus.gone().map(|(segment, files)| (segment, files.len())).collect();
-        for (ordinal, segment) in (0_u32..).map(SegmentOrdinal).zip(corpus.segments()) {
+        for (ordinal, segment) in corpus.segments() {
             emit(vec![
                 integer(id.0),
                 text(&corpus.key.tenant),
@@ -376,6 +381,7 @@ fn hunts(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
             integer(hunt.archives.expanded_bytes),
             integer(hunt.archives.incomplete),
             text(json!(hunt.archives.problems)),
+            integer(hunt.index_excluded),
         ])?;
     }
     ControlFlow::Continue(())
@@ -386,6 +392,10 @@ fn leases(frozen: &Frozen<'_>, emit: Emit<'_>) -> ControlFlow<()> {
         let (job, corpus, segment, rulesets) = match &lease.work {
             Work::Scan { corpus, segment, targets } => ("scan", corpus, Some(segment), Some(targets.len() as u64)),
             Work::List { corpus } => ("list", corpus, None, None),
+            Work::ListRange { corpus, .. } => ("list_range", corpus, None, None),
+            Work::LookUp { corpus } => ("look_up", corpus, None, None),
+            Work::Compact { corpus, .. } => ("compact", corpus, None, None),
+            Work::Index { corpus, segment } => ("index", corpus, Some(segment), None),
         };
         let Some(corpus) =
             frozen.state.corpus(*corpus).filter(|corpus| is_listed(frozen.state, frozen.tenant, &corpus.key.tenant))

@@ -111,6 +111,7 @@ impl Replay {
     /// Reads the next entries. Returns none if the log was purged during the check.
     fn read_window(&self, log: &LogStore) -> io::Result<Window> {
         let (mut window, mut next, mut bytes) = (Window::default(), self.next, 0);
+        let (mut rows, mut has_merge) = (Slice::rows_in(&self.state), false);
         while next <= self.response.applied_index {
             let batch = log.read_batch(next, self.response.applied_index + 1)?;
             if batch.is_empty() {
@@ -122,7 +123,13 @@ impl Replay {
                 }
                 let entry = if let EntryPayload::Normal(entry) = entry.payload { Some(entry) } else { None };
                 let commands = || entry.iter().flat_map(|entry| &entry.commands);
-                if !commands().all(SliceCheck::can_follow) {
+                rows += commands().map(Slice::rows_added_by).sum::<u64>();
+                let is_sliced = rows > self.limits.rows;
+                if is_sliced && has_merge {
+                    return Ok(window); // a window with a merge must fit into one slice
+                }
+                has_merge |= commands().any(SliceCheck::needs_whole_state);
+                if (is_sliced && has_merge) || !commands().all(SliceCheck::can_follow) {
                     return Ok(Window { barrier: entry, ..window });
                 }
                 bytes += size_of::<LogEntry>() + commands().map(Command::estimated_size).sum::<usize>();

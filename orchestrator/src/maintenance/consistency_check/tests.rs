@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use openraft::storage::{IOFlushed, RaftLogStorage as _};
 use protocol::v1;
-use scheduling::{AttemptResult, Command, ScanDone, SegmentGrant, State};
+use scheduling::{
+    AttemptResult, Command, CompactionCommand, CompactionResult, Grant, MergedResult, ScanDone, SegmentGrant, State,
+    Work,
+};
 use tokio::time::Instant;
-use types::{CorpusId, LeaseId, RulesetId, SegmentOrdinal, Timestamp};
+use types::{CorpusId, LeaseId, RulesetId, SegmentDescriptor, SegmentOrdinal, Timestamp};
 
 use super::replay::{Limits, ReplayStart, replay_within};
 use crate::{
@@ -17,7 +20,7 @@ use crate::{
 /// Index of the first replayed entry. It is above the indexes that the fixture's state has used.
 const FIRST: u64 = 20;
 const SEGMENTS: u8 = 50;
-const LAST: u64 = FIRST + 2 * SEGMENTS as u64 - 1;
+const LAST: u64 = FIRST + 2 * SEGMENTS as u64 + 1;
 const UNLIMITED: Limits = Limits { rows: u64::MAX, window_bytes: usize::MAX };
 const SMALL: Limits = Limits { rows: 10, window_bytes: 2_000 };
 
@@ -25,7 +28,18 @@ fn entry(commands: Vec<Command>) -> LogEntry {
     LogEntry { at: Timestamp(7), commands, actions: Vec::new() }
 }
 
-/// A log in which each segment of one corpus is granted and settled.
+/// Returns the entries that merge the first two segments under `lease`.
+fn merge(lease: LeaseId) -> [LogEntry; 2] {
+    let work = Work::Compact { corpus: CorpusId(1), sources: vec![SegmentOrdinal(0), SegmentOrdinal(1)] };
+    let grant = Command::GrantLeases { grants: vec![Grant { session: fixtures::SESSION, work }] };
+    let segment = SegmentDescriptor { manifest: fixtures::manifest("blue", SEGMENTS), files: 2, bytes: 2 };
+    let results = vec![MergedResult { ruleset: RulesetId(1), matched: 2, findings: 4, rule_failures: 0 }];
+    let settle =
+        CompactionCommand::Settle { lease, result: CompactionResult::Done { segment, index_format: 0, results } };
+    [grant, Command::Compaction(settle)].map(|command| entry(vec![command]))
+}
+
+/// A log in which each segment of one corpus is granted and settled, and two of them are merged.
 struct Sweep {
     log: LogStore,
     start: State,
@@ -44,6 +58,7 @@ impl Sweep {
             entries.push(entry(vec![Command::GrantSegments { grants: vec![grant] }]));
             entries.push(entry(vec![Command::SettleCompact { lease, outcome, others: Vec::new() }]));
         }
+        entries.extend(merge(LeaseId { index: entries.len() as u64, slot: 0 }));
         let dir = tempfile::tempdir().unwrap();
         let mut log = LogStore::open(dir.path()).unwrap();
         log.append(fixtures::log_with(&entries), IOFlushed::noop()).await.unwrap();
@@ -53,6 +68,7 @@ impl Sweep {
             entry.apply(index, &mut end, |_, _| {});
         }
         assert_eq!(end.hunts().map(|hunt| hunt.outcomes.matched).sum::<u64>(), u64::from(SEGMENTS));
+        assert_eq!(end.corpus(CorpusId(1)).unwrap().compaction.merges, 1);
         Self { log, start, end, _dir: dir }
     }
 
@@ -67,9 +83,9 @@ const AMPLE: Duration = Duration::from_secs(3600);
 #[tokio::test]
 async fn windows_and_slices_cover_the_whole_log() {
     let sweep = Sweep::new().await;
-    for limits in [UNLIMITED, SMALL] {
+    for (limits, commands) in [(UNLIMITED, 102), (SMALL, 100)] {
         let checked = sweep.check(limits, &sweep.end, AMPLE);
-        assert_eq!((checked.first_index, checked.last_index, checked.commands), (FIRST, Some(LAST), 100));
+        assert_eq!((checked.first_index, checked.last_index, checked.commands), (FIRST, Some(LAST), commands));
         assert_eq!((checked.disagreements, checked.examples), (0, Vec::new()));
     }
 }

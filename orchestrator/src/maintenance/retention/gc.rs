@@ -8,8 +8,10 @@
 //!
 //! Findings are stored under the lease that wrote them. An ended lease cannot commit a result, so its unreferenced
 //! objects stay unreferenced. Manifests are written before they are referenced, so the collector keeps every manifest
-//! that was written after a running listing started. Manifests and sources can also be rewritten at any time, when a
-//! deleted corpus is added again or the same version is pushed again.
+//! that was written after a running listing or compaction started. Manifests and sources can also be rewritten at any
+//! time, when a deleted corpus is added again or the same version is pushed again.
+//!
+//! Catalogs need no mark, because a restored cluster rebuilds the ones that it misses.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,16 +69,27 @@ pub(crate) struct GcStats {
 struct LiveSet<'a> {
     manifests: BTreeSet<Digest>,
     rulesets: BTreeSet<Digest>,
+    /// Content indexes, by format and manifest.
+    indexes: BTreeSet<(u32, Digest)>,
     /// The findings that alerts need, by tenant, ruleset and lease.
     for_alerts: BTreeSet<(&'a Tenant, &'a Name, LeaseId)>,
 }
 
 impl<'a> LiveSet<'a> {
     fn new(state: &'a State) -> Self {
-        let manifests = state.corpora().flat_map(|(_, corpus)| corpus.segments()).map(|segment| segment.manifest);
+        let manifests = state.corpora().flat_map(|(_, corpus)| corpus.segments()).map(|(_, segment)| segment.manifest);
+        let indexes = state.corpora().flat_map(|(_, corpus)| {
+            corpus
+                .segments()
+                .filter_map(|(ordinal, segment)| Some((corpus.index.format_of(ordinal)?, segment.manifest)))
+        });
         let versions = state.rulesets().flat_map(|(_, ruleset)| &ruleset.versions).map(|version| version.digest);
-        let mut live =
-            Self { manifests: manifests.collect(), rulesets: versions.collect(), for_alerts: BTreeSet::new() };
+        let mut live = Self {
+            manifests: manifests.collect(),
+            rulesets: versions.collect(),
+            indexes: indexes.collect(),
+            for_alerts: BTreeSet::new(),
+        };
         for (tenant, alerts) in state.all_alerts() {
             live.manifests.extend(alerts.manifests());
             live.for_alerts.extend(alerts.objects().map(|(ruleset, _, _, object)| (tenant, ruleset, object.lease)));
@@ -119,13 +132,11 @@ impl GarbageCollector<'_> {
     /// Finds the objects that are due for deletion. Changes nothing.
     pub(crate) async fn plan(&self, store: &Store) -> Result<Plan, store::Error> {
         let live = LiveSet::new(self.state);
-        let listings = self.state.leases().filter(|(_, lease)| matches!(lease.work, Work::List { .. }));
-        let started = listings.map(|(_, lease)| Timestamp(lease.granted_at.0.saturating_sub(self.skew_ms)));
-        let first_listing = started.min().unwrap_or(self.now);
+        let first_listing = self.first_listing();
         let is_paused = Deletions::are_paused(self.state);
         let (marks, mark_files) = read_marks(store).await?;
-        let (mut waiting, mut overdue, mut stats) = (Marks::new(), Vec::new(), GcStats::default());
-        for prefix in ["findings", "manifests", "hashes", "ctimes", "rulesets"] {
+        let Plan { mut waiting, mut overdue, mut stats, .. } = self.plan_catalogs(store).await?;
+        for prefix in ["findings", "manifests", "hashes", "ctimes", "index", "rulesets"] {
             let retention_ms =
                 if prefix == "findings" { self.retention_ms } else { self.retention_ms.max(MIN_RETENTION_MS) };
             let mut objects = store.list_with_times(prefix);
@@ -150,6 +161,32 @@ impl GarbageCollector<'_> {
         Ok(Plan { stats, overdue, waiting, mark_files })
     }
 
+    /// Finds the catalogs that are due for deletion, whatever the retention period is. Changes nothing.
+    pub(crate) async fn plan_catalogs(&self, store: &Store) -> Result<Plan, store::Error> {
+        let live: BTreeSet<_> = self.state.corpora().flat_map(|(_, corpus)| corpus.discovery.catalogs()).collect();
+        let written_before = self.first_listing().0.saturating_sub(MIN_RETENTION_MS);
+        let is_paused = Deletions::are_paused(self.state);
+        let (mut overdue, mut stats) = (Vec::new(), GcStats::default());
+        let mut objects = store.list_with_times("catalogs");
+        while let Some(object) = objects.try_next().await? {
+            if keys::parse_catalog(&object.key).is_some_and(|digest| !live.contains(&digest)) {
+                let is_overdue = !is_paused && object.written_at_ms < written_before;
+                let usage = if is_overdue { &mut stats.removed } else { &mut stats.waiting };
+                usage.objects += 1;
+                usage.bytes += object.bytes;
+                overdue.extend(is_overdue.then_some(object));
+            }
+        }
+        Ok(Plan { stats, overdue, waiting: Marks::new(), mark_files: Vec::new() })
+    }
+
+    /// Returns the start time of the oldest running job that writes manifests, or the current time if there is none.
+    fn first_listing(&self) -> Timestamp {
+        let jobs = self.state.leases().filter(|(_, it)| !matches!(it.work, Work::Scan { .. } | Work::Index { .. }));
+        let started = jobs.map(|(_, lease)| Timestamp(lease.granted_at.0.saturating_sub(self.skew_ms)));
+        started.min().unwrap_or(self.now)
+    }
+
     /// Deletes the objects that are due, and marks the remaining unreferenced ones.
     pub(crate) async fn sweep(&self, store: &Store, plan: Plan, deletions: &Deletions) -> Result<(), SweepError> {
         for batch in plan.overdue.chunks(BATCH_SIZE) {
@@ -159,8 +196,7 @@ impl GarbageCollector<'_> {
         Ok(self.write_marks(store, &plan.waiting, plan.mark_files).await?)
     }
 
-    /// Returns whether an object is garbage. `first_listing` is the start time of the oldest running listing, or the
-    /// current time if no listing is running.
+    /// Returns whether an object is garbage. `first_listing` is the result of [`Self::first_listing`].
     fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet<'_>, first_listing: Timestamp) -> bool {
         if let Some(attempt) = keys::Attempt::parse(&object.key) {
             return !self.may_be_referenced(&attempt) && !live.is_needed_for_alerts(&attempt);
@@ -168,11 +204,14 @@ impl GarbageCollector<'_> {
         if let Some(digest) = keys::parse_ruleset(&object.key) {
             return !live.rulesets.contains(&digest);
         }
+        if let Some(index) = keys::parse_index(&object.key) {
+            return !live.indexes.contains(&index);
+        }
         let is_unreferenced = keys::parse_manifest(&object.key).is_some_and(|digest| !live.manifests.contains(&digest));
         is_unreferenced && object.written_at_ms < first_listing.0
     }
 
-    /// Returns whether the state references an object that a scan attempt wrote, or may reference it later.
+    /// Returns whether the state references an object that a scan or a merge wrote, or may reference it later.
     fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
         let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = attempt;
         // A tenant that is elsewhere gets no leases here, and its arrival stops the sweep.
@@ -284,6 +323,25 @@ mod tests {
         assert_eq!(unreferenced(&state).await, [""; 0]);
         delete_destination(&mut state, "red");
         assert_eq!(unreferenced(&state).await, needed);
+    }
+
+    #[tokio::test]
+    async fn unreferenced_catalogs_need_no_retention_period_but_indexes_do() {
+        let ((_dir, store), state) = (store(), state_with(&[("red", 1)]));
+        let (catalog, index) = (keys::catalog(&Digest::of(b"replaced")), keys::index(1, &manifest("red", 7)));
+        for key in [&index, &catalog] {
+            store.put(key, "files".into()).await.unwrap();
+        }
+        let written_at = store.stat(&catalog).await.unwrap().unwrap().written_at_ms;
+        let plan = async |later_ms: u64| {
+            let now = Timestamp(written_at + later_ms);
+            let collector = GarbageCollector { index: 99, state: &state, now, skew_ms: 0, retention_ms: u64::MAX };
+            let plan = collector.plan(&store).await.unwrap();
+            let overdue: Vec<_> = plan.overdue.into_iter().map(|object| object.key).collect();
+            (overdue, plan.waiting.into_keys().collect::<Vec<_>>())
+        };
+        assert_eq!(plan(1_000).await, (vec![], vec![index.clone()]));
+        assert_eq!(plan(1_000 + MIN_RETENTION_MS).await, (vec![catalog.clone()], vec![index.clone()]));
     }
 
     #[tokio::test]

@@ -1,7 +1,8 @@
-//! Retention: deletes expired hunts and versions from the state, then garbage-collects their objects.
+//! Retention: deletes expired hunts, versions and gone files from the state, then garbage-collects their objects.
 //!
 //! A dry run works on a copy of the state and only counts objects.
 
+mod catalogs;
 pub(crate) mod gc;
 mod storage_heartbeat;
 
@@ -13,10 +14,17 @@ use tokio::{
     sync::Semaphore,
     time::{MissedTickBehavior, interval},
 };
-use tonic::Status;
+use tonic::{Code, Status};
 use types::{CorpusId, RulesetId, Timestamp};
 
-use crate::{audit::AuditLog, cell::Cell, cluster::Replica, leader::Proposer, storage::Storage};
+use crate::{
+    audit::AuditLog,
+    cell::Cell,
+    cluster::Replica,
+    leader::Proposer,
+    metrics::{Metrics, WorkerFeature},
+    storage::Storage,
+};
 use gc::GcStats;
 pub(crate) use storage_heartbeat::heartbeat_loop;
 
@@ -34,6 +42,7 @@ pub(crate) struct Retention {
     audit: Arc<AuditLog>,
     storage: Arc<Storage>,
     cell: Arc<Cell>,
+    metrics: Arc<Metrics>,
     /// Allows one collection at a time, because each lists the whole object storage.
     permit: Semaphore,
 }
@@ -45,12 +54,13 @@ impl Retention {
         audit: Arc<AuditLog>,
         storage: Arc<Storage>,
         cell: Arc<Cell>,
+        metrics: Arc<Metrics>,
     ) -> Self {
-        Self { replica, proposer, audit, storage, cell, permit: Semaphore::new(1) }
+        Self { replica, proposer, audit, storage, cell, metrics, permit: Semaphore::new(1) }
     }
 
-    /// Deletes hunts and versions that ended at least `retention` ago, and the objects that only they referenced.
-    /// Leader only.
+    /// Deletes hunts and versions that ended at least `retention` ago, files that have been gone for as long, and the
+    /// objects that only they referenced. Leader only.
     pub(crate) async fn collect_garbage(
         &self,
         retention: Duration,
@@ -86,13 +96,28 @@ impl Retention {
         let (mut index, mut copy) = self.replica.view.freeze();
         let already_ended: BTreeSet<_> = copy.ended().map(|(hunt, _)| hunt).collect();
         let mut now = time();
+        // A worker of an older release could not list a corpus that has lost a segment.
+        let mut expires_files = !self.metrics.sessions.any_lacks(WorkerFeature::IncrementalListing);
         for _ in 0..MAX_COMMANDS {
-            let Some(command) = copy.next_retention_command(now, retention_ms).map(truncate) else { break };
+            // Files come first, because their results may be the last references to a version.
+            let expiry = expires_files.then(|| copy.next_expiry_command(now, retention_ms)).flatten();
+            let is_expiry = expiry.is_some();
+            let Some(command) = expiry.or_else(|| copy.next_retention_command(now, retention_ms).map(truncate)) else {
+                break;
+            };
             let before = copy.clone();
             let events = if dry_run {
                 copy.apply(Stamp { index, at: now, first_slot: 0 }, command)
             } else {
-                let events = self.proposer.propose(command, Some(action.clone())).await?;
+                let events = match self.proposer.propose(command, Some(action.clone())).await {
+                    // A member cannot read the command yet, which must not hold up the rest.
+                    Err(status) if is_expiry && status.code() == Code::FailedPrecondition => {
+                        tracing::info!(reason = status.message(), "skipping the retention of gone files");
+                        expires_files = false;
+                        continue;
+                    }
+                    events => events?,
+                };
                 (index, copy) = self.replica.view.freeze();
                 events
             };
@@ -100,6 +125,7 @@ impl Retention {
             now = time();
         }
         count_waiting(&copy, &already_ended, now, retention_ms, &mut response);
+        response.waiting_files = copy.corpora().map(|(_, corpus)| corpus.unexpired_gone_files()).sum();
         response.shared_with = users.others;
         if !response.shared_with.is_empty() {
             return Ok(response);
@@ -133,7 +159,7 @@ impl Retention {
                 continue;
             }
             match self.collect_garbage(retention, false, AuditAction::automatic("Retention/Forget")).await {
-                Ok(v1::ForgetResponse { hunts, versions, objects, bytes, shared_with, .. }) => {
+                Ok(v1::ForgetResponse { hunts, versions, objects, bytes, shared_with, dropped_files, .. }) => {
                     if !shared_with.is_empty() && !is_shared {
                         tracing::warn!(
                             ?shared_with,
@@ -141,9 +167,9 @@ impl Retention {
                         );
                     }
                     is_shared = !shared_with.is_empty();
-                    if objects > 0 || !hunts.is_empty() || !versions.is_empty() {
+                    if objects > 0 || dropped_files > 0 || !hunts.is_empty() || !versions.is_empty() {
                         let (hunts, versions) = (hunts.len(), versions.len());
-                        tracing::info!(hunts, versions, objects, bytes, "garbage collected");
+                        tracing::info!(hunts, versions, dropped_files, objects, bytes, "garbage collected");
                     }
                 }
                 Err(status) => tracing::debug!(error = status.message(), "garbage collection failed; will retry"),
@@ -167,7 +193,7 @@ fn truncate(command: Command) -> Command {
     }
 }
 
-/// Adds a deleted hunt or version to `response`, looking up its names in the state before the deletion.
+/// Adds a deleted hunt, version or segment to `response`, looking up its names in the state before the deletion.
 fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetResponse) {
     let ruleset_key = |ruleset| before.ruleset(ruleset).map(|ruleset| (&ruleset.key).into());
     match event {
@@ -177,6 +203,10 @@ fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetRespo
         }),
         Event::VersionDeleted { ruleset, version } => {
             response.versions.push(v1::ForgottenVersion { ruleset: ruleset_key(*ruleset), version: version.0 });
+        }
+        Event::SegmentsDropped { segments, files, .. } => {
+            response.dropped_segments += u64::from(*segments);
+            response.dropped_files += files;
         }
         _ => {}
     }

@@ -9,8 +9,8 @@ use std::{
     time::Duration,
 };
 
-use openraft::{BasicNode, Instant as _};
-use scheduling::State;
+use openraft::{BasicNode, Instant as _, async_runtime::AsyncRuntime as _};
+use scheduling::{Command, State};
 use tempfile::TempDir;
 use testkit::Rng;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +21,7 @@ use super::{
     lock,
     network::{Connector, Network},
     reference::{Observer, Reference},
-    runtime::{abort_tasks, spawn_for},
+    runtime::{Runtime, abort_tasks, spawn_for},
     snapshot_dir::FaultyDir,
 };
 use crate::{
@@ -98,6 +98,16 @@ impl Cluster {
 
     pub(super) fn handle(&self, member: u64) -> Option<leader::Handle> {
         lock(&self.processes).get(&member).map(|process| process.handle.clone())
+    }
+
+    /// Offers a command to each member once, until one commits it.
+    pub(super) async fn propose(&self, command: Command) {
+        for handle in self.members().into_iter().filter_map(|member| self.handle(member)) {
+            let proposed = Runtime::timeout(Duration::from_secs(1), handle.propose(command.clone(), None));
+            if matches!(proposed.await, Ok(Ok(_))) {
+                return;
+            }
+        }
     }
 
     /// Reads the latest state that any member has applied.

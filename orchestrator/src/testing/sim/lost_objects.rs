@@ -7,7 +7,6 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
 };
 
 use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
@@ -61,7 +60,7 @@ fn find_corpus(state: &State) -> Option<(CorpusId, &Corpus)> {
 }
 
 fn segments(corpus: &Corpus) -> impl Iterator<Item = (SegmentOrdinal, Digest)> {
-    (0..).map(SegmentOrdinal).zip(corpus.segments().iter().map(|segment| segment.manifest))
+    corpus.segments().map(|(ordinal, segment)| (ordinal, segment.manifest))
 }
 
 /// Injects faults until `end`, and simulates the leader's scrub indefinitely.
@@ -70,7 +69,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut rng: Rng, end: Instant) {
         Runtime::sleep(rng.millis(500, 2_500)).await;
         let commands = shared.cluster.with_state(|state| {
             let mut contents = shared.storage.lock();
-            let mut commands = maintain_hunt(state);
+            let mut commands = maintain_hunt(state, &shared);
             if Instant::now() < end {
                 contents.change(&mut rng);
                 commands.extend(rng.one_in(8).then(|| push(rng.next_u64())));
@@ -79,12 +78,7 @@ pub(super) async fn run(shared: Arc<Shared>, mut rng: Rng, end: Instant) {
             commands
         });
         for command in commands {
-            for handle in shared.cluster.members().into_iter().filter_map(|member| shared.cluster.handle(member)) {
-                let proposed = Runtime::timeout(Duration::from_secs(1), handle.propose(command.clone(), None));
-                if matches!(proposed.await, Ok(Ok(_))) {
-                    break;
-                }
-            }
+            shared.cluster.propose(command).await;
         }
     }
 }
@@ -96,17 +90,14 @@ fn push(version: u64) -> Command {
 }
 
 /// Creates the hunt, resumes it after others paused it, and retries abandoned segments as the leader does.
-fn maintain_hunt(state: &State) -> Vec<Command> {
+fn maintain_hunt(state: &State, shared: &Shared) -> Vec<Command> {
     let mut commands = Vec::new();
     if find_corpus(state).is_none() {
         let spec = CorpusSpec {
             url: "file:///lossy".to_owned(),
             max_file_bytes: 1 << 20,
             listing_interval_ms: 10_000,
-            datasets: Vec::new(),
-            include: Vec::new(),
-            exclude: Vec::new(),
-            archives: None,
+            ..shared.plain_spec()
         };
         commands.push(Command::PutCorpus { key: corpus_key(), spec });
     }
@@ -165,7 +156,7 @@ impl Storage {
                 settle.result.replace(v1::settle_listing::Result::Done(v1::Skipped::default()));
                 Some(vec![Message::AppendSegments(append), Message::SettleListing(settle)])
             }
-            Job::Scan(_) | Job::List(_) => None,
+            _ => None,
         }
     }
 

@@ -11,11 +11,12 @@
 //! The driver, openraft, the state machine and its snapshots are the real code. gRPC, `raft-log` and scanners are not
 //! covered. The seed determines the whole run: reproduce one with `cargo xtask sim --seed N`.
 //!
-//! `cells` builds a site from two such clusters.
+//! Every fourth seed adds the corpus of `incremental`, which needs the newest log format from the start. `cells` builds a site from two such clusters.
 
 mod cells;
 mod cluster;
 mod disk;
+mod incremental;
 mod lost_objects;
 mod maintenance;
 mod mounts;

@@ -105,10 +105,8 @@ impl Mounts {
     /// # Panics
     /// If a hunt has caught up although it counts a file as gone that still exists.
     pub(super) fn check(&self, state: &State) {
-        for hunt in state
-            .hunts()
-            .filter(|hunt| hunt.state == HuntState::CaughtUp && hunt.corpus != super::lost_objects::corpus_key())
-        {
+        let others = [super::lost_objects::corpus_key(), super::incremental::corpus_key()];
+        for hunt in state.hunts().filter(|hunt| hunt.state == HuntState::CaughtUp && !others.contains(&hunt.corpus)) {
             let coverage = state.coverage(hunt.corpus_id, hunt.ruleset_id).unwrap();
             for (segment, files) in coverage.excepted() {
                 for (file, _) in files.iter().filter(|(_, exception)| **exception == Exception::Gone) {

@@ -12,17 +12,27 @@ use super::{
 
 /// Exclusive upper bound on the segments that one listing finds.
 const MAX_LISTED_SEGMENTS: u64 = 6;
+/// The worker that is always of an earlier release.
+const OLD_WORKER: u64 = 12;
 
 impl Workload for Shared {
     fn start(&self, job: Job, context: &mut JobContext<'_>) -> (Duration, Vec<Message>) {
-        let messages =
-            self.cluster.with_state(|state| self.storage.work(state, context.lease, &job, context.last_request));
+        let messages = self.cluster.with_state(|state| {
+            let messages = self.bucket.as_ref().and_then(|bucket| bucket.work(state, &job, context));
+            messages.or_else(|| self.storage.work(state, context.lease, &job, context.last_request))
+        });
         let messages = messages.unwrap_or_else(|| match job {
             Job::Scan(scan) => vec![self.scan_result(scan, context)],
             Job::List(list) => self.listing_result(list, context),
+            job => panic!("a corpus without incremental features got {job:?}"),
         });
         let rng = &mut context.rng;
         (if rng.one_in(20) { rng.millis(2_000, 12_000) } else { rng.millis(5, 600) }, messages)
+    }
+
+    fn capabilities(&self, worker: u64) -> v1::Capabilities {
+        let is_new = self.bucket.is_some() && worker != OLD_WORKER;
+        v1::Capabilities { incremental: is_new, watches: false, index_format: is_new.into() }
     }
 }
 

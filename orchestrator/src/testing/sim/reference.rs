@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::EntryPayload;
 use scheduling::{
-    Command, Event, Stamp, State,
+    Command, CompactionCommand, Event, Stamp, State,
     invariants::{Invariants, Step},
 };
 use types::LeaseId;
@@ -95,6 +95,8 @@ impl Reference {
         let is_refused = events.iter().any(|event| matches!(event, Event::Rejected { .. }));
         if let Command::SettleAttempt { lease, .. }
         | Command::SettleCompact { lease, .. }
+        | Command::SettleIndex { lease, .. }
+        | Command::Compaction(CompactionCommand::Settle { lease, .. })
         | Command::SettleListing { lease, .. } = command
             && !is_refused
         {

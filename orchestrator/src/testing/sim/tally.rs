@@ -27,8 +27,13 @@ pub(super) fn missing<'a>(events: &[&'a str]) -> Vec<&'a str> {
 /// # Panics
 /// If the usual seeds are not enough.
 pub(super) fn assert_all_occur(events: &[&'static str]) {
+    assert_all_occur_in(|_| true, events);
+}
+
+/// Like [`assert_all_occur`], but runs only the seeds that `is_useful` accepts.
+pub(super) fn assert_all_occur_in(is_useful: fn(u64) -> bool, events: &[&'static str]) {
     reset();
-    for seed in 1..=SEEDS {
+    for seed in (1..=SEEDS).filter(|seed| is_useful(*seed)) {
         simulate(seed, DURATION, Flaw::None);
         if missing(events).is_empty() {
             return;

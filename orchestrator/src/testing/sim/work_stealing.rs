@@ -73,6 +73,7 @@ impl WorkStealing {
             | LeaderMessage::Grant(_)
             | LeaderMessage::Answer(_)
             | LeaderMessage::Revoke(_)
+            | LeaderMessage::Watches(_)
             | LeaderMessage::SessionEnded(_) => {
                 unreachable!("the worker handles these itself")
             }

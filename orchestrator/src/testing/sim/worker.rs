@@ -33,11 +33,17 @@ pub(super) trait Workload: Send + Sync {
 
     /// Called when a job completes, before its messages are sent.
     fn finish(&self, _lease: LeaseId) {}
+
+    /// Returns the optional features that a worker announces.
+    fn capabilities(&self, _worker: u64) -> v1::Capabilities {
+        v1::Capabilities::default()
+    }
 }
 
 /// The lease and worker of a job.
 pub(super) struct JobContext<'a> {
     pub(super) worker: u64,
+    pub(super) capabilities: v1::Capabilities,
     pub(super) lease: LeaseId,
     pub(super) last_request: &'a mut u64,
     pub(super) rng: &'a mut Rng,
@@ -104,6 +110,7 @@ impl Worker {
             resume: self.session.map(Into::into),
             holding: self.holding.iter().map(|lease| (*lease).into()).collect(),
             piece_format: self.work_stealing.format(),
+            capabilities: Some(self.workload.capabilities(self.number)),
             ..v1::Hello::default()
         };
         let hello = async {
@@ -207,6 +214,7 @@ impl Worker {
                 Vec::new()
             }
             LeaderMessage::SessionEnded(_) => Vec::new(),
+            LeaderMessage::Watches(_) => panic!("worker {} runs no watches", self.number),
             LeaderMessage::Revoke(revoke) => self.revoke(revoke.lease.unwrap().into()),
             message @ (LeaderMessage::AskForPiece(_)
             | LeaderMessage::Piece(_)
@@ -241,8 +249,9 @@ impl Worker {
 
     fn on_response(&mut self, response: &v1::Answer) {
         let Some(request) = self.unacknowledged.remove(&response.request) else { return };
-        if let Message::Settle(v1::Settle { lease, .. }) | Message::SettleListing(v1::SettleListing { lease, .. }) =
-            request
+        if let Message::Settle(v1::Settle { lease, .. })
+        | Message::SettleListing(v1::SettleListing { lease, .. })
+        | Message::SettleJob(v1::SettleJob { lease, .. }) = request
         {
             let lease = LeaseId::from(lease.unwrap());
             self.holding.remove(&lease);
@@ -264,7 +273,8 @@ impl Worker {
         let lease = LeaseId::from(grant.lease.unwrap());
         assert!(self.holding.insert(lease), "{lease} was granted twice");
         let (worker, last_request, rng) = (self.number, &mut self.last_request, &mut self.rng);
-        let mut context = JobContext { worker, lease, last_request, rng };
+        let mut context =
+            JobContext { worker, capabilities: self.workload.capabilities(worker), lease, last_request, rng };
         let (duration, messages) = self.workload.start(grant.job.unwrap(), &mut context);
         self.running.insert((Instant::now() + duration, self.last_request), (lease, messages));
     }
@@ -281,6 +291,7 @@ fn request_id(message: &Message) -> Option<u64> {
         Message::Settle(settle) => Some(settle.request),
         Message::AppendSegments(append) => Some(append.request),
         Message::SettleListing(settle) => Some(settle.request),
+        Message::SettleJob(settle) => Some(settle.request),
         _ => None,
     }
 }

@@ -13,6 +13,7 @@ use types::{CorpusKey, CorpusSelection, CorpusSpec, Digest, Name, RulesetKey, Te
 use super::{
     cluster::{Cluster, Host},
     disk::Flaw,
+    incremental::{self, Bucket},
     lock, lost_objects, maintenance,
     mounts::Mounts,
     network::Network,
@@ -34,9 +35,16 @@ pub(super) struct Shared {
     pub(super) cluster: Arc<Cluster>,
     pub(super) storage: lost_objects::Storage,
     mounts: Mutex<Mounts>,
+    /// Present if the run has the corpus of [`incremental`].
+    pub(super) bucket: Option<Arc<Bucket>>,
 }
 
 impl Shared {
+    /// Returns the default settings of the other corpora, whose jobs cannot merge segments.
+    pub(super) fn plain_spec(&self) -> CorpusSpec {
+        CorpusSpec { no_compaction: self.bucket.is_some(), ..CorpusSpec::default() }
+    }
+
     pub(super) fn mounts(&self) -> MutexGuard<'_, Mounts> {
         lock(&self.mounts)
     }
@@ -57,7 +65,11 @@ impl World {
             cluster: Arc::clone(&cluster),
             storage: lost_objects::Storage::default(),
             mounts: Mutex::new(Mounts::new(Rng::new(!seed))),
+            bucket: incremental::is_enabled(seed).then(Arc::default),
         };
+        if let Some(bucket) = shared.bucket.clone() {
+            cluster.observe(Box::new(move |step| bucket.check(step)));
+        }
         Self { cluster, shared: Arc::new(shared), rng, frozen: Vec::new() }
     }
 
@@ -67,6 +79,9 @@ impl World {
         WORKERS.into_iter().for_each(|worker| self.start_worker(worker));
         let end = Instant::now() + time;
         spawn_for(CLIENT, lost_objects::run(Arc::clone(&self.shared), self.rng.fork(), end));
+        if let Some(bucket) = self.shared.bucket.clone() {
+            spawn_for(CLIENT, incremental::run(Arc::clone(&self.cluster), bucket, self.rng.fork(), end));
+        }
         while Instant::now() < end {
             let pause = self.rng.millis(20, 1_500);
             Runtime::sleep(pause).await;
@@ -222,10 +237,7 @@ impl World {
                     url: format!("file:///{tenant}/{name}"),
                     max_file_bytes: 1 << 20,
                     listing_interval_ms: 20_000,
-                    datasets: Vec::new(),
-                    include: Vec::new(),
-                    exclude: Vec::new(),
-                    archives: None,
+                    ..self.shared.plain_spec()
                 },
                 key: CorpusKey { tenant, name },
             },
@@ -266,7 +278,9 @@ impl World {
     fn has_converged(&self) -> bool {
         self.cluster.members_agree()
             && self.cluster.with_state(|state| {
-                self.shared.storage.is_repaired(state) && !state.hunts().any(|hunt| hunt.state == HuntState::Running)
+                self.shared.storage.is_repaired(state)
+                    && !state.hunts().any(|hunt| hunt.state == HuntState::Running)
+                    && self.shared.bucket.as_ref().is_none_or(|bucket| bucket.has_converged(state))
             })
     }
 }

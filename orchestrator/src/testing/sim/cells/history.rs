@@ -100,15 +100,15 @@ impl History {
 
     fn check_grant(&mut self, lease: LeaseId, state: &State) {
         let work = &state.lease(lease).unwrap().work;
-        let (Work::List { corpus } | Work::Scan { corpus, .. }) = work;
-        let tenant = &state.corpus(*corpus).unwrap().key.tenant;
+        let corpus = work.corpus();
+        let tenant = &state.corpus(corpus).unwrap().key.tenant;
         let phase = phase(state, tenant);
         assert!(matches!(phase, Phase::Serving | Phase::Exporting), "invariant 1: {tenant} got a job while {phase}");
         let previous = self.tenants.get_mut(tenant).unwrap().last_lease.replace(lease);
         assert!(previous < Some(lease), "invariant 4: {tenant} got {lease} after {previous:?}");
         let Work::Scan { segment, targets, .. } = work else { return };
         for target in targets {
-            let hunt = hunt_key(state, *corpus, target.ruleset);
+            let hunt = hunt_key(state, corpus, target.ruleset);
             let is_done = self.results.get(&hunt).is_some_and(|results| results.contains(&(target.to, *segment)));
             assert!(!is_done, "invariant 3: segment {segment} of {hunt:?} is scanned again");
         }

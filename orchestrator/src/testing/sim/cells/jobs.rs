@@ -37,6 +37,7 @@ impl Workload for Jobs {
         let messages = match job {
             Job::Scan(job) => self.scan(job, context, &mut output),
             Job::List(job) => self.list(&job, context, &mut output),
+            job => panic!("a worker without capabilities got {job:?}"),
         };
         lock(&self.outputs).insert(context.lease, output);
         let rng = &mut context.rng;
@@ -68,7 +69,9 @@ impl Jobs {
 
     fn list(&self, job: &v1::ListJob, context: &mut JobContext<'_>, output: &mut Vec<String>) -> Vec<Message> {
         let id = CorpusId(job.corpus.as_ref().unwrap().id);
-        let stored = self.cluster.with_state(|state| state.corpus(id).map(|corpus| corpus.segments().to_vec()));
+        let stored = self.cluster.with_state(|state| {
+            state.corpus(id).map(|corpus| corpus.segments().map(|(_, it)| *it).collect::<Vec<_>>())
+        });
         let stored = stored.unwrap_or_default();
         // A listing updates change times without changing the segment.
         output.extend(context.rng.try_pick(&stored).map(|segment| keys::ctimes(&segment.manifest)));

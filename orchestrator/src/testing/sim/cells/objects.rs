@@ -98,7 +98,7 @@ impl Objects {
         let versions = rulesets.flat_map(|(_, ruleset)| &ruleset.versions);
         let mut needed: Vec<_> = versions.map(|version| keys::ruleset(&version.digest)).collect();
         for (id, corpus) in state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant) {
-            for (ordinal, segment) in (0..).map(SegmentOrdinal).zip(corpus.segments()) {
+            for (ordinal, segment) in corpus.segments() {
                 needed.push(keys::manifest(&segment.manifest));
                 let mutable = [keys::hashes(&segment.manifest), keys::ctimes(&segment.manifest)];
                 needed.extend(mutable.into_iter().filter(|key| self.is_committed(key)));

@@ -44,10 +44,7 @@ pub(super) fn put_corpus(key: CorpusKey) -> Command {
         url: format!("file:///{}/{}", key.tenant, key.name),
         max_file_bytes: 1 << 20,
         listing_interval_ms: 4_000,
-        datasets: Vec::new(),
-        include: Vec::new(),
-        exclude: Vec::new(),
-        archives: None,
+        ..CorpusSpec::default()
     };
     Command::PutCorpus { key, spec }
 }

@@ -126,11 +126,12 @@ impl World {
         }
         for (cell, tenant) in self.cells.iter().zip(tenants()) {
             // With an older format in the log, the leader would query the members' formats by gRPC.
-            let newest = put_destination(&tenant.to_string());
+            let (newest, destination) = (Command::EnableScale, put_destination(&tenant.to_string()));
             assert_eq!(newest.format(), scheduling::NEWEST_FORMAT, "use a command of the newest format here");
             let allowed_prefixes = Some(vec![format!("file:///{tenant}")]);
             let restrict = Command::Cell(CellCommand::SetAllowedPrefixes { tenant: tenant.clone(), allowed_prefixes });
-            for command in [newest, restrict, put_corpus(CorpusKey { tenant, name: "x".parse().unwrap() })] {
+            for command in [newest, destination, restrict, put_corpus(CorpusKey { tenant, name: "x".parse().unwrap() })]
+            {
                 while !cell.propose(command.clone()).await {
                     Runtime::sleep(POLL_INTERVAL).await;
                 }

@@ -1,0 +1,101 @@
+//! The `Search` service: has a worker search one page of the corpora, and keeps no state between pages.
+
+mod page;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use protocol::{
+    ConvertError,
+    v1::{self, scan_done_report, scan_order, search_server},
+};
+use scheduling::{AuditAction, State};
+use tonic::{Request, Response, Status};
+use types::{CorpusId, Digest, Name, Tenant};
+
+use self::page::{Cursor, Page};
+use super::{gate, orders};
+use crate::{auth::admit, node::Node};
+
+const MAX_CORPORA: usize = 64;
+/// Time after which a worker starts no more files. Other on-demand requests get their turn between two pages.
+const PAGE_TIME_MS: u64 = 2000;
+/// Timeout for a page. With the wait for a free worker, it stays below a router's 120 s.
+const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
+
+pub(crate) struct Service(pub(crate) Arc<Node>);
+
+#[tonic::async_trait]
+impl search_server::Search for Service {
+    async fn find(&self, request: Request<v1::SearchRequest>) -> Result<Response<v1::SearchResponse>, Status> {
+        let (caller, v1::SearchRequest { tenant, pattern, corpora, cursor }) = admit(request)?;
+        let (_, state) = gate::read_snapshot(&self.0, &tenant).await?;
+        let tenant = tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let pattern = pattern.ok_or_else(ConvertError::missing("pattern"))?;
+        pattern.to_rule().map_err(|error| Status::invalid_argument(error.to_string()))?;
+        let selected = select(&state, &tenant, &corpora)?;
+        let page = Page::at(&state, &selected, Cursor::parse(&cursor)?);
+        drop(state); // a page takes seconds
+
+        // The pattern may be a secret, so only its digest is recorded. The pages of a search share one record.
+        let about = describe(&pattern, if corpora.is_empty() { None } else { Some(&selected) });
+        let action = caller.audit_action("Search/Find").about_cluster(about);
+        let action = action.with_digest(Digest::of(pattern.query.as_bytes()));
+        self.0.read_audit.record_inspection(AuditAction { tenant: Some(tenant.clone()), ..action }).await?;
+
+        let Some(page) = page else { return Ok(Response::new(v1::SearchResponse::default())) };
+        search(&self.0, &tenant, pattern, page).await.map(Response::new)
+    }
+}
+
+async fn search(
+    node: &Node,
+    tenant: &Tenant,
+    pattern: v1::SearchPattern,
+    mut page: Page,
+) -> Result<v1::SearchResponse, Status> {
+    let Some(corpus) = page.corpus.take() else { return Ok(page.skip_suspended()) };
+    let unindexed_corpus = if corpus.index_percent == 0 { page.name.to_string() } else { String::new() };
+    let store = &node.storage.store;
+    let order = scan_order::Part::Search(v1::SearchOrder {
+        storage_url: store.url().to_owned(),
+        storage_marker: store.marker().unwrap_or_default().to_owned(),
+        corpus: Some(corpus),
+        pattern: Some(pattern),
+        segments: std::mem::take(&mut page.segments),
+        time_limit_ms: PAGE_TIME_MS,
+    });
+    match orders::run(node, tenant, v1::OrderKind::Search, order, WORKER_TIMEOUT).await? {
+        (_, scan_done_report::Result::Searched(report)) => {
+            Ok(v1::SearchResponse { unindexed_corpus, ..page.finish(report) })
+        }
+        (worker, _) => Err(orders::unexpected_result(&worker)),
+    }
+}
+
+/// Returns the named corpora, or all of the tenant's if `names` is empty.
+fn select(state: &State, tenant: &Tenant, names: &[String]) -> Result<BTreeMap<CorpusId, Name>, Status> {
+    if names.len() > MAX_CORPORA {
+        return Err(Status::invalid_argument(format!("a search can name at most {MAX_CORPORA} corpora")));
+    }
+    for name in names {
+        orders::corpus(state, tenant, name)?;
+    }
+    let is_named = |name: &Name| names.is_empty() || names.iter().any(|named| named == name.as_str());
+    let own = state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant && is_named(&corpus.key.name));
+    let selected: BTreeMap<_, _> = own.map(|(id, corpus)| (id, corpus.key.name.clone())).collect();
+    if selected.is_empty() {
+        return Err(Status::failed_precondition("there is no corpus to search; add one first"));
+    }
+    Ok(selected)
+}
+
+fn describe(pattern: &v1::SearchPattern, named: Option<&BTreeMap<CorpusId, Name>>) -> String {
+    let kind = if pattern.hex { "hex" } else { "text" };
+    let modifiers = [(pattern.wide, "wide "), (pattern.nocase, "nocase ")];
+    let modifiers: String = modifiers.into_iter().filter_map(|(is_set, word)| is_set.then_some(word)).collect();
+    let corpora = named.map_or_else(
+        || "every corpus".to_owned(),
+        |named| named.values().map(|name| format!("corpus {name}")).collect::<Vec<_>>().join(", "),
+    );
+    format!("{modifiers}{kind} in {corpora}")
+}

@@ -1,0 +1,53 @@
+//! Converts a compaction to its job message, and a worker's report to its result.
+
+use protocol::{ConvertError, v1};
+use scheduling::{CompactionResult, MergeSource, MergeTarget, MergedResult, State};
+use types::{LeaseId, RulesetId};
+
+use super::job::version_ref;
+
+/// Returns the job of a running compaction.
+pub(super) fn job(state: &State, lease: LeaseId) -> Option<v1::CompactJob> {
+    let job = state.compaction_job(lease)?;
+    let source = |source: &MergeSource| v1::CompactSource {
+        segment: Some(v1::Segment::new(source.ordinal, &source.segment)),
+        omit: source.omit.iter().map(|file| file.0).collect(),
+    };
+    Some(v1::CompactJob {
+        corpus: Some((&state.corpus(job.corpus)?.key).into()),
+        ordinal: job.ordinal.0,
+        index_format: job.index_format.unwrap_or(0),
+        sources: job.sources.iter().map(source).collect(),
+        targets: job.targets.iter().map(|it| target(state, it)).collect::<Option<_>>()?,
+    })
+}
+
+fn target(state: &State, target: &MergeTarget) -> Option<v1::CompactTarget> {
+    let ruleset = state.ruleset(target.ruleset)?;
+    let inputs = target.inputs.iter().map(|input| v1::CompactInput {
+        segment: input.segment.0,
+        object: Some(v1::FindingsRef {
+            version: input.findings.map_or(target.version, |object| object.version).0,
+            lease: input.findings.map(|object| object.lease.into()),
+        }),
+        findings: input.findings.map_or(0, |object| object.findings),
+        has_gaps: input.has_rule_failures,
+    });
+    Some(v1::CompactTarget {
+        ruleset_id: target.ruleset.0,
+        ruleset: Some((&ruleset.key).into()),
+        version: Some(version_ref(ruleset, target.version)?),
+        inputs: inputs.collect(),
+    })
+}
+
+pub(super) fn result(done: v1::CompactionDone) -> Result<CompactionResult, ConvertError> {
+    let segment = done.segment.ok_or_else(ConvertError::missing("segment"))?.descriptor()?;
+    let results = done.results.into_iter().map(|result| MergedResult {
+        ruleset: RulesetId(result.ruleset_id),
+        matched: result.matched,
+        findings: result.findings,
+        rule_failures: result.gaps.map_or(0, |gaps| gaps.files),
+    });
+    Ok(CompactionResult::Done { segment, results: results.collect(), index_format: done.index_format })
+}

@@ -1,0 +1,246 @@
+//! Queues the keys that change events report until a look-up job has committed its result.
+//!
+//! The queues are not replicated. A sender gets its answer only after the commit, and otherwise sends the keys again.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use protocol::{MAX_CHANGES, v1};
+use types::{CorpusId, LeaseId};
+
+/// Maximum size of one corpus's queue: about 100,000 keys of 100 bytes. An empty queue accepts any request.
+const MAX_CORPUS_BYTES: usize = 16 << 20;
+/// Maximum size of all queues.
+const MAX_TOTAL_BYTES: usize = 128 << 20;
+/// Memory that a key and a request need in addition to the key's bytes.
+const KEY_OVERHEAD: usize = 48;
+const REQUEST_OVERHEAD: usize = 256;
+/// Maximum total length of the keys in one job.
+const MAX_BATCH_BYTES: usize = 2 << 20;
+/// Number of failed look-ups after which a request fails. Some senders never retry.
+const MAX_ATTEMPTS: u32 = 3;
+
+/// The reason why hints were not looked up.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum HintError {
+    #[error("a request can report at most {MAX_CHANGES} changes; send them in parts")]
+    TooMany,
+    #[error("too many changes are waiting for a look-up; try again later")]
+    QueueFull,
+    #[error("the corpus is removed, suspended or moving, or its event source has changed")]
+    Inactive,
+    #[error("failed to look up the changed files: {0}")]
+    Failed(String),
+}
+
+/// Validated hints for one corpus.
+#[derive(Debug, Default)]
+pub(crate) struct Changes {
+    pub(crate) keys: Vec<Vec<u8>>,
+    pub(crate) relist: bool,
+}
+
+impl Changes {
+    /// Returns the hints that concern the corpus at `url`, and the number of others.
+    pub(crate) fn parse(changes: v1::Changes, url: &str) -> Result<(Self, usize), HintError> {
+        if changes.count() > MAX_CHANGES {
+            return Err(HintError::TooMany);
+        }
+        let relist = changes.relist;
+        let (keys, ignored) = changes.into_keys(url);
+        Ok((Self { keys, relist }, ignored))
+    }
+}
+
+/// The queued requests of all corpora. `S` identifies the sender of a request.
+pub(super) struct Hints<S> {
+    corpora: BTreeMap<CorpusId, Queue<S>>,
+    /// The corpus of each running look-up.
+    leases: BTreeMap<LeaseId, CorpusId>,
+    answers: Vec<(S, Result<(), HintError>)>,
+}
+
+struct Queue<S> {
+    /// Oldest first.
+    requests: VecDeque<Request<S>>,
+    bytes: usize,
+}
+
+struct Request<S> {
+    sender: S,
+    waiting: Vec<Vec<u8>>,
+    running: Option<(LeaseId, Vec<Vec<u8>>)>,
+    failures: u32,
+    bytes: usize,
+}
+
+impl<S> Hints<S> {
+    pub(super) fn new() -> Self {
+        Self { corpora: BTreeMap::new(), leases: BTreeMap::new(), answers: Vec::new() }
+    }
+
+    /// Queues `keys`. The sender is answered at once if there are none or they do not fit.
+    pub(super) fn push(&mut self, corpus: CorpusId, keys: Vec<Vec<u8>>, sender: S) {
+        if keys.is_empty() {
+            return self.answers.push((sender, Ok(())));
+        }
+        let bytes = REQUEST_OVERHEAD + keys.iter().map(|key| key.len() + KEY_OVERHEAD).sum::<usize>();
+        let total: usize = self.corpora.values().map(|queue| queue.bytes).sum();
+        let is_full = self.corpora.get(&corpus).is_some_and(|queue| queue.bytes + bytes > MAX_CORPUS_BYTES);
+        if is_full || total + bytes > MAX_TOTAL_BYTES {
+            return self.answers.push((sender, Err(HintError::QueueFull)));
+        }
+        let queue = self.corpora.entry(corpus).or_insert_with(|| Queue { requests: VecDeque::new(), bytes: 0 });
+        queue.bytes += bytes;
+        queue.requests.push_back(Request { sender, waiting: keys, running: None, failures: 0, bytes });
+    }
+
+    /// Returns the corpora that have unanswered requests.
+    pub(super) fn corpora(&self) -> impl Iterator<Item = CorpusId> {
+        self.corpora.keys().copied()
+    }
+
+    /// Returns the corpus of a running look-up.
+    pub(super) fn corpus_of(&self, lease: LeaseId) -> Option<CorpusId> {
+        self.leases.get(&lease).copied()
+    }
+
+    /// Returns the keys that are not in a running look-up, oldest first.
+    pub(super) fn waiting(&self, corpus: CorpusId) -> impl Iterator<Item = &[u8]> {
+        self.requests(corpus).flat_map(|request| &request.waiting).map(Vec::as_slice)
+    }
+
+    /// Returns the number of keys that are waiting or being looked up.
+    pub(super) fn count(&self, corpus: CorpusId) -> usize {
+        let count = |it: &Request<S>| it.waiting.len() + it.running.as_ref().map_or(0, |(_, keys)| keys.len());
+        self.requests(corpus).map(count).sum()
+    }
+
+    fn requests(&self, corpus: CorpusId) -> impl Iterator<Item = &Request<S>> {
+        self.corpora.get(&corpus).into_iter().flat_map(|queue| &queue.requests)
+    }
+
+    /// Assigns the oldest keys that pass `is_allowed` to a look-up, and returns them sorted and without duplicates.
+    pub(super) fn start(
+        &mut self,
+        corpus: CorpusId,
+        lease: LeaseId,
+        is_allowed: &dyn Fn(&[u8]) -> bool,
+    ) -> Vec<Vec<u8>> {
+        let Some(queue) = self.corpora.get_mut(&corpus) else { return Vec::new() };
+        let (mut batch, mut bytes) = (BTreeSet::new(), 0);
+        for request in queue.requests.iter_mut().filter(|request| request.running.is_none()) {
+            let take = |key: &mut Vec<u8>| {
+                let has_room = batch.len() < MAX_CHANGES && bytes + key.len() <= MAX_BATCH_BYTES;
+                if has_room && is_allowed(key) && batch.insert(key.clone()) {
+                    bytes += key.len();
+                }
+                batch.contains(key)
+            };
+            let taken: Vec<_> = request.waiting.extract_if(.., take).collect();
+            request.running = (!taken.is_empty()).then_some((lease, taken));
+        }
+        self.leases.insert(lease, corpus);
+        batch.into_iter().collect()
+    }
+
+    /// Records the end of a look-up, and the reason if it failed. Ignores other leases and repeated calls.
+    pub(super) fn finish(&mut self, lease: LeaseId, result: Result<(), &str>) {
+        let Some(corpus) = self.leases.remove(&lease) else { return };
+        self.answer_where(corpus, &mut |request| {
+            let (_, keys) = request.running.take_if(|(running, _)| *running == lease)?;
+            let Err(reason) = result else { return request.waiting.is_empty().then_some(Ok(())) };
+            request.waiting.extend(keys);
+            request.failures += 1;
+            (request.failures >= MAX_ATTEMPTS).then(|| Err(HintError::Failed(reason.to_owned())))
+        });
+    }
+
+    /// Fails all requests of a corpus that no longer takes events.
+    pub(super) fn cancel(&mut self, corpus: CorpusId) {
+        self.leases.retain(|_, of| *of != corpus);
+        self.answer_where(corpus, &mut |_| Some(Err(HintError::Inactive)));
+    }
+
+    /// Returns the answers that are due. Each request is answered once.
+    pub(super) fn take_answers(&mut self) -> Vec<(S, Result<(), HintError>)> {
+        std::mem::take(&mut self.answers)
+    }
+
+    /// Removes the requests for which `answer` returns an answer.
+    fn answer_where(&mut self, corpus: CorpusId, answer: &mut AnswerFn<'_, S>) {
+        let Some(mut queue) = self.corpora.remove(&corpus) else { return };
+        for mut request in std::mem::take(&mut queue.requests) {
+            match answer(&mut request) {
+                Some(result) => {
+                    queue.bytes -= request.bytes;
+                    self.answers.push((request.sender, result));
+                }
+                None => queue.requests.push_back(request),
+            }
+        }
+        if !queue.requests.is_empty() {
+            self.corpora.insert(corpus, queue);
+        }
+    }
+}
+
+type AnswerFn<'a, S> = dyn FnMut(&mut Request<S>) -> Option<Result<(), HintError>> + 'a;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const CORPUS: CorpusId = CorpusId(1);
+
+    fn keys(keys: &[&str]) -> Vec<Vec<u8>> {
+        keys.iter().copied().map(Vec::from).collect()
+    }
+
+    fn lease(index: u64) -> LeaseId {
+        LeaseId { index, slot: 0 }
+    }
+
+    #[test]
+    fn request_is_answered_once_all_its_keys_were_looked_up_after_it_arrived() {
+        let mut hints = Hints::new();
+        hints.push(CORPUS, keys(&["a", "z"]), "partly blocked");
+        hints.push(CORPUS, keys(&["a", "b"]), "duplicate");
+        assert_eq!(hints.start(CORPUS, lease(1), &|key| key != b"z"), keys(&["a", "b"]));
+        hints.push(CORPUS, keys(&["a"]), "during the look-up");
+        assert_eq!((hints.take_answers(), hints.count(CORPUS)), (vec![], 5));
+        hints.finish(lease(1), Ok(()));
+        assert_eq!(hints.take_answers(), [("duplicate", Ok(()))]);
+
+        assert_eq!(hints.start(CORPUS, lease(2), &|_| true), keys(&["a", "z"]));
+        hints.finish(lease(1), Ok(()));
+        assert_eq!(hints.take_answers(), []);
+        hints.finish(lease(2), Ok(()));
+        assert_eq!(hints.take_answers(), [("partly blocked", Ok(())), ("during the look-up", Ok(()))]);
+        assert_eq!(hints.corpora().count(), 0);
+    }
+
+    #[test]
+    fn request_fails_after_three_failed_look_ups() {
+        let mut hints = Hints::new();
+        hints.push(CORPUS, keys(&["a"]), "sender");
+        for attempt in 1..=3 {
+            assert_eq!(hints.take_answers(), []);
+            assert_eq!(hints.start(CORPUS, lease(attempt), &|_| true), keys(&["a"]));
+            hints.finish(lease(attempt), Err("access denied"));
+        }
+        assert_eq!(hints.take_answers(), [("sender", Err(HintError::Failed("access denied".to_owned())))]);
+    }
+
+    #[test]
+    fn queues_and_batches_are_bounded() {
+        let mut hints = Hints::new();
+        let large = || (0..3_000_u32).map(|number| number.to_be_bytes().repeat(1024)).collect();
+        hints.push(CORPUS, large(), "first");
+        hints.push(CORPUS, large(), "second");
+        hints.push(CorpusId(2), large(), "other corpus");
+        assert_eq!(hints.take_answers(), [("second", Err(HintError::QueueFull))]);
+        assert_eq!(hints.start(CORPUS, lease(1), &|_| true).len(), 512);
+        hints.cancel(CORPUS);
+        assert_eq!(hints.take_answers(), [("first", Err(HintError::Inactive))]);
+    }
+}

@@ -1,0 +1,135 @@
+//! Changes the corpus's files, sends their events, and keeps the hunt and its retention running.
+
+use std::{sync::Arc, time::Duration};
+
+use openraft::{Instant as _, async_runtime::AsyncRuntime as _};
+use scheduling::{Command, CompactionCommand, Priority, RulesetState, State};
+use testkit::Rng;
+use types::{CorpusSelection, CorpusSpec, Digest, EventSource, IndexSpec, RulesetKey, Timestamp};
+
+use super::{Bucket, Contents, TENANT, corpus_key, find_corpus};
+use crate::{
+    leader::hints::Changes,
+    raft::Instant,
+    testing::{
+        fixtures::put_destination,
+        sim::{cluster::Cluster, lock, runtime::Runtime, tally},
+    },
+};
+
+/// Number of distinct keys. It is small, so that files are often replaced.
+const KEYS: u64 = 40;
+const RETENTION_MS: u64 = 4_000;
+const NOTIFY_TIMEOUT: Duration = Duration::from_secs(5);
+const NOTIFY_ATTEMPTS: u32 = 5;
+
+const ACKNOWLEDGED: &str = "an event was acknowledged";
+const OUTDATED: &str = "an event arrived after its file had changed again";
+pub(super) const EVENTS: &[&str] = &[ACKNOWLEDGED, OUTDATED];
+
+/// Changes files until `end`, and maintains the hunt indefinitely.
+pub(in crate::testing::sim) async fn run(cluster: Arc<Cluster>, bucket: Arc<Bucket>, mut rng: Rng, end: Instant) {
+    for _ in 0..rng.below(KEYS) {
+        lock(&bucket.0).change(&mut rng);
+    }
+    loop {
+        Runtime::sleep(rng.millis(100, 1_200)).await;
+        let is_changing = Instant::now() < end;
+        for _ in 0..if is_changing { rng.below(3) } else { 0 } {
+            let key = lock(&bucket.0).change(&mut rng);
+            for _ in 0..rng.pick(&[0, 1, 1, 1, 2]) {
+                let delay = if rng.one_in(5) { rng.millis(0, 10_000) } else { rng.millis(0, 100) };
+                drop(Runtime::spawn(notify(Arc::clone(&cluster), Arc::clone(&bucket), key.clone(), delay))); // ends by itself
+            }
+        }
+        let mut commands = cluster.with_state(maintain);
+        commands.extend((is_changing && rng.one_in(40)).then(|| push(rng.next_u64())));
+        for command in commands {
+            cluster.propose(command).await;
+        }
+    }
+}
+
+impl Contents {
+    /// Creates, replaces or deletes a file, and returns its key. Occasionally also loses all catalogs.
+    fn change(&mut self, rng: &mut Rng) -> Vec<u8> {
+        let key = format!("{:02}", rng.below(KEYS)).into_bytes();
+        if rng.one_in(4) {
+            self.files.remove(&key);
+        } else {
+            self.versions_created += 1;
+            self.files.insert(key.clone(), self.versions_created);
+        }
+        if rng.one_in(40) {
+            self.catalogs.clear();
+        }
+        key
+    }
+}
+
+/// Sends an event after `delay`, and retries like a webhook's sender.
+async fn notify(cluster: Arc<Cluster>, bucket: Arc<Bucket>, key: Vec<u8>, delay: Duration) {
+    let current = || lock(&bucket.0).files.get(&key).copied();
+    let original = current();
+    Runtime::sleep(delay).await;
+    let version = current();
+    if version != original {
+        tally::count(OUTDATED);
+    }
+    let Some(corpus) = cluster.with_state(|state| state.corpus_id(&corpus_key())) else { return };
+    for _ in 0..NOTIFY_ATTEMPTS {
+        for handle in cluster.members().into_iter().filter_map(|member| cluster.handle(member)) {
+            let changes = Changes { keys: vec![key.clone()], relist: false };
+            if matches!(Runtime::timeout(NOTIFY_TIMEOUT, handle.notify(corpus, changes)).await, Ok(Ok(Ok(())))) {
+                tally::count(ACKNOWLEDGED);
+                return cluster.with_state(|state| lock(&bucket.0).check_acknowledged(state, &key, version));
+            }
+        }
+        Runtime::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+fn ruleset_key() -> RulesetKey {
+    RulesetKey { tenant: TENANT.parse().unwrap(), name: "rules".parse().unwrap() }
+}
+
+fn push(version: u64) -> Command {
+    let digest = Digest::of(&version.to_le_bytes());
+    let (corpora, priority) = (CorpusSelection::All, Priority::Sweep);
+    Command::PutRuleset { key: ruleset_key(), digest, units: vec![digest], corpora, source_bytes: 1, priority }
+}
+
+fn put_corpus() -> Command {
+    let spec = CorpusSpec {
+        url: format!("file:///{TENANT}"),
+        max_file_bytes: 1 << 20,
+        listing_interval_ms: 12_000,
+        events: Some(EventSource::Webhook),
+        index: Some(IndexSpec::DEFAULT),
+        ..CorpusSpec::default()
+    };
+    Command::PutCorpus { key: corpus_key(), spec }
+}
+
+/// Creates the destination and then the hunt, resumes the hunt after others paused it, retries abandoned segments, and
+/// expires gone files.
+fn maintain(state: &State) -> Vec<Command> {
+    if state.alerts(&corpus_key().tenant).is_none() {
+        return vec![put_destination(TENANT)];
+    }
+    let Some((id, _)) = find_corpus(state) else { return vec![put_corpus(), push(0)] };
+    let ruleset = state.ruleset_id(&ruleset_key()).and_then(|id| state.ruleset(id));
+    let mut commands = Vec::new();
+    commands.extend(ruleset.is_none_or(|ruleset| ruleset.state != RulesetState::Active).then(|| push(0)));
+    let (mut hunts, scope) = state.due_retries(state.now(), 0);
+    hunts.retain(|(corpus, _)| *corpus == id);
+    commands.extend((!hunts.is_empty()).then_some(Command::Rescan { hunts, scope }));
+    if let Some(Command::Compaction(CompactionCommand::Expire { corpora, .. })) =
+        state.next_expiry_command(state.now(), RETENTION_MS)
+        && corpora.contains(&id)
+    {
+        let before = Timestamp(state.now().0 - RETENTION_MS);
+        commands.push(Command::Compaction(CompactionCommand::Expire { corpora: vec![id], before }));
+    }
+    commands
+}

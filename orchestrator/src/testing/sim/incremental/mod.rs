@@ -1,0 +1,94 @@
+//! Simulates a corpus that uses key ranges, events, compaction, retention and a content index, and tracks its files.
+//!
+//! Files are created, changed and deleted throughout. Their events arrive late, twice, out of order or never. Workers
+//! learn the stored files only as real ones do, from catalogs and the tail. The simulation checks these invariants:
+//!
+//! 1. No version of a file is ever stored twice, and none is marked as gone while it exists.
+//! 2. An event is acknowledged only after its file is stored.
+//! 3. No finding causes two alerts, even after a merge and a rescan.
+//! 4. Once faults stop, exactly the existing files are stored, each match has one finding and one alert, all segments
+//!    have an index, and nothing is left to merge.
+
+mod checks;
+mod client;
+mod jobs;
+mod listing;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Mutex,
+};
+
+use scheduling::{Corpus, State};
+use types::{CorpusId, CorpusKey, Digest, LeaseId, SegmentOrdinal};
+
+pub(super) use client::run;
+
+const TENANT: &str = "busy";
+
+/// The corpus's files and the objects that describe them.
+#[derive(Default)]
+pub(super) struct Bucket(Mutex<Contents>);
+
+#[derive(Default)]
+struct Contents {
+    /// The current version of each file, by key.
+    files: BTreeMap<Vec<u8>, u64>,
+    versions_created: u64,
+    manifests: BTreeMap<Digest, Vec<File>>,
+    catalogs: BTreeMap<Digest, Vec<Stored>>,
+    /// The versions that each findings object reports.
+    findings: BTreeMap<(SegmentOrdinal, LeaseId), Vec<u64>>,
+    /// The versions that have caused an alert.
+    alerted: BTreeSet<u64>,
+}
+
+/// One version of a file. Versions are unique in the corpus, and serve as finding IDs.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct File {
+    key: Vec<u8>,
+    version: u64,
+}
+
+/// A file and its place in a segment.
+#[derive(Clone, Debug)]
+struct Stored {
+    file: File,
+    manifest: Digest,
+    index: u32,
+}
+
+/// Returns whether the run with this seed has the corpus. The other runs begin with an older log format.
+pub(super) fn is_enabled(seed: u64) -> bool {
+    seed % 4 == 3
+}
+
+pub(super) fn corpus_key() -> CorpusKey {
+    CorpusKey { tenant: TENANT.parse().unwrap(), name: "files".parse().unwrap() }
+}
+
+fn find_corpus(state: &State) -> Option<(CorpusId, &Corpus)> {
+    let id = state.corpus_id(&corpus_key())?;
+    Some((id, state.corpus(id)?))
+}
+
+/// Returns whether the rules match a version of a file.
+fn is_match(version: u64) -> bool {
+    version.is_multiple_of(2)
+}
+
+impl Contents {
+    fn exists(&self, file: &File) -> bool {
+        self.files.get(&file.key) == Some(&file.version)
+    }
+
+    /// Returns the files of a manifest, including gone ones.
+    fn files_of(&self, manifest: Digest) -> impl Iterator<Item = Stored> {
+        (0..).zip(&self.manifests[&manifest]).map(move |(index, file)| Stored { file: file.clone(), manifest, index })
+    }
+}
+
+#[test]
+fn ranges_events_merges_and_indexes_all_occur() {
+    super::tally::assert_all_occur_in(is_enabled, &[checks::EVENTS, client::EVENTS, listing::EVENTS].concat());
+}

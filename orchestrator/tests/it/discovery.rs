@@ -1,0 +1,251 @@
+//! Tests event settings, hints, watches and range listings, with a worker that each test drives step by step.
+
+use protocol::{
+    Channel,
+    client::channel,
+    v1::{
+        self, EventSourceKind, discovery_client::DiscoveryClient, grant::Job, leader_message::Message as FromLeader,
+        scan_client::ScanClient, settle_listing::Result as Listed, worker_client::WorkerClient,
+        worker_message::Message,
+    },
+};
+use tokio::{sync::mpsc, time::timeout};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Status};
+
+use crate::{
+    access::TestCa,
+    cluster::{Cluster, TIMEOUT, eventually, key},
+};
+
+const QUEUE: &str = "https://sqs.test/1/samples";
+
+struct Worker {
+    to_leader: mpsc::Sender<v1::WorkerMessage>,
+    messages: tonic::Streaming<v1::LeaderMessage>,
+    /// Messages that arrived while the test waited for another one.
+    unread: Vec<FromLeader>,
+}
+
+impl Worker {
+    async fn connect(cluster: &Cluster, name: &str) -> Self {
+        Self::connect_with(cluster, name, Some(v1::Capabilities { incremental: true, watches: true, index_format: 1 }))
+            .await
+    }
+
+    async fn connect_with(cluster: &Cluster, name: &str, capabilities: Option<v1::Capabilities>) -> Self {
+        let (to_leader, outgoing) = mpsc::channel(16);
+        let hello = v1::Hello {
+            worker: name.to_owned(),
+            unpacker: Some(v1::Unpacker { formats_version: 1, passwords_id: 0 }),
+            capabilities,
+            ..v1::Hello::default()
+        };
+        to_leader.send(v1::WorkerMessage { message: Some(Message::Hello(hello)) }).await.unwrap();
+        let mut client = WorkerClient::new(channel(cluster.address(0)).unwrap());
+        let messages = client.work(ReceiverStream::new(outgoing)).await.unwrap().into_inner();
+        Self { to_leader, messages, unread: Vec::new() }
+    }
+
+    async fn send(&self, message: Message) {
+        self.to_leader.send(v1::WorkerMessage { message: Some(message) }).await.unwrap();
+    }
+
+    async fn receive(&mut self, is_wanted: &dyn Fn(&FromLeader) -> bool) -> FromLeader {
+        loop {
+            if let Some(position) = self.unread.iter().position(is_wanted) {
+                return self.unread.remove(position);
+            }
+            let message = timeout(TIMEOUT, self.messages.message()).await.unwrap().unwrap().unwrap();
+            self.unread.extend(message.message);
+        }
+    }
+
+    /// Returns the refusal of a request, which is empty if it was accepted.
+    async fn answer(&mut self, request: u64) -> String {
+        let answer = self.receive(&|it| matches!(it, FromLeader::Answer(answer) if answer.request == request)).await;
+        let FromLeader::Answer(answer) = answer else { unreachable!() };
+        answer.refusal
+    }
+
+    async fn next_job(&mut self) -> (Option<v1::LeaseId>, Job) {
+        self.send(Message::Ask(v1::Ask { jobs: 1 })).await;
+        let FromLeader::Grant(grant) = self.receive(&|it| matches!(it, FromLeader::Grant(_))).await else {
+            unreachable!()
+        };
+        (grant.lease, grant.job.unwrap())
+    }
+
+    async fn next_watches(&mut self) -> Vec<v1::Watch> {
+        let FromLeader::Watches(it) = self.receive(&|it| matches!(it, FromLeader::Watches(_))).await else {
+            unreachable!()
+        };
+        it.watches
+    }
+
+    async fn settle(&mut self, lease: Option<v1::LeaseId>, result: Listed) {
+        let settle = v1::SettleListing { request: 1, lease, result: Some(result), ..Default::default() };
+        self.send(Message::SettleListing(settle)).await;
+        assert_eq!(self.answer(1).await, "");
+    }
+}
+
+fn with_events(url: &str, kind: EventSourceKind, queue_url: &str) -> v1::PutCorpusRequest {
+    let events = Some(v1::EventSource { kind: kind.into(), queue_url: queue_url.to_owned() });
+    v1::PutCorpusRequest { key: Some(key("files")), url: url.to_owned(), events, ..Default::default() }
+}
+
+async fn put(channel: &Channel, request: v1::PutCorpusRequest) -> Result<v1::PutCorpusResponse, Status> {
+    Ok(ScanClient::new(channel.clone()).put_corpus(request).await?.into_inner())
+}
+
+async fn notify(channel: &Channel, keys: &[&str]) -> Result<(u32, u32), Status> {
+    let changes = v1::Changes { keys: keys.iter().copied().map(Vec::from).collect(), ..Default::default() };
+    let request = v1::NotifyChangesRequest { corpus: Some(key("files")), changes: Some(changes) };
+    let response = DiscoveryClient::new(channel.clone()).notify_changes(request).await?.into_inner();
+    Ok((response.accepted, response.ignored))
+}
+
+async fn wait_for_status(cluster: &Cluster, is_met: &dyn Fn(&v1::DiscoveryStatus) -> bool) {
+    let status = async || cluster.corpora().await.pop().unwrap().discovery.filter(is_met);
+    eventually("the corpus has the expected status", status).await;
+}
+
+/// Starts a cluster whose sessions need no heartbeats.
+async fn start() -> (Cluster, Channel) {
+    let cluster = Cluster::start_with(1, &["--session-ttl", "10m"]).await;
+    cluster.corpora().await;
+    let channel = channel(cluster.address(0)).unwrap();
+    (cluster, channel)
+}
+
+#[tokio::test]
+async fn webhook_is_answered_after_its_look_up_which_avoids_running_ranges() {
+    let (cluster, channel) = start().await;
+    assert_eq!(notify(&channel, &[]).await.unwrap_err().code(), Code::NotFound);
+    put(&channel, with_events("file:///in", EventSourceKind::Unspecified, "")).await.unwrap();
+    assert!(notify(&channel, &[]).await.unwrap_err().message().contains("--events webhook"));
+    put(&channel, with_events("file:///in", EventSourceKind::Webhook, "")).await.unwrap();
+    assert_eq!(notify(&channel, &["../outside"]).await.unwrap(), (0, 1));
+    assert_eq!(notify(&channel, &["a"; 10_001]).await.unwrap_err().code(), Code::InvalidArgument);
+
+    let mut worker = Worker::connect(&cluster, "one").await;
+    let (lease, Job::List(v1::ListJob { may_split: true, .. })) = worker.next_job().await else { panic!() };
+    worker.settle(lease, Listed::Split(v1::Split { boundaries: vec![b"m".to_vec()] })).await;
+    let (range_lease, Job::ListRange(job)) = worker.next_job().await else { panic!() };
+    assert_eq!(job.ranges[0].end, Some(b"m".to_vec()));
+
+    let work = async {
+        wait_for_status(&cluster, &|status| status.queued_keys == 2).await;
+        let (lease, Job::LookUp(look_up)) = worker.next_job().await else { panic!() };
+        assert_eq!((look_up.keys, &look_up.ranges[0].start[..]), (vec![b"z".to_vec()], &b"m"[..]));
+        let segment = v1::Segment { ordinal: 0, manifest: vec![1; 32], files: 1, bytes: 1 };
+        let append = v1::AppendSegments { request: 2, lease, segments: vec![segment], gone: Vec::new() };
+        worker.send(Message::AppendSegments(append)).await;
+        let ranges = vec![v1::KeyRange { pending: false, ..job.ranges[0].clone() }];
+        worker.settle(range_lease, Listed::Ranges(v1::RangesListed { ranges })).await;
+        worker.settle(lease, Listed::LookedUp(v1::LookedUp {})).await;
+
+        // The other range may be granted first.
+        let (lease, look_up) = loop {
+            if let (lease, Job::LookUp(look_up)) = worker.next_job().await {
+                break (lease, look_up);
+            }
+        };
+        assert_eq!(look_up.keys, [b"a"]);
+        lease
+    };
+    let mut call = Box::pin(notify(&channel, &["z", "a", "z"]));
+    let lease = tokio::select! {
+        biased;
+        answer = &mut call => panic!("answered before the look-up: {answer:?}"),
+        lease = Box::pin(work) => lease,
+    };
+    worker.settle(lease, Listed::LookedUp(v1::LookedUp {})).await;
+    assert_eq!(call.await.unwrap(), (2, 0));
+    wait_for_status(&cluster, &|it| {
+        (it.ranges, it.pending_ranges, it.files_from_events, it.queued_keys) == (2, 1, 1, 0)
+    })
+    .await;
+    let (_, metrics) = cluster.get(0, "/metrics").await.unwrap();
+    assert!(metrics.contains(r#"_files_from_events{tenant="default",corpus="files"} 1"#), "{metrics}");
+    testkit::metrics::assert_documented("orchestrator", &metrics);
+}
+
+#[tokio::test]
+async fn watch_reports_hints_and_health_and_survives_its_worker() {
+    let (cluster, channel) = start().await;
+    let corpus_id = put(&channel, with_events("file:///in", EventSourceKind::Inotify, "")).await.unwrap().id;
+    wait_for_status(&cluster, &|status| status.events_error.starts_with("no worker is watching")).await;
+    let mut first = Worker::connect(&cluster, "first").await;
+    assert_eq!(first.next_watches().await[0].corpus.as_ref().unwrap().url, "file:///in");
+    first.send(Message::WatchStatus(v1::WatchStatus { corpus_id, error: "too many watches".to_owned() })).await;
+    wait_for_status(&cluster, &|it| it.watched_by == "first" && it.events_error == "too many watches").await;
+    first.send(Message::WatchStatus(v1::WatchStatus { corpus_id, error: String::new() })).await;
+    let (lease, Job::List(_)) = first.next_job().await else { panic!() };
+    first.settle(lease, Listed::Done(v1::Skipped::default())).await;
+
+    let changes = Some(v1::Changes { relist: true, ..Default::default() });
+    let relist = Message::Hints(v1::Hints { request: 7, corpus_id, changes });
+    let mut second = Worker::connect(&cluster, "second").await;
+    second.send(relist.clone()).await;
+    assert_ne!(second.answer(7).await, "", "the worker does not have the watch");
+    drop(first);
+    assert_eq!(second.next_watches().await.len(), 1);
+    second.send(relist).await;
+    assert_eq!(second.answer(7).await, "");
+    assert!(matches!(second.next_job().await.1, Job::List(_)), "the next listing was an hour away");
+
+    put(&channel, with_events("file:///in", EventSourceKind::Unspecified, "")).await.unwrap();
+    assert_eq!(second.next_watches().await, []);
+}
+
+#[tokio::test]
+async fn only_an_admin_chooses_a_queue_and_updates_keep_the_settings() {
+    let ca = TestCa::new();
+    let cluster = ca.start(1, "strict").await;
+    cluster.corpora().await;
+    let [admin, curator] = ["admin/ada", "curator/cy"].map(|it| ca.dialer(it).channel(cluster.address(0)).unwrap());
+    let sqs = with_events("s3://samples", EventSourceKind::Sqs, QUEUE);
+    assert_eq!(put(&curator, sqs.clone()).await.unwrap_err().code(), Code::PermissionDenied);
+    for invalid in [
+        with_events("s3://samples", EventSourceKind::Inotify, ""),
+        with_events("s3://samples", EventSourceKind::Sqs, "https://ada:secret@sqs.test/1/samples"),
+        v1::PutCorpusRequest { index_percent: Some(9), ..sqs.clone() },
+    ] {
+        assert_eq!(put(&admin, invalid).await.unwrap_err().code(), Code::InvalidArgument);
+    }
+
+    let all = v1::PutCorpusRequest { index_percent: Some(4), no_compaction: Some(true), ..sqs.clone() };
+    let expected = v1::CorpusFeatures {
+        adaptive_listing: true,
+        events: sqs.events.clone(),
+        index_percent: 4,
+        no_compaction: true,
+    };
+    assert_eq!(put(&admin, all).await.unwrap().features.as_ref(), Some(&expected));
+    let from_old_client = v1::PutCorpusRequest { events: None, listing_interval_ms: 5_000, ..sqs.clone() };
+    put(&curator, from_old_client).await.unwrap();
+    put(&curator, sqs.clone()).await.unwrap();
+    assert_eq!(cluster.corpora().await[0].features, Some(expected));
+
+    let shared = put(&admin, v1::PutCorpusRequest { key: Some(key("other")), ..sqs }).await.unwrap_err();
+    assert!(shared.message().starts_with("another corpus uses this queue"), "{shared}");
+}
+
+#[tokio::test]
+async fn corpus_reports_that_its_workers_are_too_old_to_list_it() {
+    let (cluster, channel) = start().await;
+    put(&channel, with_events("file:///in", EventSourceKind::Webhook, "")).await.unwrap();
+    let error = async || cluster.corpora().await.pop().unwrap().listing_error;
+    let mut old = Worker::connect_with(&cluster, "old", None).await;
+    let (lease, _) = old.next_job().await;
+    assert_eq!(error().await, "");
+
+    // The result is the same as if a newer worker had split the corpus and was then rolled back.
+    old.settle(lease, Listed::Split(v1::Split::default())).await;
+    assert!(error().await.contains("the workers are too old"));
+
+    Worker::connect(&cluster, "new").await.next_job().await;
+    assert_eq!(error().await, "");
+}

@@ -47,10 +47,8 @@ pub struct UnscannedFile {
     pub ruleset: String,
     pub version: u32,
     pub corpus: String,
-    /// Ordinal of the segment in its corpus.
-    pub segment: u32,
-    /// Ordinal of the file in its segment.
-    pub file: u32,
+    /// Distinguishes the versions of a file. Unlike its position in a segment, this survives compaction.
+    pub etag: String,
     /// The file's location, as in [`Finding::path`].
     pub path: Vec<u8>,
     /// File size in bytes.
@@ -109,8 +107,14 @@ impl Alert {
         match &self.subject {
             Subject::Finding { finding, .. } => AlertId(finding.id()),
             Subject::Unscanned { file, .. } => id(
-                &[file.ruleset.as_bytes(), file.corpus.as_bytes(), &file.path, file.exception.as_str().as_bytes()],
-                &[file.segment.into(), file.file.into(), file.size],
+                &[
+                    file.ruleset.as_bytes(),
+                    file.corpus.as_bytes(),
+                    &file.path,
+                    file.etag.as_bytes(),
+                    file.exception.as_str().as_bytes(),
+                ],
+                &[file.size],
             ),
             // The counts are included so that a receiver does not drop a notice whose count grew before a retry.
             Subject::CapNotice(notice) => {

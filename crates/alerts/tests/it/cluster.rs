@@ -61,10 +61,7 @@ impl Cluster {
             url: "file:///data".to_owned(),
             max_file_bytes: 1 << 30,
             listing_interval_ms: 3_600_000,
-            datasets: Vec::new(),
-            include: Vec::new(),
-            exclude: Vec::new(),
-            archives: None,
+            ..CorpusSpec::default()
         };
         member.apply(Command::PutCorpus { key: corpus_key(), spec });
         let corpus = member.state.lock().unwrap().corpus_id(&corpus_key()).unwrap();

@@ -66,7 +66,7 @@ fn ids_never_change() {
     assert_eq!(
         notices().map(|notice| notice.id("acme").to_string()),
         [
-            "214d6e0016fa0f215195de668dbc7390",
+            "369687242a95c419ed2eb11b01e53b8d",
             "456ff95e78998815455158545993fa93",
             "068a969607e59ded9701725f879b5b47",
             "7bfb0a364c5481b6fdaab2f019649063"

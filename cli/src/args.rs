@@ -10,7 +10,7 @@ use types::Tenant;
 use crate::{
     commands::{
         alerts, approval, audit, cluster, completions, corpus, dataset, feeds, findings, hunt, identity, lint, login,
-        man, receipt, rules, scan, sql, tenant, token, triage, yara,
+        man, receipt, rules, scan, search, sql, tenant, token, triage, yara,
     },
     parse,
 };
@@ -102,6 +102,8 @@ pub enum Command {
     Hunt(hunt::Command),
     /// Show findings with their rule, file, offset and matched bytes
     Findings(findings::Args),
+    /// Find the stored files that contain a string or a byte sequence
+    Search(search::Args),
     /// Set and list the states and notes of findings
     #[command(subcommand)]
     Triage(triage::Command),
@@ -166,6 +168,7 @@ impl Command {
             | Self::Findings(_)
             | Self::Hunt(_)
             | Self::Receipt(_)
+            | Self::Search(_)
             | Self::Sql(_)
             | Self::Status
             | Self::Tenant(_)

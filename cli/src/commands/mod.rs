@@ -17,6 +17,7 @@ pub mod man;
 pub mod receipt;
 pub mod rules;
 pub mod scan;
+pub mod search;
 pub mod sql;
 mod status;
 pub mod tenant;
@@ -80,6 +81,7 @@ pub async fn run(args: Args, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -
         Command::Feeds(command) => Box::pin(feeds::run(command, &mut ctx)).await,
         Command::Hunt(command) => Box::pin(hunt::run(command, &mut ctx)).await,
         Command::Findings(args) => Box::pin(findings::run(args, &mut ctx)).await,
+        Command::Search(args) => Box::pin(search::run(args, &mut ctx)).await,
         Command::Triage(command) => Box::pin(triage::run(command, &mut ctx)).await,
         Command::Alerts(command) => Box::pin(alerts::run(command, &mut ctx)).await,
         Command::Token(command) => Box::pin(token::run(command, &mut ctx)).await,

@@ -18,6 +18,10 @@ pub fn text(receipt: &Receipt<'_>) -> String {
         ),
     ];
     lines.extend(sum(&receipt.terms(), receipt.stored_files, "stored"));
+    if receipt.index_excluded > 0 {
+        let excluded = plural(receipt.index_excluded, "clean file");
+        lines.push(format!("  not read: {excluded}, excluded by the content index"));
+    }
     let how_to_enable = format!("to open them: dragnet corpus set {} --archives", receipt.corpus);
     lines.extend(archives::line(&receipt.archives, &how_to_enable));
     if receipt.missing_files > 0 {
@@ -125,6 +129,15 @@ mod tests {
         assert!(text.ends_with(expected), "{text}");
         let times = "started 2026-11-22 13:44:23Z, last caught up 2026-11-22 13:44:33Z (10 s later)";
         assert!(text.contains(times), "{text}");
+    }
+
+    #[test]
+    fn files_that_the_index_excluded_are_part_of_clean() {
+        let hunt = v1::Hunt { index_excluded: 12_000, ..hunt() };
+        let receipt = Receipt::from_hunt(&hunt).unwrap();
+        let expected = "the sum adds up\n  not read: 12,000 clean files, excluded by the content index";
+        assert!(text(&receipt).ends_with(expected), "{}", text(&receipt));
+        assert_eq!(serde_json::to_value(receipt).unwrap()["index_excluded"], 12_000);
     }
 
     #[test]

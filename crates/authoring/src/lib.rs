@@ -12,6 +12,8 @@ mod compile;
 pub mod draft;
 pub mod examples;
 pub mod push;
+pub mod search;
+pub mod selective;
 pub mod test_report;
 pub mod weak;
 

@@ -7,6 +7,7 @@
 //! call are passed to the handler set with [`Cluster::with_notice_handler`].
 
 pub mod alerts;
+mod changes;
 mod cluster;
 mod error;
 pub mod eta;
@@ -23,6 +24,7 @@ pub mod receipt;
 mod rule_failures;
 mod rules;
 pub mod scan;
+mod search;
 pub mod site;
 mod status;
 pub mod storage;

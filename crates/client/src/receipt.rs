@@ -38,6 +38,8 @@ pub struct Receipt<'a> {
     pub without_some_rules: Option<RuleFailures<'a>>,
     /// The archives among the files that have an outcome. They are not added to the receipt's total either.
     pub archives: ArchiveTotals,
+    /// Number of clean files that were not read because the content index excluded them.
+    pub index_excluded: u64,
 }
 
 impl<'a> Receipt<'a> {
@@ -67,6 +69,7 @@ impl<'a> Receipt<'a> {
             listing_error: Some(hunt.listing_error.as_str()).filter(|error| !error.is_empty()),
             without_some_rules: RuleFailures::from_proto(hunt.gaps.as_ref()),
             archives: hunt.archives.clone().map(Into::into).unwrap_or_default(),
+            index_excluded: hunt.index_excluded,
         })
     }
 

@@ -231,7 +231,10 @@ impl Database {
         self.insert_into("findings", findings.iter().map(row))
     }
 
-    /// Inserts rows in one transaction. Rows have no cell for `exceptions.name`, and may lack the last columns.
+    /// Inserts rows into `table` in one transaction.
+    ///
+    /// Values are in schema order, and trailing columns may be omitted. Rows for the `exceptions` table must skip the
+    /// `name` column, which [`Self::set_exception_names`] fills in later.
     fn insert_into(&mut self, table: &str, rows: impl Iterator<Item = Vec<Value>>) -> Result<()> {
         let mut rows = rows.peekable();
         let Some(cells) = rows.peek().map(Vec::len) else { return Ok(()) };
@@ -256,6 +259,12 @@ impl Database {
             self.connection.prepare("select distinct manifest from exceptions where manifest is not null")?;
         let manifests = select.query_map([], |row| row.get::<_, String>(0))?;
         manifests.map(|digest| digest?.parse().map_err(|_| Error::InvalidResponse)).collect()
+    }
+
+    /// Returns whether a file in the `exceptions` table has no name.
+    pub(crate) fn has_unnamed_exceptions(&self) -> Result<bool> {
+        let query = "select exists (select 1 from exceptions where manifest is not null and name is null)";
+        Ok(self.connection.query_row(query, [], |row| row.get(0))?)
     }
 
     /// Returns the tenants that have exceptions.

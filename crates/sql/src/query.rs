@@ -102,6 +102,10 @@ impl Query {
                 Some(_) => names::fill(&mut self.database, cluster, &head.storage_url, tenant).await?,
                 None => names::fill_by_tenant(&mut self.database, cluster).await?,
             };
+            if self.missing_names.is_none() && self.database.has_unnamed_exceptions()? {
+                self.missing_names =
+                    Some("segments were merged or rescanned during the query; run it again".to_owned());
+            }
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-//! `dragnet cluster gc`: garbage collection of old ruleset versions, ended hunts and unreferenced objects.
+//! `dragnet cluster gc`: garbage collection of old ruleset versions, ended hunts, gone files and unreferenced objects.
 
 use std::time::Duration;
 
@@ -21,9 +21,10 @@ const GC_TIMEOUT: Duration = Duration::from_secs(600);
 #[command(after_help = "\
 Deletes superseded ruleset versions that no result refers to, and the hunts and findings of retired rulesets. The \
 retention period of a hunt starts when it is first seen to have ended. Pushing a deleted ruleset again rescans \
-everything. Objects are deleted after they have been unreferenced for the same period, so that younger backups stay \
-complete. No object is deleted if another cluster has used the same storage in the last 7 days. Orchestrators that \
-are started with --retention do this automatically.
+everything. Files that have been deleted or changed for the same period are removed from receipts, with their \
+findings; their period also starts with the first run that sees them. Objects are deleted after they have been \
+unreferenced for the same period, so that younger backups stay complete. No object is deleted if another cluster has \
+used the same storage in the last 7 days. Orchestrators that are started with --retention do this automatically.
 
 Examples:
   dragnet cluster gc --older-than 30d --dry-run      show what would be deleted
@@ -54,6 +55,9 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
         unnoted_hunts,
         young_hunts,
         busy_hunts,
+        dropped_segments,
+        dropped_files,
+        waiting_files,
     } = response.await.context("failed to collect garbage")?;
     if ctx.out.is_json() {
         for hunt in &hunts {
@@ -75,6 +79,9 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
             "unnoted_hunts": unnoted_hunts,
             "young_hunts": young_hunts,
             "busy_hunts": busy_hunts,
+            "dropped_segments": dropped_segments,
+            "dropped_files": dropped_files,
+            "waiting_files": waiting_files,
             "shared_with": shared_with,
             "dry_run": dry_run,
         }));
@@ -89,6 +96,14 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
     let counts = counts.map(|(count, noun)| plural(count, noun)).join(", ");
     let verb = if dry_run { "would delete" } else { "deleted" };
     ctx.out.line(format!("{verb}: {counts} ({})", bytes(size)))?;
+    if dropped_segments > 0 {
+        let (files, segments) = (plural(dropped_files, "gone file"), plural(dropped_segments, "segment"));
+        ctx.out.line(format!("{verb}: the records and findings of {files} in {segments}"))?;
+    }
+    if waiting_files > 0 {
+        let files = plural(waiting_files, "gone file");
+        ctx.out.line(format!("keeping the records of {files}: the retention period has not passed yet"))?;
+    }
     let unnoted = if dry_run {
         "the retention period starts at the first run without --dry-run"
     } else {

@@ -1,11 +1,11 @@
-//! The archive options of `dragnet corpus`, and `dragnet corpus set`, which changes only those.
+//! The archive options of `dragnet corpus`.
 
 use anyhow::{Result, bail};
 use protocol::v1;
 use types::{ArchiveLimits, Name};
 
-use super::{find, find_existing};
-use crate::{archive_args::ArchiveLimitArgs, commands::Context, render::archives::setting};
+use super::find;
+use crate::{archive_args::ArchiveLimitArgs, commands::Context};
 
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Archives")]
@@ -21,21 +21,6 @@ pub(super) struct ArchiveArgs {
     limits: ArchiveLimitArgs,
 }
 
-#[derive(Debug, clap::Args)]
-#[command(after_help = "\
-Turning archives on or off rescans the corpus. Raising a limit rescans only the archives that reached it. In \
-Kubernetes, change the Corpus resource instead.
-
-Examples:
-  dragnet corpus set programs --archives
-  dragnet corpus set incoming --max-archive-depth 12 --max-archive-size 16GiB")]
-pub struct Set {
-    /// Name of the corpus
-    name: Name,
-    #[command(flatten)]
-    archives: ArchiveArgs,
-}
-
 impl ArchiveArgs {
     fn turns_on(&self) -> bool {
         self.archives || self.limits.is_set()
@@ -47,7 +32,7 @@ impl ArchiveArgs {
         Ok(self.applied_to(existing.as_ref().and_then(limits_of)))
     }
 
-    fn applied_to(&self, current: Option<ArchiveLimits>) -> Option<v1::ArchiveSetting> {
+    pub(super) fn applied_to(&self, current: Option<ArchiveLimits>) -> Option<v1::ArchiveSetting> {
         let limits = self.turns_on().then(|| self.limits.apply(current.unwrap_or_default()));
         (self.turns_on() || self.no_archives).then(|| limits.into())
     }
@@ -81,24 +66,6 @@ impl ArchiveArgs {
 pub(super) fn limits_of(corpus: &v1::Corpus) -> Option<ArchiveLimits> {
     let v1::ArchiveLimits { max_depth, max_members, max_total_bytes } = corpus.archives?;
     Some(ArchiveLimits { max_depth, max_members, max_total_bytes })
-}
-
-pub(super) async fn set(Set { name, archives: args }: Set, ctx: &mut Context) -> Result<()> {
-    let corpus = find_existing(&name, ctx).await?;
-    let before = limits_of(&corpus);
-    let Some(requested) = args.applied_to(before) else {
-        bail!("nothing to change; pass --archives, --no-archives or a --max-archive option");
-    };
-    let v1::Corpus { key, url, max_file_bytes, listing_interval_ms, datasets, include, exclude, .. } = corpus;
-    let archives = Some(requested);
-    let request =
-        v1::PutCorpusRequest { key, url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives };
-    let after = args.confirmed(&ctx.cluster.put_corpus(request).await?)?;
-    if ctx.out.is_json() {
-        return ctx.out.object(&serde_json::json!({ "name": name, "archives": after }));
-    }
-    let rescan = if before.is_some() == after.is_some() { "" } else { "; its files will be rescanned" };
-    ctx.out.line(format!("corpus {name}: archives are {}{rescan}", setting(after)))
 }
 
 #[cfg(test)]

@@ -1,6 +1,8 @@
 //! `dragnet corpus`: adds, changes, lists, shows and removes corpora.
 
 mod archives;
+mod features;
+mod set;
 mod upload;
 
 use std::{
@@ -33,8 +35,8 @@ const DATASET_WARNING_TIMEOUT: Duration = Duration::from_secs(5);
 pub enum Command {
     /// Add a directory or bucket prefix as a corpus, or update a corpus's settings
     Add(Add),
-    /// Turn archives on or off for a corpus, or change their limits, and keep its other settings
-    Set(archives::Set),
+    /// Change a corpus's settings for archives, discovery, compaction or the content index, and keep the others
+    Set(set::Set),
     /// List corpora
     #[command(after_help = "Examples:\n  dragnet corpus list\n  dragnet corpus list --json | jq .files")]
     List,
@@ -69,6 +71,7 @@ Examples:
   dragnet corpus add incoming /srv/incoming --list-every 2s --max-file-size 1GiB
   dragnet corpus add programs /usr/bin --dataset packages
   dragnet corpus add windows s3://bucket/uploads --include '**/*.exe' --include '**/*.dll'
+  dragnet corpus add samples s3://bucket/samples --events webhook --index
   dragnet corpus add programs file:///usr/bin")]
 pub struct Add {
     /// Name of the corpus, from a-z, 0-9, '-' and '.'
@@ -79,9 +82,10 @@ pub struct Add {
     /// Size limit, at most 2GB. Larger files are not scanned and are reported as too_large
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse::file_limit)]
     max_file_size: u64,
-    /// Interval between listings, which discover new and changed files
-    #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse::positive_duration)]
-    list_every: Duration,
+    /// Interval between listings, which discover new and changed files. With `auto` it is 20 times as long as a
+    /// listing takes, and at least 5s; with events, 200 times and at least 1h
+    #[arg(long, value_name = "DURATION", default_value = "auto", value_parser = features::Interval::parse)]
+    list_every: features::Interval,
     /// Dataset in which to look up each file's SHA-256, so that findings and rules can use the value. May be repeated;
     /// on a conflict the first dataset wins. Omitting this option detaches the corpus's existing datasets
     #[arg(long = "dataset", value_name = "NAME")]
@@ -96,6 +100,8 @@ pub struct Add {
     exclude: Vec<String>,
     #[command(flatten)]
     archives: archives::ArchiveArgs,
+    #[command(flatten)]
+    features: features::FeatureArgs,
 }
 
 /// A corpus as `--json` prints it.
@@ -121,6 +127,8 @@ struct Row<'a> {
     listing_now: bool,
     last_listed_at_ms: Option<u64>,
     listing_error: Option<&'a str>,
+    #[serde(flatten)]
+    features: features::Status,
 }
 
 /// A warning about one of a corpus's datasets.
@@ -161,7 +169,7 @@ async fn find_existing(name: &Name, ctx: &Context) -> Result<v1::Corpus> {
 pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
     match command {
         Command::Add(args) => add(args, ctx).await,
-        Command::Set(args) => archives::set(args, ctx).await,
+        Command::Set(args) => set::run(args, ctx).await,
         Command::List => list(ctx).await,
         Command::Show { name } => show(&name, ctx).await,
         Command::Remove { name } => remove(&name, ctx).await,
@@ -170,7 +178,7 @@ pub async fn run(command: Command, ctx: &mut Context) -> Result<()> {
 }
 
 async fn add(args: Add, ctx: &mut Context) -> Result<()> {
-    let Add { name, location, max_file_size, list_every, datasets, include, exclude, archives } = args;
+    let Add { name, location, max_file_size, list_every, datasets, include, exclude, archives, features } = args;
     let url = match bucket_url(&location) {
         Some(url) => url,
         None => {
@@ -182,18 +190,20 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
             file_url(&dir)?
         }
     };
-    let request = v1::PutCorpusRequest {
+    let mut request = v1::PutCorpusRequest {
         key: Some(ctx.cluster.key(&name)),
         url: url.clone(),
         max_file_bytes: max_file_size,
-        listing_interval_ms: u64::try_from(list_every.as_millis()).context("--list-every is too long")?,
         datasets: datasets.iter().map(ToString::to_string).collect(),
         include,
         exclude,
         archives: archives.request(&name, ctx).await?,
+        ..Default::default()
     };
+    list_every.apply(&mut request);
+    features.apply(&mut request)?;
     let response = ctx.cluster.put_corpus(request).await?;
-    let limits = archives.confirmed(&response)?;
+    let (limits, settings) = (archives.confirmed(&response)?, features.confirmed(&response)?);
     if let Some(warning) = archives.warning(&name, &response) {
         notify(warning);
     }
@@ -205,7 +215,9 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         let created = response.created;
         let response = serde_json::json!({
             "name": name, "id": response.id, "url": url, "created": created, "datasets": datasets,
-            "dataset_notes": dataset_warnings(&warnings), "archives": limits
+            "dataset_notes": dataset_warnings(&warnings), "archives": limits,
+            "adaptive_listing": settings.adaptive_listing, "events": settings.events,
+            "index_percent": settings.index_percent, "compaction": settings.compaction
         });
         return ctx.out.object(&response);
     }
@@ -320,7 +332,7 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     }
     let skipped = skipped::text(row.skipped);
     let gone = if row.gone_files == 1 { "file" } else { "files" };
-    let interval = Duration::from_millis(row.listing_interval_ms);
+    let interval = row.features.settings.interval(row.listing_interval_ms);
     let last = row.last_listed_at_ms.map_or("never".to_owned(), utc);
     let mut lines = vec![
         format!("corpus       {}/{}", row.tenant, row.name),
@@ -334,10 +346,11 @@ async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
         format!("gone         {} {gone} deleted or changed after being listed", count(row.gone_files)),
         format!("size limit   {} per file", bytes(row.max_file_bytes)),
         format!("archives     {}", setting(row.archives)),
-        format!("listed       {last}, every {interval:?}{}", if row.listing_now { "; in progress" } else { "" }),
+        format!("listed       {last}, {interval}{}", if row.listing_now { "; in progress" } else { "" }),
         format!("datasets     {}", if row.datasets.is_empty() { "none".to_owned() } else { join_names(row.datasets) }),
         format!("skipped      {}", if skipped.is_empty() { "nothing" } else { &skipped }),
     ];
+    lines.extend(row.features.lines(row.segments));
     lines.extend(row.include.iter().map(|pattern| format!("include      {}", one_line(pattern))));
     lines.extend(row.exclude.iter().map(|pattern| format!("exclude      {}", one_line(pattern))));
     lines.extend(
@@ -390,6 +403,7 @@ fn row(corpus: &v1::Corpus) -> Row<'_> {
         listing_now: corpus.listing_now,
         last_listed_at_ms: corpus.last_listed_at_ms,
         listing_error: Some(corpus.listing_error.as_str()).filter(|error| !error.is_empty()),
+        features: features::Status::new(corpus),
     }
 }
 

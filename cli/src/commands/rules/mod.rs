@@ -2,6 +2,7 @@
 
 mod compile;
 mod explain;
+mod selective;
 mod test;
 mod weak;
 
@@ -9,6 +10,7 @@ use std::{
     fs,
     io::ErrorKind,
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 use anyhow::{Context as _, Result, anyhow};
@@ -91,6 +93,7 @@ Examples:
   dragnet rules push webshells.yar --corpus incoming    hunt in one corpus only
   dragnet rules push build/out --name webshells
   dragnet rules push outbreak.yar --priority urgent     scan before the tenant's other rulesets
+  dragnet rules push feed/ --selective-first            first hunt with the rules that the index serves well
   dragnet rules push downloaded/ --skip-invalid         skip and list rules that do not compile")]
 pub struct Push {
     /// A .yar or .yara file, or a directory of them
@@ -106,6 +109,13 @@ pub struct Push {
     /// Scheduling priority relative to the tenant's other rulesets
     #[arg(long, value_enum, default_value_t = Priority::Sweep)]
     priority: Priority,
+    /// First push a version without the new rules that would read over 1% of the indexed bytes, and wait for its hunts
+    #[arg(long)]
+    selective_first: bool,
+    /// Push all rules after this time, even if the first version has not caught up
+    #[arg(long, value_name = "DURATION", default_value = "1h", requires = "selective_first")]
+    #[arg(value_parser = crate::parse::positive_duration)]
+    selective_timeout: Duration,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -270,7 +280,7 @@ fn describe_skipped(skipped: &[SkippedSource]) -> Vec<String> {
 }
 
 async fn push(args: Push, ctx: &mut Context) -> Result<()> {
-    let Push { path, options, name, corpora, priority } = args;
+    let Push { path, options, name, corpora, priority, selective_first, selective_timeout } = args;
     let name = match name {
         Some(name) => name,
         None => default_name(&path)?,
@@ -279,7 +289,14 @@ async fn push(args: Push, ctx: &mut Context) -> Result<()> {
     warn_unused(&unused);
     let rulesets = ctx.cluster.rulesets().await?;
     let before = rulesets.iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
-    let pushed = put(&ctx.cluster, &name, &artifact, &corpora, priority).await?;
+    let pushed = if selective_first {
+        let (cluster, units) = (&ctx.cluster, &program.units);
+        let push =
+            selective::TwoStepPush { cluster, name: &name, artifact: &artifact, units, corpora: &corpora, priority };
+        Box::pin(push.run(before.is_some(), selective_timeout)).await?
+    } else {
+        put(&ctx.cluster, &name, &artifact, &corpora, priority).await?
+    };
     weak::warn(&program.units, &path, &format!("dragnet rules explain {name}"), ctx.out.is_json())?;
     let missing = missing_corpora(&ctx.cluster, &corpora).await?;
     for corpus in &missing {

@@ -7,10 +7,10 @@ use authoring::test_report::{RuleTest, RuleTestEstimate, RuleTestMatch, RuleTest
 use protocol::v1;
 use types::Name;
 
-use super::{Context, Options, compile_with_program, explain::format_duration};
+use super::{Context, Options, compile_with_program, explain::format_duration, weak};
 use crate::{
     render::{Align, Out, Table, bytes, count, elapsed, percent, plural},
-    report::CheckFailed,
+    report::{CheckFailed, notify},
 };
 
 const EXIT_FALSE_POSITIVES: u8 = 3;
@@ -62,8 +62,25 @@ pub(super) async fn run(args: Test, ctx: &mut Context) -> Result<()> {
     let report = RuleTest::new(ctx.cluster.test_rules(request).await?, &program.units);
     let printed = if ctx.out.is_json() { ctx.out.object(&report) } else { print(&report, &mut ctx.out) };
     let printed = printed.and_then(|()| ctx.out.flush());
+    if !ctx.out.is_json() {
+        warn_about_index(&report);
+    }
     // A closed standard output counts as success, so it must not hide a false positive.
     report.known_good.as_ref().map_or(Ok(()), check_known_good).and(printed)
+}
+
+/// Names the rules for which the content index excludes too few files, the worst first.
+fn warn_about_index(report: &RuleTest) {
+    let defeating = report.rules.iter().filter(|rule| rule.defeats_index);
+    let mut shares: Vec<_> = defeating.map(|rule| (rule.index_read_share.unwrap_or_default(), &rule.rule)).collect();
+    shares.sort_by(|a, b| b.0.total_cmp(&a.0));
+    let names: Vec<_> = shares.iter().map(|(share, rule)| format!("{rule} ({:.0}%)", share * 100.0)).collect();
+    if !names.is_empty() {
+        let rules = plural(names.len() as u64, "rule");
+        let names = weak::list(&names.iter().map(String::as_str).collect::<Vec<_>>());
+        notify(format!("warning: the content index leaves over 10% of the bytes to read for {rules}: {names}"));
+        notify("help: require longer strings, or use `dragnet rules push --selective-first` to run the others first");
+    }
 }
 
 fn check_known_good(sample: &RuleTestSample) -> Result<()> {
@@ -158,10 +175,12 @@ fn describe_match(found: &RuleTestMatch) -> String {
 }
 
 fn describe_estimate(estimate: &RuleTestEstimate) -> String {
+    let excluded = estimate.index_excluded_bytes.map(|excluded| format!(" (the index excludes {})", bytes(excluded)));
     format!(
-        "full hunt: {}, {}, about {}, about {} on {}",
+        "full hunt: {}, {}{}, about {}, about {} on {}",
         plural(estimate.files, "file"),
         bytes(estimate.bytes),
+        excluded.unwrap_or_default(),
         plural(estimate.findings, "finding"),
         elapsed(seconds(estimate.seconds).max(Duration::from_millis(100))),
         plural(estimate.workers.into(), "idle worker"),

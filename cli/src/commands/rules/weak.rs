@@ -51,18 +51,22 @@ pub(super) fn warn(units: &Units, path: &Path, explain_command: &str, json: bool
     Ok(())
 }
 
-fn message(rules: &[&str]) -> String {
+/// Names the first rules, and counts the others.
+pub(super) fn list(rules: &[&str]) -> String {
     let names = rules[..rules.len().min(MAX_NAMED_RULES)].join(", ");
     let more = if rules.len() > MAX_NAMED_RULES {
         format!(" and {} more", rules.len() - MAX_NAMED_RULES)
     } else {
         String::new()
     };
+    format!("{names}{more}")
+}
+
+fn message(rules: &[&str]) -> String {
+    let names = list(rules);
     let (run, its) = if rules.len() == 1 { ("runs", "its") } else { ("run", "their") };
     let rules = plural(rules.len() as u64, "rule");
-    format!(
-        "{rules} {run} on nearly every file or program, because {its} preconditions are not selective: {names}{more}"
-    )
+    format!("{rules} {run} on nearly every file or program, because {its} preconditions are not selective: {names}")
 }
 
 #[cfg(test)]

@@ -16,6 +16,8 @@ use crate::weak;
 
 /// Fixed overhead of a file, as an equivalent number of scanned bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
+/// The share of the indexed bytes above which a rule is said to defeat the content index.
+const MAX_INDEX_READ_SHARE: f64 = 0.1;
 
 impl RuleTest {
     /// Builds the report of a test of `units`.
@@ -56,12 +58,15 @@ fn estimate(response: &v1::TestRulesResponse) -> Option<RuleTestEstimate> {
     let scanner_time_us = total(|sample| {
         let weight = |files: u64, bytes: u64| bytes.saturating_add(files.saturating_mul(FILE_WEIGHT));
         let sampled = weight(sample.sampled_files, sample.scanned_bytes);
-        scale(sample.scanner_time_us, weight(sample.files, bytes_to_scan(sample)), sampled)
+        scale(sample.scanner_time_us, weight(files_to_read(sample), bytes_to_read(sample)), sampled)
     });
     let scanners = (f64::from(response.workers) * f64::from(response.scanners_per_worker)).max(1.0);
     Some(RuleTestEstimate {
         files: total(|sample| sample.files),
-        bytes: total(bytes_to_scan),
+        bytes: total(bytes_to_read),
+        index_excluded_bytes: hunted()
+            .any(|sample| sample.index.is_some())
+            .then(|| total(bytes_to_scan).saturating_sub(total(bytes_to_read))),
         findings: total(|sample| scale(findings(sample), sample.files, sample.sampled_files)),
         seconds: scanner_time_us as f64 / 1e6 / scanners,
         workers: response.workers,
@@ -73,6 +78,35 @@ fn bytes_to_scan(sample: &v1::SampleResult) -> u64 {
         0 => sample.bytes,
         _ if sample.sampled_files == sample.files => sample.scanned_bytes,
         sampled_bytes => scale(sample.scanned_bytes, sample.bytes, sampled_bytes),
+    }
+}
+
+/// Returns the number of files that the content index does not exclude.
+fn files_to_read(sample: &v1::SampleResult) -> u64 {
+    sample.index.as_ref().map_or(sample.files, |index| scale(sample.files, index.candidate_files, index.files))
+}
+
+/// Returns the part of [`bytes_to_scan`] that the content index does not exclude.
+fn bytes_to_read(sample: &v1::SampleResult) -> u64 {
+    let bytes = bytes_to_scan(sample);
+    sample.index.as_ref().map_or(bytes, |index| scale(bytes, index.candidate_bytes, index.bytes))
+}
+
+/// Sets each rule's share of the indexed bytes. Each corpus counts in proportion to its size.
+fn add_index_shares(response: &v1::TestRulesResponse, rules: &mut BTreeMap<(&str, &str), RuleTestRule>) {
+    let (mut indexed_bytes, mut candidates) = (0.0, BTreeMap::<_, f64>::new());
+    for (sample, index) in response.samples.iter().filter_map(|sample| Some((sample, sample.index.as_ref()?))) {
+        let factor = bytes_to_scan(sample) as f64 / index.bytes.max(1) as f64;
+        indexed_bytes += index.indexed_bytes as f64 * factor;
+        for v1::RuleCandidates { namespace, rule, bytes } in &index.rules {
+            *candidates.entry((namespace.as_str(), rule.as_str())).or_default() += *bytes as f64 * factor;
+        }
+    }
+    if indexed_bytes > 0.0 {
+        for (id, row) in rules {
+            let share = (candidates.get(id).copied().unwrap_or_default() / indexed_bytes).min(1.0);
+            (row.index_read_share, row.defeats_index) = (Some(share), share > MAX_INDEX_READ_SHARE);
+        }
     }
 }
 
@@ -107,13 +141,14 @@ fn rules(response: &v1::TestRulesResponse, units: &Units) -> Vec<RuleTestRule> {
             (row.ran_on_files, row.seconds) = (*ran, *time_ns as f64 / 1e9);
         }
     }
+    add_index_shares(response, &mut rules);
     let mut rules: Vec<_> = rules.into_values().collect();
     rules.sort_by(|a, b| b.seconds.total_cmp(&a.seconds));
     rules.sort_by_key(|rule| Reverse((rule.false_positives, rule.findings)));
     rules
 }
 
-fn non_empty(text: String) -> Option<String> {
+pub(crate) fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }
 
@@ -131,7 +166,7 @@ fn sample(sample: v1::SampleResult) -> RuleTestSample {
     }
 }
 
-fn found(found: v1::SampleMatch) -> RuleTestMatch {
+pub(crate) fn found(found: v1::SampleMatch) -> RuleTestMatch {
     let v1::SampleMatch { corpus, path, member, sha256, bytes, namespace, rule, patterns } = found;
     let pattern = |v1::SamplePattern { pattern, offset, length, data }| RuleTestPattern {
         pattern,
@@ -151,7 +186,7 @@ fn found(found: v1::SampleMatch) -> RuleTestMatch {
     }
 }
 
-fn unscanned(file: v1::SampleException) -> RuleTestUnscanned {
+pub(crate) fn unscanned(file: v1::SampleException) -> RuleTestUnscanned {
     let exception = <(FileOrdinal, Exception)>::try_from(&v1::ExceptedFile { file: 0, exception: file.exception });
     RuleTestUnscanned {
         corpus: file.corpus,
@@ -189,6 +224,15 @@ mod tests {
         let estimate = estimate_of(vec![result(100, false), result(9900, false), result(5000, true)]).unwrap();
         assert_eq!((estimate.files, estimate.bytes, estimate.findings), (10_000, 10_000_000_000, 300));
         assert_eq!(estimate.seconds, 10.0);
+    }
+
+    #[test]
+    fn content_index_reduces_bytes_and_time() {
+        let index =
+            v1::IndexEstimate { files: 50, bytes: 500, candidate_files: 1, candidate_bytes: 10, ..Default::default() };
+        let estimate = estimate_of(vec![v1::SampleResult { index: Some(index), ..result(10_000, false) }]).unwrap();
+        assert_eq!((estimate.bytes, estimate.index_excluded_bytes), (200_000_000, Some(9_800_000_000)));
+        assert_eq!((estimate.files, estimate.findings, estimate.seconds), (10_000, 300, 0.2));
     }
 
     #[test]

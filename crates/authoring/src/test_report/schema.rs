@@ -100,13 +100,22 @@ pub struct RuleTestRule {
     /// The files on which the rule nearly always runs, such as "nearly every ELF file". Null for a selective rule.
     #[schema(required)]
     pub slow: Option<String>,
+    /// The share of the indexed bytes that a hunt with only this rule would read, from 0 to 1. Null if no sampled corpus
+    /// has a content index.
+    #[schema(required)]
+    pub index_read_share: Option<f64>,
+    /// Whether `index_read_share` exceeds 10%.
+    pub defeats_index: bool,
 }
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct RuleTestEstimate {
     pub files: u64,
-    /// The bytes to scan, which excludes files above a corpus's size limit.
+    /// The bytes to scan, which excludes files above a corpus's size limit and `index_excluded_bytes`.
     pub bytes: u64,
+    /// The bytes that content indexes rule out. Null if no sampled corpus has one.
+    #[schema(required)]
+    pub index_excluded_bytes: Option<u64>,
     pub findings: u64,
     /// The duration if the workers have no other work.
     pub seconds: f64,

@@ -1,0 +1,307 @@
+//! The options and status of `dragnet corpus` for discovery, compaction and the content index.
+
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use protocol::v1;
+use serde::Serialize;
+use types::{EventSource, IndexSpec};
+
+use crate::{
+    parse,
+    render::{count, one_line, plural, utc},
+};
+
+/// The minimum time between listings with `--list-every auto`.
+const MIN_AUTO_INTERVAL_MS: u64 = 5_000;
+
+/// The value of `--list-every`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Interval {
+    Auto,
+    Fixed { ms: u64 },
+}
+
+impl Interval {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        if text == "auto" {
+            return Ok(Self::Auto);
+        }
+        let interval = parse::positive_duration(text).map_err(|error| error.to_string())?;
+        u64::try_from(interval.as_millis()).map(|ms| Self::Fixed { ms }).map_err(|_| "is too long".to_owned())
+    }
+
+    pub(super) fn apply(self, request: &mut v1::PutCorpusRequest) {
+        (request.listing_interval_ms, request.adaptive_listing) = match self {
+            Self::Auto => (MIN_AUTO_INTERVAL_MS, Some(true)),
+            Self::Fixed { ms } => (ms, Some(false)),
+        };
+    }
+}
+
+#[derive(Debug, clap::Args)]
+#[command(next_help_heading = "Large corpora")]
+pub(super) struct FeatureArgs {
+    /// Find new files by change events: inotify, webhook, or the URL of an SQS queue. An existing corpus keeps the
+    /// settings of this section that are not given
+    #[arg(long, value_name = "SOURCE")]
+    events: Option<String>,
+    /// Find new files only by listing. This is the default for a new corpus
+    #[arg(long, conflicts_with = "events")]
+    no_events: bool,
+    /// Keep a content index, so that hunts and searches skip most files. It takes 2 to 8 percent of the corpus's size;
+    /// 4 if no value is given
+    #[arg(long, value_name = "PERCENT", num_args = 0..=1, default_missing_value = "4", value_parser = index_size)]
+    index: Option<IndexSpec>,
+    /// Keep no content index, and discard an existing one. This is the default for a new corpus
+    #[arg(long, conflicts_with = "index")]
+    no_index: bool,
+    /// Merge small segments in the background. This is the default for a new corpus
+    #[arg(long)]
+    compaction: bool,
+    /// Never merge segments
+    #[arg(long, conflicts_with = "compaction")]
+    no_compaction: bool,
+}
+
+fn index_size(text: &str) -> Result<IndexSpec, String> {
+    IndexSpec::new(text.strip_suffix('%').unwrap_or(text).parse().unwrap_or(0))
+}
+
+impl FeatureArgs {
+    /// Returns whether any option was given.
+    pub(super) fn is_set(&self) -> bool {
+        self.turns_on() || self.no_events || self.no_index || self.compaction
+    }
+
+    fn turns_on(&self) -> bool {
+        self.events.is_some() || self.index.is_some() || self.no_compaction
+    }
+
+    /// Adds the given options to a request.
+    pub(super) fn apply(&self, request: &mut v1::PutCorpusRequest) -> Result<()> {
+        // The argument parser would quote a rejected URL, which may hold a password.
+        let source = match self.events.as_deref().map(str::parse::<EventSource>).transpose() {
+            Ok(source) => source,
+            Err(error) => bail!("invalid value for --events: {error}"),
+        };
+        request.events = (source.is_some() || self.no_events).then(|| source.as_ref().into());
+        request.index_percent = self.index.map(|index| index.percent.into()).or(self.no_index.then_some(0));
+        request.no_compaction = (self.compaction || self.no_compaction).then_some(self.no_compaction);
+        Ok(())
+    }
+
+    /// Returns the settings that the corpus now has. Fails if the cluster ignored a request for one.
+    pub(super) fn confirmed(&self, response: &v1::PutCorpusResponse) -> Result<Settings> {
+        if response.features.is_none() && self.turns_on() {
+            bail!(
+                "the corpus was saved, but the cluster's release does not support events, content indexes or \
+                 compaction; upgrade the cluster to use them"
+            );
+        }
+        Ok(Settings::new(response.features.as_ref()))
+    }
+}
+
+/// A corpus's settings as `--json` prints them.
+#[derive(Debug, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Settings {
+    /// Whether `listing_interval_ms` is only the minimum.
+    pub(super) adaptive_listing: bool,
+    /// The value of `--events`, or null.
+    pub(super) events: Option<String>,
+    pub(super) index_percent: Option<u32>,
+    pub(super) compaction: bool,
+}
+
+impl Settings {
+    /// `features` is absent if the cluster runs an older release, which has none of them.
+    fn new(features: Option<&v1::CorpusFeatures>) -> Self {
+        features.map_or_else(Self::default, |features| Self {
+            adaptive_listing: features.adaptive_listing,
+            events: features.events.as_ref().and_then(|it| it.to_source().ok()?).map(|it| it.to_string()),
+            index_percent: Some(features.index_percent).filter(|percent| *percent > 0),
+            compaction: !features.no_compaction,
+        })
+    }
+
+    /// Describes the time between listings.
+    pub(super) fn interval(&self, listing_interval_ms: u64) -> String {
+        let interval = Duration::from_millis(listing_interval_ms);
+        if self.adaptive_listing {
+            format!("at an adaptive interval of at least {interval:?}")
+        } else {
+            format!("every {interval:?}")
+        }
+    }
+
+    /// Describes all settings in one line.
+    pub(super) fn summary(&self, listing_interval_ms: u64) -> String {
+        let (interval, events, index) = (self.interval(listing_interval_ms), self.events(), self.index());
+        format!("listed {interval}; events {events}; index {index}; compaction {}", on_or_off(self.compaction))
+    }
+
+    fn events(&self) -> String {
+        self.events.as_deref().map_or_else(|| "off".to_owned(), |source| one_line(source).to_string())
+    }
+
+    fn index(&self) -> String {
+        self.index_percent.map_or_else(|| "off".to_owned(), |percent| format!("{percent}%"))
+    }
+}
+
+/// A corpus's settings and their status, as `--json` prints them.
+#[derive(Debug, Serialize)]
+pub(super) struct Status {
+    #[serde(flatten)]
+    pub(super) settings: Settings,
+    next_listing_at_ms: Option<u64>,
+    ranges: u32,
+    pending_ranges: u32,
+    files_from_events: u64,
+    files_missed_by_events: u64,
+    queued_keys: u64,
+    watched_by: Option<String>,
+    events_error: Option<String>,
+    indexed_segments: u32,
+    dropped_segments: u32,
+}
+
+impl Status {
+    pub(super) fn new(corpus: &v1::Corpus) -> Self {
+        let discovery = corpus.discovery.clone().unwrap_or_default();
+        Self {
+            settings: Settings::new(corpus.features.as_ref()),
+            next_listing_at_ms: Some(discovery.next_listing_at_ms).filter(|at| *at > 0 && !corpus.listing_now),
+            ranges: discovery.ranges,
+            pending_ranges: discovery.pending_ranges,
+            files_from_events: discovery.files_from_events,
+            files_missed_by_events: discovery.files_missed_by_events,
+            queued_keys: discovery.queued_keys,
+            watched_by: Some(discovery.watched_by).filter(|worker| !worker.is_empty()),
+            events_error: Some(discovery.events_error).filter(|error| !error.is_empty()),
+            indexed_segments: corpus.indexed_segments,
+            dropped_segments: corpus.dropped_segments,
+        }
+    }
+
+    /// Returns the lines of `corpus show` for a corpus with this many segments.
+    pub(super) fn lines(&self, segments: u32) -> Vec<String> {
+        let settings = &self.settings;
+        let mut lines = Vec::new();
+        if let Some(at) = self.next_listing_at_ms.filter(|_| settings.adaptive_listing) {
+            lines.push(format!("next listing {}", utc(at)));
+        }
+        if self.ranges > 0 {
+            lines.push(format!(
+                "key ranges   {}, {} pending",
+                count(self.ranges.into()),
+                count(self.pending_ranges.into())
+            ));
+        }
+        lines.push(format!("events       {}{}", settings.events(), self.event_details()));
+        let indexed = format!("; {} of {}", count(self.indexed_segments.into()), plural(segments.into(), "segment"));
+        lines.push(format!("index        {}{}", settings.index(), settings.index_percent.map_or("", |_| &indexed)));
+        let dropped = format!("; {} merged or expired", plural(self.dropped_segments.into(), "segment"));
+        let dropped = if self.dropped_segments > 0 { &dropped } else { "" };
+        lines.push(format!("compaction   {}{dropped}", on_or_off(settings.compaction)));
+        lines.extend(self.events_error.iter().map(|error| format!("failed       events: {}", one_line(error))));
+        lines
+    }
+
+    fn event_details(&self) -> String {
+        if self.settings.events.is_none() {
+            return String::new();
+        }
+        let watcher =
+            self.watched_by.as_ref().map_or_else(String::new, |name| format!(", watched by {}", one_line(name)));
+        let (found, missed) = (plural(self.files_from_events, "file"), count(self.files_missed_by_events));
+        format!("{watcher}; {found} found, {missed} only by listings, {} queued", count(self.queued_keys))
+    }
+}
+
+fn on_or_off(is_on: bool) -> &'static str {
+    if is_on { "on" } else { "off" }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct CommandLine {
+        #[command(flatten)]
+        features: FeatureArgs,
+    }
+
+    fn parse(options: &str) -> Result<FeatureArgs> {
+        Ok(CommandLine::try_parse_from(["corpus"].into_iter().chain(options.split_whitespace()))?.features)
+    }
+
+    fn request(options: &str) -> Result<(Option<v1::EventSourceKind>, Option<u32>, Option<bool>)> {
+        let mut request = v1::PutCorpusRequest::default();
+        parse(options)?.apply(&mut request)?;
+        Ok((request.events.map(|it| it.kind()), request.index_percent, request.no_compaction))
+    }
+
+    #[test]
+    fn options_change_only_what_they_name() {
+        use v1::EventSourceKind::{Sqs, Unspecified};
+        assert_eq!(request("").unwrap(), (None, None, None));
+        assert_eq!(request("--index").unwrap(), (None, Some(4), None));
+        assert_eq!(request("--index 8% --no-compaction").unwrap(), (None, Some(8), Some(true)));
+        assert_eq!(request("--events https://sqs.test/1/q").unwrap(), (Some(Sqs), None, None));
+        assert_eq!(request("--no-events --no-index --compaction").unwrap(), (Some(Unspecified), Some(0), Some(false)));
+        assert_eq!(["auto", "2s"].map(Interval::parse), [Ok(Interval::Auto), Ok(Interval::Fixed { ms: 2_000 })]);
+    }
+
+    #[test]
+    fn invalid_options_are_rejected() {
+        for (options, expected) in [
+            ("--index 9", "2 to 8 percent"),
+            ("--index much", "2 to 8 percent"),
+            ("--index --no-index", "cannot be used with"),
+            ("--events kafka", "expected webhook, inotify"),
+            ("--events https://ada:hunter2@sqs.test/1/q", "password"),
+        ] {
+            let error = request(options).unwrap_err().to_string();
+            assert!(error.contains(expected) && !error.contains("hunter2"), "{options}: {error}");
+        }
+    }
+
+    #[test]
+    fn older_cluster_is_reported() {
+        let response = v1::PutCorpusResponse::default();
+        assert!(
+            parse("--index").unwrap().confirmed(&response).unwrap_err().to_string().contains("upgrade the cluster")
+        );
+        assert_eq!(parse("--no-index").unwrap().confirmed(&response).unwrap(), Settings::default());
+    }
+
+    #[test]
+    fn status_shows_progress_and_escapes_errors() {
+        let events = Some(Some(&EventSource::Inotify).into());
+        let discovery = v1::DiscoveryStatus {
+            ranges: 12,
+            pending_ranges: 3,
+            files_from_events: 40,
+            files_missed_by_events: 2,
+            watched_by: "w1".into(),
+            events_error: "a\x1b[2Jb".into(),
+            ..Default::default()
+        };
+        let features = Some(v1::CorpusFeatures { events, index_percent: 4, ..Default::default() });
+        let corpus = v1::Corpus { features, discovery: Some(discovery), indexed_segments: 5, ..Default::default() };
+        let mut lines = Status::new(&corpus).lines(7);
+        assert!(lines.pop().is_some_and(|line| line.starts_with("failed       events: a") && !line.contains('\x1b')));
+        let expected = [
+            "key ranges   12, 3 pending",
+            "events       inotify, watched by w1; 40 files found, 2 only by listings, 0 queued",
+            "index        4%; 5 of 7 segments",
+            "compaction   on",
+        ];
+        assert_eq!(lines, expected);
+    }
+}

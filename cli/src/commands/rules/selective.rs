@@ -1,0 +1,125 @@
+//! The first step of `dragnet rules push --selective-first`: pushes the selective rules, and waits for their hunts.
+
+use std::{collections::BTreeSet, pin::pin, time::Duration};
+
+use anyhow::{Context as _, Result};
+use authoring::{
+    push::encode,
+    selective::{self, SelectiveVersion},
+    test_report::RuleTest,
+};
+use client::{Cluster, receipt::Receipt};
+use futures::TryStreamExt as _;
+use protocol::v1;
+use rules::Units;
+use tokio::time::timeout;
+use types::{Name, RulesetArtifact};
+
+use super::{Priority, put, weak};
+use crate::{
+    render::{elapsed, plural},
+    report::notify,
+};
+
+/// A push that is divided into two versions.
+pub(super) struct TwoStepPush<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) name: &'a Name,
+    pub(super) artifact: &'a RulesetArtifact,
+    pub(super) units: &'a Units,
+    pub(super) corpora: &'a [Name],
+    pub(super) priority: Priority,
+}
+
+impl TwoStepPush<'_> {
+    /// Pushes the selective rules, waits for at most `time_limit`, and pushes all rules.
+    pub(super) async fn run(&self, exists: bool, time_limit: Duration) -> Result<v1::PutRulesetResponse> {
+        let Self { cluster, name, artifact, corpora, priority, .. } = *self;
+        let Some(first) = self.first_version(exists).await? else {
+            return put(cluster, name, artifact, corpora, priority).await;
+        };
+        let pushed = put(cluster, name, &first.artifact, corpora, priority).await?;
+        let version = pushed.version.unwrap_or_default().number;
+        let deferred: Vec<_> = first.deferred.iter().map(String::as_str).collect();
+        let (count, names) = (plural(deferred.len() as u64, "rule"), weak::list(&deferred));
+        notify(format!("pushed {name} version {version} without {count}: {names}"));
+        notify("waiting for its hunts; if you interrupt this command, push again to add the other rules");
+        match timeout(time_limit, self.wait_for_hunts(version)).await {
+            Ok(waited) => waited.context("the deferred rules were not pushed; push again to add them")?,
+            Err(_) => notify(format!("warning: version {version} has not caught up after {}", elapsed(time_limit))),
+        }
+        // Saving fails if someone else has pushed a version in the meantime.
+        let request = v1::SaveRulesetRequest {
+            key: Some(cluster.key(name)),
+            artifact: encode(artifact),
+            corpora: corpora.iter().map(ToString::to_string).collect(),
+            priority: v1::RulesetPriority::from(priority).into(),
+            base_version: version,
+        };
+        cluster.save_ruleset(request).await.context("the deferred rules were not pushed")
+    }
+
+    /// Returns the version to push first, or prints why there is none.
+    async fn first_version(&self, exists: bool) -> Result<Option<SelectiveVersion>> {
+        let Some(test) = self.test().await?.filter(|test| test.rules.iter().any(|it| it.index_read_share.is_some()))
+        else {
+            notify("no corpus of this ruleset has a content index yet; pushing all rules at once");
+            return Ok(None);
+        };
+        let mut current = None;
+        if exists {
+            let (_, bytes) = self.cluster.read_ruleset(self.name, None).await?;
+            let artifact: RulesetArtifact = serde_json::from_slice(&bytes).context("the current version is corrupt")?;
+            current = Some(artifact);
+        }
+        let first = selective::first_version(self.artifact, current.as_ref(), &test);
+        if first.is_none() {
+            notify("no new rule would finish earlier in a version of its own; pushing all rules at once");
+        }
+        Ok(first)
+    }
+
+    /// Tests the rules on those of the ruleset's corpora that have an index. Returns `None` if there is none.
+    async fn test(&self) -> Result<Option<RuleTest>> {
+        /// The limit of a rule test.
+        const MAX_CORPORA: usize = 64;
+        let mut indexed = self.cluster.corpora().await?;
+        indexed.retain(|corpus| corpus.indexed_segments > 0);
+        indexed.sort_by_key(|corpus| std::cmp::Reverse(corpus.bytes));
+        let is_hunted = |name: &String| self.corpora.is_empty() || self.corpora.iter().any(|it| it.as_str() == name);
+        let names = indexed.into_iter().filter_map(|corpus| Some(corpus.key?.name));
+        let corpora: Vec<_> = names.filter(is_hunted).take(MAX_CORPORA).collect();
+        if corpora.is_empty() {
+            return Ok(None);
+        }
+        let (tenant, artifact) = (self.cluster.tenant().to_string(), encode(self.artifact));
+        let request = v1::TestRulesRequest { tenant, artifact, corpora, time_limit_seconds: 1, ..Default::default() };
+        let response = self.cluster.test_rules(request).await;
+        Ok(Some(RuleTest::new(
+            response.context("nothing was pushed; try again without --selective-first")?,
+            self.units,
+        )))
+    }
+
+    /// Returns once each hunt of the version has been seen not running. New files may have made it run again since.
+    async fn wait_for_hunts(&self, version: u32) -> Result<()> {
+        let (mut changes, mut done) = (pin!(self.cluster.watch_hunts().changes()), BTreeSet::new());
+        while let Some(hunts) = changes.try_next().await? {
+            let mut is_waiting = false;
+            for hunt in &hunts {
+                let receipt = Receipt::from_hunt(hunt)?;
+                if receipt.ruleset != self.name.as_str() || receipt.version != version {
+                    continue;
+                }
+                if hunt.state() != v1::HuntState::Running {
+                    done.insert(receipt.corpus.to_owned());
+                }
+                is_waiting |= !done.contains(receipt.corpus);
+            }
+            if !is_waiting {
+                break;
+            }
+        }
+        Ok(())
+    }
+}

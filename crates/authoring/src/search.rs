@@ -1,0 +1,109 @@
+//! One page of a search, as `dragnet search --json` and the HTTP API return it.
+
+use protocol::v1;
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::test_report::{self, RuleTestMatch, RuleTestPattern, RuleTestUnscanned, non_empty};
+
+/// The result of searching a part of the corpora. A page may have no matches although later ones do.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SearchPage {
+    /// Every file of this page that contains the pattern, with at most 100 members of each archive.
+    pub items: Vec<SearchMatch>,
+    /// Up to 200 of the files that `counts.unreadable_files` counts.
+    pub unreadable: Vec<RuleTestUnscanned>,
+    pub counts: SearchCounts,
+    /// The parts of the corpora that could not be searched. Their files count as unreadable.
+    pub errors: Vec<String>,
+    /// The name of this page's corpus if it has no content index, so that all of its files are read.
+    #[schema(required)]
+    pub unindexed_corpus: Option<String>,
+    /// The number of files that later pages will cover.
+    pub remaining_files: u64,
+    /// The `cursor` that requests the next page, or null on the last page.
+    #[schema(required)]
+    pub next_cursor: Option<String>,
+}
+
+/// A file or archive member that contains the pattern.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SearchMatch {
+    pub corpus: String,
+    pub path: String,
+    /// The path within the archive, if a member matched.
+    #[schema(required)]
+    pub member: Option<String>,
+    /// SHA-256 of the stored file.
+    pub sha256: String,
+    /// Size of the stored file.
+    pub bytes: u64,
+    /// Up to 5 occurrences. `pattern` is `$text`, `$wide` or `$hex`.
+    pub occurrences: Vec<RuleTestPattern>,
+}
+
+/// File counts by outcome. Every file is excluded, read or unreadable.
+#[derive(Clone, Copy, Debug, Default, Serialize, ToSchema)]
+pub struct SearchCounts {
+    /// Files that the content index ruled out.
+    pub excluded_files: u64,
+    /// Files that were read completely.
+    pub read_files: u64,
+    /// Files that may contain the pattern, but could not be read completely.
+    pub unreadable_files: u64,
+    /// Files with at least one match. They are also counted as read or unreadable.
+    pub matched_files: u64,
+    pub excluded_bytes: u64,
+    pub read_bytes: u64,
+}
+
+impl SearchCounts {
+    /// Returns the number of files with an outcome.
+    pub fn files(&self) -> u64 {
+        self.excluded_files + self.read_files + self.unreadable_files
+    }
+
+    /// Adds the counts of another page.
+    pub fn include(&mut self, page: &Self) {
+        self.excluded_files += page.excluded_files;
+        self.read_files += page.read_files;
+        self.unreadable_files += page.unreadable_files;
+        self.matched_files += page.matched_files;
+        self.excluded_bytes += page.excluded_bytes;
+        self.read_bytes += page.read_bytes;
+    }
+}
+
+impl From<v1::SearchResponse> for SearchPage {
+    fn from(response: v1::SearchResponse) -> Self {
+        let v1::SearchCounts {
+            excluded_files,
+            read_files,
+            unreadable_files,
+            matched_files,
+            excluded_bytes,
+            read_bytes,
+        } = response.counts.unwrap_or_default();
+        Self {
+            items: response.matches.into_iter().map(found).collect(),
+            unreadable: response.exceptions.into_iter().map(test_report::unscanned).collect(),
+            counts: SearchCounts {
+                excluded_files,
+                read_files,
+                unreadable_files,
+                matched_files,
+                excluded_bytes,
+                read_bytes,
+            },
+            errors: response.errors,
+            unindexed_corpus: non_empty(response.unindexed_corpus),
+            remaining_files: response.remaining_files,
+            next_cursor: non_empty(response.cursor),
+        }
+    }
+}
+
+fn found(found: v1::SampleMatch) -> SearchMatch {
+    let RuleTestMatch { corpus, path, member, sha256, bytes, patterns, .. } = test_report::found(found);
+    SearchMatch { corpus, path, member, sha256, bytes, occurrences: patterns }
+}

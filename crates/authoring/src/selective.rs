@@ -1,0 +1,133 @@
+//! Derives a first version of a push that lacks the new rules for which the content index excludes too few files.
+//!
+//! One job runs all new rules of a version, so a few such rules decide how much is read before any rule has a result.
+
+use std::collections::BTreeSet;
+
+use rules::{Statement, StatementKind};
+use types::{RulesetArtifact, RulesetSource};
+
+use crate::test_report::RuleTest;
+
+/// The shares of the indexed bytes above which a rule is deferred. The second applies if the first would defer every new
+/// rule.
+const MAX_SHARES: [f64; 2] = [0.01, 0.1];
+
+/// A ruleset without its deferred rules.
+#[derive(Debug)]
+pub struct SelectiveVersion {
+    pub artifact: RulesetArtifact,
+    /// The names of the rules that it lacks.
+    pub deferred: BTreeSet<String>,
+}
+
+/// Returns the version to push before `full`, or `None` if no new rule would get its result earlier that way.
+pub fn first_version(
+    full: &RulesetArtifact,
+    current: Option<&RulesetArtifact>,
+    test: &RuleTest,
+) -> Option<SelectiveVersion> {
+    MAX_SHARES.into_iter().find_map(|max_share| without(full, current, &unselective_rules(test, max_share)))
+}
+
+/// Returns the namespace and name of each rule that would read more than `max_share` of the indexed bytes.
+fn unselective_rules(test: &RuleTest, max_share: f64) -> BTreeSet<(&str, &str)> {
+    let rules = test.rules.iter().filter(|rule| rule.index_read_share.is_some_and(|it| it > max_share));
+    rules.map(|rule| (rule.namespace.as_str(), rule.rule.as_str())).collect()
+}
+
+/// Removes the `unselective` rules from `full`. Returns `None` if that would not get any new rule its result earlier.
+///
+/// A rule stays if `current` has a rule of that name, whose findings would otherwise disappear for a while. It also
+/// stays if it is global or a remaining rule depends on it, so the remaining rules keep their meaning and their units.
+fn without(
+    full: &RulesetArtifact,
+    current: Option<&RulesetArtifact>,
+    unselective: &BTreeSet<(&str, &str)>,
+) -> Option<SelectiveVersion> {
+    let existing = current.iter().flat_map(|current| &current.sources).flat_map(|it| rules::rule_names(&it.text));
+    let existing: BTreeSet<String> = existing.collect();
+    // Rules are identified by their text, because each source that includes a shared file has a copy of its rules.
+    let mut removable = BTreeSet::new();
+    for source in &full.sources {
+        let is_removable = |name| unselective.contains(&(source.namespace.as_str(), name)) && !existing.contains(name);
+        let statements = rules::statements(&source.text).into_iter();
+        removable.extend(statements.filter(|it| it.rule().is_some_and(is_removable)).map(|it| it.text));
+    }
+    let mut deferred = BTreeSet::new();
+    let sources = full.sources.iter().map(|source| remove(source, &removable, &mut deferred)).collect();
+    let artifact = rules::recompute_units(RulesetArtifact { sources, ..full.clone() });
+    let adds_rules = rules::program(&artifact, current).units.iter().any(|unit| !unit.is_private);
+    (adds_rules && !deferred.is_empty()).then_some(SelectiveVersion { artifact, deferred })
+}
+
+fn remove(source: &RulesetSource, removable: &BTreeSet<&str>, deferred: &mut BTreeSet<String>) -> RulesetSource {
+    let (mut text, mut needed) = (source.text.clone(), Dependencies::default());
+    // A rule can only refer to earlier ones.
+    for statement in rules::statements(&source.text).iter().rev() {
+        match statement.kind {
+            StatementKind::Rule { name, is_global: false }
+                if removable.contains(statement.text) && !needed.contains(name) =>
+            {
+                text.replace_range(statement.range.clone(), "");
+                deferred.insert(name.to_owned());
+            }
+            _ => needed.add(statement),
+        }
+    }
+    RulesetSource { namespace: source.namespace.clone(), text }
+}
+
+/// The names and wildcard prefixes that some conditions use.
+#[derive(Default)]
+struct Dependencies<'a> {
+    names: BTreeSet<&'a str>,
+    prefixes: BTreeSet<&'a str>,
+}
+
+impl<'a> Dependencies<'a> {
+    fn add(&mut self, statement: &Statement<'a>) {
+        self.names.extend(statement.names());
+        self.prefixes.extend(statement.wildcards());
+    }
+
+    fn contains(&self, rule: &str) -> bool {
+        self.names.contains(rule) || self.prefixes.iter().any(|prefix| rule.starts_with(prefix))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHARP: &str = "rule sharp { strings: $a = \"a long string\" condition: $a }";
+
+    fn artifact(text: &str) -> RulesetArtifact {
+        rules::split(vec![RulesetSource { namespace: "n".to_owned(), text: text.to_owned() }])
+    }
+
+    fn deferred(text: &str, current: Option<&str>) -> Option<Vec<String>> {
+        let (full, unselective) = (artifact(text), [("n", "weak1"), ("n", "weak2")].into());
+        let first = without(&full, current.map(artifact).as_ref(), &unselective)?;
+        assert!(first.artifact.units.iter().all(|unit| full.units.iter().any(|it| it.digest == unit.digest)));
+        assert_eq!(first.artifact.units.len() + first.deferred.len(), full.units.len());
+        Some(first.deferred.into_iter().collect())
+    }
+
+    #[test]
+    fn only_new_rules_that_nothing_needs_are_deferred() {
+        let weak = "rule weak1 { condition: true } rule weak2 { condition: weak1 }";
+        let both = format!("{weak} {SHARP}");
+        assert_eq!(deferred(&both, None).unwrap(), ["weak1", "weak2"]);
+        assert_eq!(deferred(&both, Some("rule weak1 { condition: false }")).unwrap(), ["weak2"]);
+        assert_eq!(deferred(&format!("{both} rule user {{ condition: weak1 }}"), None).unwrap(), ["weak2"]);
+        assert_eq!(deferred(&format!("{both} rule user {{ condition: any of (weak*) }}"), None), None);
+        assert_eq!(deferred(&format!("global rule weak1 {{ condition: true }} {SHARP}"), None), None);
+    }
+
+    #[test]
+    fn nothing_is_deferred_unless_another_rule_is_new() {
+        assert_eq!(deferred("rule weak1 { condition: true }", None), None);
+        assert_eq!(deferred(&format!("{SHARP} rule weak1 {{ condition: true }}"), Some(SHARP)), None);
+    }
+}

@@ -1,0 +1,23 @@
+//! Searches stored files for a string or a byte sequence.
+
+use std::time::Duration;
+
+use protocol::{
+    MAX_MESSAGE_BYTES,
+    v1::{self, search_client::SearchClient},
+};
+
+use crate::{Cluster, Result};
+
+/// Exceeds the leader's own limits for finding a worker and for its result.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
+
+impl Cluster {
+    /// Returns one page of a search. Pass its cursor in the next request, until the cursor is empty.
+    pub async fn search(&self, request: v1::SearchRequest) -> Result<v1::SearchResponse> {
+        let find = |channel, request: v1::SearchRequest| async move {
+            SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).find(request).await
+        };
+        self.call_new_service_with_timeout(PAGE_TIMEOUT, "search the files", request, find).await
+    }
+}

@@ -4,6 +4,7 @@ mod audit;
 pub(crate) mod common;
 mod corpora;
 mod destinations;
+pub(crate) mod events;
 mod feeds;
 mod files;
 mod findings;
@@ -11,6 +12,7 @@ mod hunts;
 mod openapi;
 mod overview;
 mod rules;
+mod search;
 mod session;
 mod tokens;
 
@@ -58,10 +60,12 @@ fn routes() -> OpenApiRouter<AppState> {
         findings::routes(),
         files::routes(),
         rules::routes(),
+        search::routes(),
         feeds::routes(),
         destinations::routes(),
         tokens::routes(),
         corpora::routes(),
+        events::routes(),
         hunts::routes(),
         overview::routes(),
         audit::routes(),

@@ -17,7 +17,8 @@ use tokio_util::task::TaskTracker;
 
 use super::{Peer, origins};
 use crate::{
-    ApiError, AppState, api,
+    ApiError, AppState,
+    api::{self, events::credentials},
     login::{self, Authentication, LoginMethod},
 };
 
@@ -53,6 +54,9 @@ pub(super) async fn handle(
     let mut guards: Guards = vec![Box::new(requests.token())];
     let mut response = run(&state, peer, &permit, &mut guards, request, next).await.into_response();
     add_default_headers(response.headers_mut(), state.origins.is_https());
+    if credentials::is_events_route(route.as_ref()) {
+        credentials::challenge(&mut response);
+    }
     let route = route.as_ref().map_or("other", MatchedPath::as_str);
     state.metrics.record_request(route, response.status(), started.elapsed());
     response.map(|body| {
@@ -79,8 +83,15 @@ async fn run(
     state.origins.check_host(&parts)?;
     let mut time_limit = ANONYMOUS_TIMEOUT;
     if parts.uri.path().starts_with(api::PREFIX) {
-        state.origins.check_origin(&parts)?;
-        let user = login::authenticate(state, &parts.headers, peer).await;
+        let sender = credentials::sender_token(&parts);
+        // CloudEvents senders set `Origin`. A request that supplies its own token is not a forgery.
+        if sender.as_ref().is_none_or(|token| token.is_ambient) {
+            state.origins.check_origin(&parts)?;
+        }
+        let user = match sender {
+            Some(token) => login::authenticate_token(state, &token.secret, peer).await,
+            None => login::authenticate(state, &parts.headers, peer).await,
+        };
         if let Ok(user) = &user {
             if user.method != LoginMethod::Token {
                 origins::check_csrf_header(&parts)?;

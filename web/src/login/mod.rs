@@ -64,12 +64,17 @@ impl Login {
     }
 }
 
+/// Returns the owner of an API token.
+pub(crate) async fn authenticate_token(state: &AppState, token: &str, peer: Peer) -> Result<Authenticated, ApiError> {
+    state.login.api_tokens.authenticate(state, token, peer).await
+}
+
 /// Returns the user of a request. A bearer token takes precedence over a cookie.
 pub(crate) async fn authenticate(state: &AppState, headers: &HeaderMap, peer: Peer) -> Result<Authenticated, ApiError> {
     // A proxy in front of the server may use another scheme for its own authentication.
     let authorization = headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok()?.split_once(' '));
     match authorization.filter(|(scheme, _)| scheme.eq_ignore_ascii_case("bearer")) {
-        Some((_, token)) => state.login.api_tokens.authenticate(state, token.trim(), peer).await,
+        Some((_, token)) => authenticate_token(state, token.trim(), peer).await,
         None => state.login.sessions.authenticate(headers),
     }
 }

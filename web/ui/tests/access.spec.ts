@@ -1,7 +1,7 @@
 import { IMPLANT, sha256 } from "./support/samples";
 import { expect, test } from "./support/test";
 
-const ANALYST_SECTIONS = ["Overview", "Findings", "Alerts", "Rules", "Feeds", "Hunts", "Scan", "API tokens"];
+const ANALYST_SECTIONS = ["Overview", "Findings", "Alerts", "Rules", "Feeds", "Hunts", "Search", "Scan", "API tokens"];
 const IMPLANT_PAGE = `/files/${sha256(IMPLANT)}`;
 
 test("a viewer cannot open findings", async ({ page, signIn }) => {

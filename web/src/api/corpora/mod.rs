@@ -12,7 +12,7 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 pub(super) use self::types::SkippedEntries;
-use self::types::{Corpus, CorpusArchives, DeletedCorpus, PutCorpus};
+use self::types::{Corpus, CorpusArchives, CorpusDiscovery, CorpusEventSource, CorpusEvents, DeletedCorpus, PutCorpus};
 use super::common::non_empty;
 use crate::{ApiError, AppState, Json, Page, Path, Scope, Time};
 
@@ -75,7 +75,14 @@ async fn put(
     if create_only && scope.require("Scan/PutCorpus").is_ok() && find(cluster, &name).await?.is_some() {
         return Err(ApiError::conflict(format!("corpus {name} already exists; choose another name")));
     }
-    let status = if cluster.put_corpus(request).await?.created { StatusCode::CREATED } else { StatusCode::OK };
+    let needs_features = request.events.as_ref().is_some_and(|events| events.kind != 0)
+        || request.index_percent.is_some_and(|percent| percent > 0);
+    let response = cluster.put_corpus(request).await?;
+    if needs_features && response.features.is_none() {
+        let operation = format!("turn on events or the content index for corpus {name}");
+        return Err(client::Error::Unsupported { operation }.into());
+    }
+    let status = if response.created { StatusCode::CREATED } else { StatusCode::OK };
     let removed = || ApiError::conflict(format!("corpus {name} was removed by another request"));
     Ok((status, Json(find(cluster, &name).await?.ok_or_else(removed)?)))
 }
@@ -101,8 +108,7 @@ async fn find(cluster: &Cluster, name: &Name) -> Result<Option<Corpus>, ApiError
 
 /// Checks what the cluster would silently adjust, and leaves the other checks to the cluster.
 fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest, ApiError> {
-    let PutCorpus { url, create_only: _, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives } =
-        settings;
+    let PutCorpus { url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives, .. } = settings;
     if listing_interval_ms.is_some_and(|ms| !LISTING_INTERVALS_MS.contains(&ms)) {
         return Err(ApiError::invalid("listing_interval_ms must be at least 100 and at most one year"));
     }
@@ -115,6 +121,10 @@ fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest
         include,
         exclude,
         archives: archives.map(archive_setting).transpose()?,
+        adaptive_listing: settings.adaptive_listing,
+        events: settings.events.map(Into::into),
+        index_percent: settings.index_percent,
+        no_compaction: settings.compaction.map(|compaction| !compaction),
     })
 }
 
@@ -153,6 +163,7 @@ fn corpus_url(location: &str) -> Result<String, ApiError> {
 
 impl From<v1::Corpus> for Corpus {
     fn from(corpus: v1::Corpus) -> Self {
+        let features = corpus.features.unwrap_or(v1::CorpusFeatures { no_compaction: true, ..Default::default() });
         Self {
             name: names::key_name(corpus.key.as_ref()).to_owned(),
             url: corpus.url,
@@ -174,6 +185,50 @@ impl From<v1::Corpus> for Corpus {
                 max_members: corpus.archives.map(|limits| limits.max_members),
                 max_total_bytes: corpus.archives.map(|limits| limits.max_total_bytes),
             },
+            adaptive_listing: features.adaptive_listing,
+            events: features.events.unwrap_or_default().into(),
+            index_percent: features.index_percent,
+            compaction: !features.no_compaction,
+            segments: corpus.segments.into(),
+            indexed_segments: corpus.indexed_segments.into(),
+            discovery: corpus.discovery.unwrap_or_default().into(),
+        }
+    }
+}
+
+impl From<v1::EventSource> for CorpusEvents {
+    fn from(events: v1::EventSource) -> Self {
+        let source = match events.kind() {
+            v1::EventSourceKind::Unspecified => CorpusEventSource::Off,
+            v1::EventSourceKind::Webhook => CorpusEventSource::Webhook,
+            v1::EventSourceKind::Sqs => CorpusEventSource::Sqs,
+            v1::EventSourceKind::Inotify => CorpusEventSource::Inotify,
+        };
+        Self { source, queue_url: non_empty(events.queue_url) }
+    }
+}
+
+impl From<CorpusEvents> for v1::EventSource {
+    fn from(CorpusEvents { source, queue_url }: CorpusEvents) -> Self {
+        let kind = match source {
+            CorpusEventSource::Off => v1::EventSourceKind::Unspecified,
+            CorpusEventSource::Webhook => v1::EventSourceKind::Webhook,
+            CorpusEventSource::Sqs => v1::EventSourceKind::Sqs,
+            CorpusEventSource::Inotify => v1::EventSourceKind::Inotify,
+        };
+        Self { kind: kind.into(), queue_url: queue_url.unwrap_or_default() }
+    }
+}
+
+impl From<v1::DiscoveryStatus> for CorpusDiscovery {
+    fn from(status: v1::DiscoveryStatus) -> Self {
+        Self {
+            ranges: status.ranges,
+            pending_ranges: status.pending_ranges,
+            next_listing_at: Some(status.next_listing_at_ms).filter(|ms| *ms > 0).map(Time::from_ms),
+            files_from_events: status.files_from_events,
+            files_missed_by_events: status.files_missed_by_events,
+            events_error: non_empty(status.events_error),
         }
     }
 }

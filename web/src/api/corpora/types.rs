@@ -32,6 +32,55 @@ pub(crate) struct Corpus {
     pub(crate) include: Vec<String>,
     pub(crate) exclude: Vec<String>,
     pub(crate) archives: CorpusArchives,
+    /// Whether the time between listings grows with their cost. `listing_interval_ms` is then the minimum.
+    pub(crate) adaptive_listing: bool,
+    pub(crate) events: CorpusEvents,
+    /// The size of the content index as a percentage of the files' size, or 0 if the corpus has no index.
+    pub(crate) index_percent: u32,
+    /// Whether small segments are merged in the background.
+    pub(crate) compaction: bool,
+    pub(crate) segments: u64,
+    /// The number of segments that have a content index.
+    pub(crate) indexed_segments: u64,
+    pub(crate) discovery: CorpusDiscovery,
+}
+
+/// The source of a corpus's change events.
+#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct CorpusEvents {
+    pub(crate) source: CorpusEventSource,
+    /// The URL of the queue. It is required for `sqs`, and only an admin can choose it.
+    #[schema(max_length = 1024)]
+    pub(crate) queue_url: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum CorpusEventSource {
+    Off,
+    Webhook,
+    Sqs,
+    Inotify,
+}
+
+/// The progress and health of listings and events.
+#[derive(Debug, Serialize, ToSchema)]
+pub(crate) struct CorpusDiscovery {
+    /// The number of key ranges, or 0 if one job lists the whole corpus.
+    pub(crate) ranges: u32,
+    /// The number of ranges that the current listing has not finished.
+    pub(crate) pending_ranges: u32,
+    /// The time at which the next full listing is due, if it is known.
+    #[schema(required)]
+    pub(crate) next_listing_at: Option<Time>,
+    /// The number of files that were stored because of an event.
+    pub(crate) files_from_events: u64,
+    /// The number of new files that only a listing found while events were on.
+    pub(crate) files_missed_by_events: u64,
+    /// The reason why events are not arriving, if one is known.
+    #[schema(required)]
+    pub(crate) events_error: Option<String>,
 }
 
 /// The directory entries that the last complete listing skipped. They are not counted as files.
@@ -65,7 +114,7 @@ pub(crate) struct CorpusArchives {
     pub(crate) max_total_bytes: Option<u64>,
 }
 
-/// The settings of a corpus. Omitted settings get their defaults, except for `archives`.
+/// The settings of a corpus. Omitted settings get their defaults, unless their description says otherwise.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PutCorpus {
@@ -96,6 +145,18 @@ pub(crate) struct PutCorpus {
     pub(crate) exclude: Vec<String>,
     /// If omitted, a new corpus opens archives and an existing one keeps its setting.
     pub(crate) archives: Option<CorpusArchives>,
+    /// Lengthen the time between listings according to their cost. If omitted, it is true for a new corpus without
+    /// `listing_interval_ms`, and an existing corpus keeps its setting unless that interval changes.
+    pub(crate) adaptive_listing: Option<bool>,
+    /// If omitted, a new corpus takes no events and an existing one keeps its setting.
+    pub(crate) events: Option<CorpusEvents>,
+    /// The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index. If
+    /// omitted, a new corpus has no index and an existing one keeps its setting.
+    #[schema(maximum = 8)]
+    pub(crate) index_percent: Option<u32>,
+    /// Merge small segments in the background. If omitted, it is true for a new corpus, and an existing one keeps its
+    /// setting.
+    pub(crate) compaction: Option<bool>,
 }
 
 /// The effect of removing a corpus.

@@ -15,9 +15,11 @@ use tracing::warn;
 use super::types::FindingsCoverage;
 use crate::{ApiError, Scope};
 
-/// Number of pending findings up to which a request waits for the indexer. They take about 100 ms.
-const FEW_PENDING: u64 = 20_000;
-const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(1);
+/// Number of pending findings up to which a request waits for the indexer. They take under 1 s.
+///
+/// This covers the output of a compaction, whose findings would otherwise leave the lists until they are indexed again.
+const FEW_PENDING: u64 = 60_000;
+const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum wait of a request that needs every finding.
 const COMPLETE_TIMEOUT: Duration = Duration::from_secs(20);
 const COMPLETE_POLL_INTERVAL: Duration = Duration::from_millis(200);

@@ -26,6 +26,7 @@ const MAX_RULES: usize = 10;
 ///
 /// Returns files in the order in which they were discovered. For the files that matched, use `list_findings` or group
 /// the findings by file. Clean and pending files cannot be listed, because the cluster only counts them.
+/// A file may appear on two pages if compaction moves it between the requests.
 #[utoipa::path(get, path = "/tenants/{tenant}/hunts/{ruleset}/{corpus}/files", operation_id = "list_hunt_files",
     tag = "hunts", params(HuntPath, HuntFilesQuery),
     responses(

@@ -30,6 +30,8 @@ pub(crate) struct Hunt {
     /// The number of files that were ever listed in the corpus. It equals the sum of `outcomes`.
     pub(crate) files: u64,
     pub(crate) outcomes: HuntOutcomes,
+    /// The number of clean files that were not read, because the content index excluded them.
+    pub(crate) index_excluded: u64,
     /// The total size of `files`.
     pub(crate) bytes: u64,
     /// The total size of the files that have an outcome.

@@ -81,6 +81,7 @@ fn convert(hunt: &v1::Hunt, receipt: &Receipt<'_>, rate: Option<Rate>, eta: Opti
         },
         files: receipt.stored_files,
         outcomes: HuntOutcomes { matched, clean, timed_out, crashed, too_large, unreadable, gone, abandoned, pending },
+        index_excluded: hunt.index_excluded,
         bytes: receipt.stored_bytes,
         done_bytes: receipt.done_bytes,
         findings: receipt.findings,

@@ -216,6 +216,33 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/tenants/{tenant}/corpora/{name}/events": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Report changed files
+         * @description Accepts notifications from S3 and compatible servers, SNS, EventBridge, Pub/Sub and Event Grid, or
+         *     `{"keys": ["relative/path"], "relist": false}`, with any `Content-Type`. The limits are 2 MiB and 10,000 keys. The
+         *     response follows once the files have been looked up and the result is committed. The API token may also be the
+         *     password of Basic authentication, or the query parameter `token`.
+         */
+        post: operations["notify_changes"];
+        delete?: never;
+        /**
+         * Validate a CloudEvents subscription
+         * @description Answers the handshake of the CloudEvents webhook specification, which Event Grid uses for that schema.
+         */
+        options: operations["validate_events_subscription"];
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/tenants/{tenant}/destinations": {
         parameters: {
             query?: never;
@@ -729,6 +756,7 @@ export interface paths {
          * List the files that lack a complete result
          * @description Returns files in the order in which they were discovered. For the files that matched, use `list_findings` or group
          *     the findings by file. Clean and pending files cannot be listed, because the cluster only counts them.
+         *     A file may appear on two pages if compaction moves it between the requests.
          */
         get: operations["list_hunt_files"];
         put?: never;
@@ -889,6 +917,28 @@ export interface paths {
          * @description Scans the request body and stores nothing. Archives are opened with the default limits.
          */
         post: operations["scan_file"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/tenants/{tenant}/search": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Search files
+         * @description Searches the next part of the corpora for about 2 s, and returns the files that contain the pattern. The content
+         *     index rules out files, and the others are read. Repeat the request with `next_cursor` until that is null. A file that
+         *     compaction moves between two requests may be reported twice. The audit log records the pattern's SHA-256.
+         */
+        post: operations["search_files"];
         delete?: never;
         options?: never;
         head?: never;
@@ -1072,13 +1122,19 @@ export interface components {
         ContextSource: "file" | "finding";
         /** @description A directory or bucket prefix whose files are scanned. */
         Corpus: {
+            /** @description Whether the time between listings grows with their cost. `listing_interval_ms` is then the minimum. */
+            adaptive_listing: boolean;
             archives: components["schemas"]["CorpusArchives"];
             /**
              * Format: int64
              * @description The total size of all files that were ever listed.
              */
             bytes: number;
+            /** @description Whether small segments are merged in the background. */
+            compaction: boolean;
             datasets: string[];
+            discovery: components["schemas"]["CorpusDiscovery"];
+            events: components["schemas"]["CorpusEvents"];
             exclude: string[];
             /**
              * Format: int64
@@ -1091,6 +1147,16 @@ export interface components {
              */
             gone_files: number;
             include: string[];
+            /**
+             * Format: int32
+             * @description The size of the content index as a percentage of the files' size, or 0 if the corpus has no index.
+             */
+            index_percent: number;
+            /**
+             * Format: int64
+             * @description The number of segments that have a content index.
+             */
+            indexed_segments: number;
             last_listed_at: components["schemas"]["Time"] | null;
             /** @description The error of the last listing, or null if it succeeded. */
             listing_error: string | null;
@@ -1101,6 +1167,8 @@ export interface components {
             /** Format: int64 */
             max_file_bytes: number;
             name: string;
+            /** Format: int64 */
+            segments: number;
             skipped: components["schemas"]["SkippedEntries"];
             url: string;
         };
@@ -1123,6 +1191,40 @@ export interface components {
              * @description Maximum number of unpacked bytes. Default: 4 GiB.
              */
             max_total_bytes?: number | null;
+        };
+        /** @description The progress and health of listings and events. */
+        CorpusDiscovery: {
+            /** @description The reason why events are not arriving, if one is known. */
+            events_error: string | null;
+            /**
+             * Format: int64
+             * @description The number of files that were stored because of an event.
+             */
+            files_from_events: number;
+            /**
+             * Format: int64
+             * @description The number of new files that only a listing found while events were on.
+             */
+            files_missed_by_events: number;
+            next_listing_at: components["schemas"]["Time"] | null;
+            /**
+             * Format: int32
+             * @description The number of ranges that the current listing has not finished.
+             */
+            pending_ranges: number;
+            /**
+             * Format: int32
+             * @description The number of key ranges, or 0 if one job lists the whole corpus.
+             */
+            ranges: number;
+        };
+        /** @enum {string} */
+        CorpusEventSource: "off" | "webhook" | "sqs" | "inotify";
+        /** @description The source of a corpus's change events. */
+        CorpusEvents: {
+            /** @description The URL of the queue. It is required for `sqs`, and only an admin can choose it. */
+            queue_url?: string | null;
+            source: components["schemas"]["CorpusEventSource"];
         };
         CreateToken: {
             /**
@@ -1236,6 +1338,21 @@ export interface components {
         /** @description The body of every error response. */
         ErrorResponse: {
             error: components["schemas"]["ApiError"];
+        };
+        /** @description The result of a notification. */
+        EventsAccepted: {
+            /**
+             * Format: int32
+             * @description The number of keys that were looked up.
+             */
+            accepted: number;
+            /**
+             * Format: int32
+             * @description The number of keys that are outside the corpus.
+             */
+            ignored: number;
+            /** @description The code of an Event Grid subscription validation. */
+            validationResponse?: string | null;
         };
         /** @description The 100 most frequent values of one field, most frequent first. */
         Facet: {
@@ -1672,6 +1789,11 @@ export interface components {
              * @description The number of findings. A finding is one rule that matched one file.
              */
             findings: number;
+            /**
+             * Format: int64
+             * @description The number of clean files that were not read, because the content index excluded them.
+             */
+            index_excluded: number;
             outcomes: components["schemas"]["HuntOutcomes"];
             /**
              * Format: int64
@@ -1941,13 +2063,19 @@ export interface components {
         /** @description One page of a list. */
         Page_Corpus: {
             items: {
+                /** @description Whether the time between listings grows with their cost. `listing_interval_ms` is then the minimum. */
+                adaptive_listing: boolean;
                 archives: components["schemas"]["CorpusArchives"];
                 /**
                  * Format: int64
                  * @description The total size of all files that were ever listed.
                  */
                 bytes: number;
+                /** @description Whether small segments are merged in the background. */
+                compaction: boolean;
                 datasets: string[];
+                discovery: components["schemas"]["CorpusDiscovery"];
+                events: components["schemas"]["CorpusEvents"];
                 exclude: string[];
                 /**
                  * Format: int64
@@ -1960,6 +2088,16 @@ export interface components {
                  */
                 gone_files: number;
                 include: string[];
+                /**
+                 * Format: int32
+                 * @description The size of the content index as a percentage of the files' size, or 0 if the corpus has no index.
+                 */
+                index_percent: number;
+                /**
+                 * Format: int64
+                 * @description The number of segments that have a content index.
+                 */
+                indexed_segments: number;
                 last_listed_at: components["schemas"]["Time"] | null;
                 /** @description The error of the last listing, or null if it succeeded. */
                 listing_error: string | null;
@@ -1970,6 +2108,8 @@ export interface components {
                 /** Format: int64 */
                 max_file_bytes: number;
                 name: string;
+                /** Format: int64 */
+                segments: number;
                 skipped: components["schemas"]["SkippedEntries"];
                 url: string;
             }[];
@@ -2076,6 +2216,11 @@ export interface components {
                  * @description The number of findings. A finding is one rule that matched one file.
                  */
                 findings: number;
+                /**
+                 * Format: int64
+                 * @description The number of clean files that were not read, because the content index excluded them.
+                 */
+                index_excluded: number;
                 outcomes: components["schemas"]["HuntOutcomes"];
                 /**
                  * Format: int64
@@ -2148,17 +2293,34 @@ export interface components {
         };
         /** @enum {string} */
         PollOutcome: "unchanged" | "updated" | "held" | "rejected";
-        /** @description The settings of a corpus. Omitted settings get their defaults, except for `archives`. */
+        /** @description The settings of a corpus. Omitted settings get their defaults, unless their description says otherwise. */
         PutCorpus: {
+            /**
+             * @description Lengthen the time between listings according to their cost. If omitted, it is true for a new corpus without
+             *     `listing_interval_ms`, and an existing corpus keeps its setting unless that interval changes.
+             */
+            adaptive_listing?: boolean | null;
             archives?: components["schemas"]["CorpusArchives"] | null;
+            /**
+             * @description Merge small segments in the background. If omitted, it is true for a new corpus, and an existing one keeps its
+             *     setting.
+             */
+            compaction?: boolean | null;
             /** @description Fail with status 409 if the corpus exists. */
             create_only?: boolean;
             /** @description Datasets in which each file's SHA-256 is looked up. The first that has a value wins. */
             datasets?: string[];
+            events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
             exclude?: string[];
             /** @description Glob patterns for the relative paths to scan, such as `**\/*.exe`. Default: all files. */
             include?: string[];
+            /**
+             * Format: int32
+             * @description The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index. If
+             *     omitted, a new corpus has no index and an existing one keeps its setting.
+             */
+            index_percent?: number | null;
             /**
              * Format: int64
              * @description The time between two listings. Default: 5,000.
@@ -2342,13 +2504,18 @@ export interface components {
         RuleTestEstimate: {
             /**
              * Format: int64
-             * @description The bytes to scan, which excludes files above a corpus's size limit.
+             * @description The bytes to scan, which excludes files above a corpus's size limit and `index_excluded_bytes`.
              */
             bytes: number;
             /** Format: int64 */
             files: number;
             /** Format: int64 */
             findings: number;
+            /**
+             * Format: int64
+             * @description The bytes that content indexes rule out. Null if no sampled corpus has one.
+             */
+            index_excluded_bytes: number | null;
             /**
              * Format: double
              * @description The duration if the workers have no other work.
@@ -2388,6 +2555,8 @@ export interface components {
             text: string;
         };
         RuleTestRule: {
+            /** @description Whether `index_read_share` exceeds 10%. */
+            defeats_index: boolean;
             /**
              * Format: int64
              * @description The findings to expect from the full hunt.
@@ -2403,6 +2572,12 @@ export interface components {
              * @description Findings in the samples of `corpora`.
              */
             findings: number;
+            /**
+             * Format: double
+             * @description The share of the indexed bytes that a hunt with only this rule would read, from 0 to 1. Null if no sampled corpus
+             *     has a content index.
+             */
+            index_read_share: number | null;
             namespace: string;
             /**
              * Format: int64
@@ -2592,6 +2767,85 @@ export interface components {
          * @enum {string}
          */
         ScanVerdict: "matched" | "clean" | "incomplete";
+        /** @description File counts by outcome. Every file is excluded, read or unreadable. */
+        SearchCounts: {
+            /** Format: int64 */
+            excluded_bytes: number;
+            /**
+             * Format: int64
+             * @description Files that the content index ruled out.
+             */
+            excluded_files: number;
+            /**
+             * Format: int64
+             * @description Files with at least one match. They are also counted as read or unreadable.
+             */
+            matched_files: number;
+            /** Format: int64 */
+            read_bytes: number;
+            /**
+             * Format: int64
+             * @description Files that were read completely.
+             */
+            read_files: number;
+            /**
+             * Format: int64
+             * @description Files that may contain the pattern, but could not be read completely.
+             */
+            unreadable_files: number;
+        };
+        SearchFiles: {
+            /** @description The corpora to search. Empty means all of the tenant's. */
+            corpora?: string[];
+            /** @description The `next_cursor` of the previous page. */
+            cursor?: string | null;
+            /** @description Read `pattern` as pairs of hexadecimal digits, in which `?` matches any digit. */
+            hex?: boolean;
+            /** @description Ignore the case of ASCII letters. */
+            nocase?: boolean;
+            /**
+             * @description The text to find, or the bytes in hexadecimal. From 2 to 512 bytes, after decoding.
+             * @example evil.example.com
+             */
+            pattern: string;
+            /** @description Also find the text in UTF-16LE. */
+            wide?: boolean;
+        };
+        /** @description A file or archive member that contains the pattern. */
+        SearchMatch: {
+            /**
+             * Format: int64
+             * @description Size of the stored file.
+             */
+            bytes: number;
+            corpus: string;
+            /** @description The path within the archive, if a member matched. */
+            member: string | null;
+            /** @description Up to 5 occurrences. `pattern` is `$text`, `$wide` or `$hex`. */
+            occurrences: components["schemas"]["RuleTestPattern"][];
+            path: string;
+            /** @description SHA-256 of the stored file. */
+            sha256: string;
+        };
+        /** @description The result of searching a part of the corpora. A page may have no matches although later ones do. */
+        SearchPage: {
+            counts: components["schemas"]["SearchCounts"];
+            /** @description The parts of the corpora that could not be searched. Their files count as unreadable. */
+            errors: string[];
+            /** @description Every file of this page that contains the pattern, with at most 100 members of each archive. */
+            items: components["schemas"]["SearchMatch"][];
+            /** @description The `cursor` that requests the next page, or null on the last page. */
+            next_cursor: string | null;
+            /**
+             * Format: int64
+             * @description The number of files that later pages will cover.
+             */
+            remaining_files: number;
+            /** @description The name of this page's corpus if it has no content index, so that all of its files are read. */
+            unindexed_corpus: string | null;
+            /** @description Up to 200 of the files that `counts.unreadable_files` counts. */
+            unreadable: components["schemas"]["RuleTestUnscanned"][];
+        };
         /** @description The current user and the user's permissions. */
         Session: {
             expires_at: components["schemas"]["Time"];
@@ -3880,6 +4134,259 @@ export interface operations {
             };
             /** @description There is no such corpus */
             404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, and a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    notify_changes: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the corpus.
+                 * @example samples
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": Record<string, never>;
+            };
+        };
+        responses: {
+            /** @description The files have been looked up */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EventsAccepted"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such corpus */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The corpus's event source is not `webhook` */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, and a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    validate_events_subscription: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+                /**
+                 * @description The name of the corpus.
+                 * @example samples
+                 */
+                name: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The corpus accepts events from this sender */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no such corpus */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The corpus's event source is not `webhook` */
+            409: {
                 headers: {
                     [name: string]: unknown;
                 };
@@ -8557,6 +9064,144 @@ export interface operations {
                 };
             };
             /** @description No ruleset is active, or no worker is connected */
+            409: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body has the wrong Content-Type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The client has sent too many requests */
+            429: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The server or the cluster has failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster runs an older release */
+            501: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The cluster is unreachable or busy, and a retry may succeed */
+            503: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+        };
+    };
+    search_files: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /**
+                 * @description The tenant's name.
+                 * @example default
+                 */
+                tenant: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SearchFiles"];
+            };
+        };
+        responses: {
+            /** @description One page of the search */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SearchPage"];
+                };
+            };
+            /** @description A parameter or the body is invalid */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The request has no valid API token or session */
+            401: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The user's role or tenant does not allow the request, or it comes from another origin */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description A named corpus does not exist */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description The body stalled */
+            408: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ErrorResponse"];
+                };
+            };
+            /** @description There is no corpus, a named corpus is suspended, or no worker can search */
             409: {
                 headers: {
                     [name: string]: unknown;

@@ -11,6 +11,7 @@ import {
   Radar,
   ScanSearch,
   ScrollText,
+  TextSearch,
 } from "lucide-react";
 
 export interface Section {
@@ -30,6 +31,7 @@ export const WORK_SECTIONS: Section[] = [
   { label: "Rules", path: "/rules", icon: Braces, key: "r" },
   { label: "Feeds", path: "/feeds", icon: GitBranch, key: "e" },
   { label: "Hunts", path: "/hunts", icon: Radar, key: "h" },
+  { label: "Search", path: "/search", icon: TextSearch, key: "c", permission: "Search/Find" },
   { label: "Scan", path: "/scan", icon: ScanSearch, key: "s", permission: "OnDemand/ScanFile" },
 ];
 

@@ -17,6 +17,7 @@ import { OverviewPage } from "../overview/OverviewPage";
 import { RulesetPage } from "../rules/RulesetPage";
 import { RulesetsPage } from "../rules/RulesetsPage";
 import { ScanPage } from "../scan/ScanPage";
+import { SearchPage } from "../search/SearchPage";
 import { useTenant } from "../session/tenant";
 import { TokensPage } from "../tokens/TokensPage";
 import { EmptyState, LinkButton, Page } from "../ui";
@@ -48,6 +49,11 @@ export function Routes() {
       <Route path="/audit">
         <Require permission="Scan/ListAudit">
           <AuditPage />
+        </Require>
+      </Route>
+      <Route path="/search">
+        <Require permission="Search/Find">
+          <SearchPage />
         </Require>
       </Route>
       <Route path="/scan">

@@ -14,6 +14,7 @@ export const CALLS = new Map([
   ["Receipts/ReadExceptions", "Read receipt"],
   ["Triage/SetTriage", "Triage findings"],
   ["OnDemand/ScanFile", "Scan or upload file"],
+  ["Search/Find", "Search files"],
   ["Files/Inspect", "Inspect file"],
   ["Files/Download", "Download file"],
   ["Alerts/PutDestination", "Add or change destination"],

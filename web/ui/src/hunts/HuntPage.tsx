@@ -145,7 +145,7 @@ const RATE_HINTS = {
 
 /** Names the files that the bar counts although their scan was incomplete, and the entries that it does not count. */
 function Footnotes({
-  hunt: { partial_files, skipped, archives },
+  hunt: { partial_files, index_excluded, skipped, archives },
   onShowPartial,
 }: {
   hunt: Hunt;
@@ -158,13 +158,16 @@ function Footnotes({
     skipped.vanished > 0 && plural(skipped.vanished, "vanished entry", "vanished entries"),
     skipped.filtered > 0 && plural(skipped.filtered, "excluded file"),
   ].filter(Boolean);
-  if (partial_files + uncounted.length + (archives?.files ?? 0) === 0) return null;
+  if (partial_files + index_excluded + uncounted.length + (archives?.files ?? 0) === 0) return null;
   return (
     <p className="hunts-footnotes muted small">
       {partial_files > 0 && (
         <button type="button" className="link" onClick={onShowPartial}>
           {plural(partial_files, "file was", "files were")} only partly scanned
         </button>
+      )}
+      {index_excluded > 0 && (
+        <span>The content index excluded {plural(index_excluded, "clean file")} without reading</span>
       )}
       {archives && archives.files > 0 && (
         <span>

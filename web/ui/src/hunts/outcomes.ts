@@ -7,7 +7,7 @@ export type Outcome = keyof Hunt["outcomes"];
 /** The outcomes in the order of the bar. */
 export const OUTCOMES: Record<Outcome, { label: string; meaning: string }> = {
   matched: { label: "Matched", meaning: "At least one rule matched these files." },
-  clean: { label: "Clean", meaning: "All rules ran on these files, and none matched." },
+  clean: { label: "Clean", meaning: "No rule matches these files." },
   timed_out: {
     label: "Timed out",
     meaning: "The scan exceeded the time limit. Look for slow rules before you rescan.",

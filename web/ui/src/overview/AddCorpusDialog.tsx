@@ -7,7 +7,7 @@ import { api, queryClient, unwrap } from "../api/client";
 import { lines } from "../lib/form";
 import { NAME_INPUT, suggestName } from "../lib/names";
 import { useTenant } from "../session/tenant";
-import { Button, Dialog, ErrorNotice, Field, FieldGroup, toast } from "../ui";
+import { Button, Checkbox, Dialog, ErrorNotice, Field, FieldGroup, toast } from "../ui";
 
 export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const { tenant, role } = useTenant();
@@ -15,11 +15,18 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
   const [typedName, setTypedName] = useState<string>();
   const [include, setInclude] = useState("");
   const [exclude, setExclude] = useState("");
+  const [indexed, setIndexed] = useState(false);
   const name = typedName ?? suggestName(url.split("/").findLast(Boolean) ?? "");
 
   const add = useMutation({
     mutationFn: () => {
-      const body = { url: url.trim(), create_only: true, include: lines(include), exclude: lines(exclude) };
+      const body = {
+        url: url.trim(),
+        create_only: true,
+        include: lines(include),
+        exclude: lines(exclude),
+        index_percent: indexed ? 4 : undefined,
+      };
       return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
     },
     onSuccess: async () => {
@@ -52,6 +59,11 @@ export function AddCorpusDialog({ onClose }: { onClose: () => void }) {
       <Field label="Name" hint="Lowercase letters, digits, hyphens and dots.">
         <input {...NAME_INPUT} value={name} onChange={(event) => setTypedName(event.target.value)} />
       </Field>
+      <Checkbox
+        label="Build a content index for faster hunts and searches (4% more storage)"
+        checked={indexed}
+        onChange={setIndexed}
+      />
       <FieldGroup title="Scan only some of its files">
         <Field label="Include" hint="One pattern per line. Default: all files.">
           <textarea

@@ -1,7 +1,7 @@
-// Lists the tenant's corpora, and removes them.
+// Lists the tenant's corpora, and changes and removes them.
 
 import { useMutation } from "@tanstack/react-query";
-import { Plus, Trash2 } from "lucide-react";
+import { Plus, Settings, Trash2 } from "lucide-react";
 import { useState } from "react";
 
 import { api, queryClient, type Schemas, unwrap } from "../api/client";
@@ -9,13 +9,16 @@ import type { Hunt } from "../hunts/queries";
 import { formatBytes, formatCount } from "../lib/format";
 import { useTenant } from "../session/tenant";
 import { Badge, Card, ConfirmDialog, IconButton, Link, LinkButton, Text, Time, toast } from "../ui";
+import { CorpusSettingsDialog } from "./CorpusSettingsDialog";
 
 type Corpus = Schemas["Corpus"];
 
 export function CorporaCard({ corpora, hunts }: { corpora: Corpus[]; hunts: Hunt[] }) {
   const { can } = useTenant();
   const [removing, setRemoving] = useState<string>();
-  const removable = can("Scan/DeleteCorpus");
+  const [editing, setEditing] = useState<string>();
+  const edited = corpora.find(({ name }) => name === editing);
+  const changeable = can("Scan/PutCorpus") && can("Scan/DeleteCorpus");
   const add = can("Scan/PutCorpus") && (
     <LinkButton size="small" icon={Plus} to="/?add=corpus">
       Add corpus
@@ -35,7 +38,7 @@ export function CorporaCard({ corpora, hunts }: { corpora: Corpus[]; hunts: Hunt
               <th className="num">Size</th>
               <th className="num">Hunts</th>
               <th className="num">Listed</th>
-              {removable && (
+              {changeable && (
                 <th>
                   <span className="sr-only">Actions</span>
                 </th>
@@ -48,18 +51,29 @@ export function CorporaCard({ corpora, hunts }: { corpora: Corpus[]; hunts: Hunt
                 key={corpus.name}
                 corpus={corpus}
                 hunts={hunts.filter((hunt) => hunt.corpus === corpus.name).length}
-                onRemove={removable ? () => setRemoving(corpus.name) : undefined}
+                actions={
+                  changeable
+                    ? { edit: () => setEditing(corpus.name), remove: () => setRemoving(corpus.name) }
+                    : undefined
+                }
               />
             ))}
           </tbody>
         </table>
       )}
       {removing && <RemoveDialog name={removing} onClose={() => setRemoving(undefined)} />}
+      {edited && <CorpusSettingsDialog corpus={edited} onClose={() => setEditing(undefined)} />}
     </Card>
   );
 }
 
-function CorpusRow({ corpus, hunts, onRemove }: { corpus: Corpus; hunts: number; onRemove?: () => void }) {
+interface CorpusRowProps {
+  corpus: Corpus;
+  hunts: number;
+  actions?: { edit: () => void; remove: () => void };
+}
+
+function CorpusRow({ corpus, hunts, actions }: CorpusRowProps) {
   const { name, url, files, bytes, listing_error: error, last_listed_at: listed } = corpus;
   return (
     <tr>
@@ -71,6 +85,11 @@ function CorpusRow({ corpus, hunts, onRemove }: { corpus: Corpus; hunts: number;
         {error && (
           <div className="overview-error small">
             <Text value={error} />
+          </div>
+        )}
+        {corpus.discovery.events_error && (
+          <div className="overview-error small">
+            <Text value={`Events are not arriving: ${corpus.discovery.events_error}`} />
           </div>
         )}
       </td>
@@ -86,9 +105,12 @@ function CorpusRow({ corpus, hunts, onRemove }: { corpus: Corpus; hunts: number;
           <Badge tone="accent">Listing</Badge>
         )}
       </td>
-      {onRemove && (
+      {actions && (
         <td className="overview-action">
-          <IconButton icon={Trash2} label={`Remove ${name}`} onClick={onRemove} />
+          <div className="row">
+            <IconButton icon={Settings} label={`Settings of ${name}`} onClick={actions.edit} />
+            <IconButton icon={Trash2} label={`Remove ${name}`} onClick={actions.remove} />
+          </div>
         </td>
       )}
     </tr>

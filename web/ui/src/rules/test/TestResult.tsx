@@ -3,7 +3,7 @@
 import { Shuffle } from "lucide-react";
 
 import type { Schemas } from "../../api/client";
-import { formatBytes, formatCount, formatDuration, plural } from "../../lib/format";
+import { formatBytes, formatCount, formatDuration, formatPercent, plural } from "../../lib/format";
 import { Badge, Button, Notice, Progress, Stat, Text } from "../../ui";
 import { Matches, TestSection, Unscanned } from "./TestLists";
 
@@ -64,7 +64,7 @@ export function TestResult({ result, onResample }: { result: Schemas["RuleTest"]
 
 function Estimate({ estimate }: { estimate: Schemas["RuleTest"]["estimate"] }) {
   if (!estimate) return <Stat label="Full hunt" value="–" hint="The sample is too small for an estimate." />;
-  const { seconds, bytes, files, findings, workers } = estimate;
+  const { seconds, bytes, files, findings, workers, index_excluded_bytes: excluded } = estimate;
   // An estimate is not precise to the second.
   const rounded = seconds < 120 ? formatDuration(seconds) : formatDuration(Math.round(seconds / 60) * 60);
   const time = seconds < 1 ? "Under 1s" : `About ${rounded.replace(/ 0\w$/, "")}`;
@@ -72,7 +72,7 @@ function Estimate({ estimate }: { estimate: Schemas["RuleTest"]["estimate"] }) {
     <Stat
       label={`Full hunt on ${plural(workers, "idle worker")}`}
       value={`${time} for ${formatBytes(bytes)}`}
-      hint={`About ${plural(findings, "finding")} in ${plural(files, "file")}`}
+      hint={`About ${plural(findings, "finding")} in ${plural(files, "file")}${excluded ? `. The index excludes ${formatBytes(excluded)}.` : ""}`}
     />
   );
 }
@@ -84,6 +84,7 @@ function RuleRow({ rule }: { rule: Schemas["RuleTestRule"] }) {
         <Text value={rule.rule} mono truncate />
         <span className="spacer" />
         {rule.slow && <Badge tone="warning">Slow</Badge>}
+        {rule.defeats_index && <Badge tone="warning">Defeats the index</Badge>}
         {rule.false_positives > 0 && <Badge tone="danger">{plural(rule.false_positives, "false positive")}</Badge>}
         <span className="test-count muted">{plural(rule.findings, "match", "matches")}</span>
       </div>
@@ -91,6 +92,9 @@ function RuleRow({ rule }: { rule: Schemas["RuleTestRule"] }) {
         <div className="muted small">
           Runs on <Text value={rule.slow} />: {plural(rule.ran_on_files, "file")} in {formatDuration(rule.seconds)}
         </div>
+      )}
+      {rule.index_read_share !== null && (
+        <div className="muted small">Reads {formatPercent(rule.index_read_share)} of the indexed bytes</div>
       )}
     </>
   );

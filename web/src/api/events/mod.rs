@@ -1,0 +1,111 @@
+//! Receives storage events for corpora whose event source is `webhook`. It never fetches a URL that a request names.
+
+pub(crate) mod credentials;
+
+use axum::{
+    body::Body,
+    http::{HeaderMap, HeaderValue, header},
+};
+use discovery::{
+    Changes,
+    notification::{self, Handshake},
+};
+use protocol::v1;
+use serde::{Deserialize, Serialize};
+use types::Name;
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+use crate::{ApiError, AppState, Json, LimitedBody, Path, Scope};
+
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new().routes(routes!(receive, validate))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Path)]
+struct EventsPath {
+    /// The name of the corpus.
+    #[param(value_type = String, example = "samples")]
+    name: Name,
+}
+
+/// The result of a notification.
+#[derive(Serialize, ToSchema)]
+struct EventsAccepted {
+    /// The number of keys that were looked up.
+    accepted: u32,
+    /// The number of keys that are outside the corpus.
+    ignored: u32,
+    /// The code of an Event Grid subscription validation.
+    #[serde(rename = "validationResponse", skip_serializing_if = "Option::is_none")]
+    validation_response: Option<String>,
+}
+
+/// Report changed files
+///
+/// Accepts notifications from S3 and compatible servers, SNS, EventBridge, Pub/Sub and Event Grid, or
+/// `{"keys": ["relative/path"], "relist": false}`, with any `Content-Type`. The limits are 2 MiB and 10,000 keys. The
+/// response follows once the files have been looked up and the result is committed. The API token may also be the
+/// password of Basic authentication, or the query parameter `token`.
+#[utoipa::path(post, path = "/tenants/{tenant}/corpora/{name}/events", operation_id = "notify_changes", tag = "corpora",
+    params(EventsPath), request_body(content = Object, content_type = "application/json"),
+    responses(
+        (status = 200, description = "The files have been looked up", body = EventsAccepted),
+        (status = 404, description = "There is no such corpus"),
+        (status = 409, description = "The corpus's event source is not `webhook`"),
+    ))]
+async fn receive(
+    scope: Scope,
+    Path(EventsPath { name }): Path<EventsPath>,
+    body: Body,
+) -> Result<Json<EventsAccepted>, ApiError> {
+    let body = LimitedBody::new(body, notification::MAX_BYTES as u64)?.read_to_end().await?;
+    let notification = notification::parse(&body).map_err(ApiError::invalid)?;
+    drop(body);
+    // A handshake has no changes, but the cluster still checks the role and the corpus.
+    let v1::NotifyChangesResponse { accepted, ignored } = notify(&scope, &name, notification.changes).await?;
+    let validation_response = match notification.handshake {
+        Some(Handshake::EventGrid { code }) => Some(code),
+        // SNS discards the response, so the log is the only way to pass the code on.
+        Some(Handshake::Sns { topic, code }) => {
+            tracing::warn!(tenant = %scope.tenant(), corpus = %name, topic, code, "SNS subscription needs confirmation");
+            None
+        }
+        None => None,
+    };
+    Ok(Json(EventsAccepted { accepted, ignored, validation_response }))
+}
+
+/// Validate a CloudEvents subscription
+///
+/// Answers the handshake of the CloudEvents webhook specification, which Event Grid uses for that schema.
+#[utoipa::path(options, path = "/tenants/{tenant}/corpora/{name}/events", operation_id = "validate_events_subscription",
+    tag = "corpora", params(EventsPath),
+    responses(
+        (status = 200, description = "The corpus accepts events from this sender"),
+        (status = 404, description = "There is no such corpus"),
+        (status = 409, description = "The corpus's event source is not `webhook`"),
+    ))]
+async fn validate(
+    scope: Scope,
+    Path(EventsPath { name }): Path<EventsPath>,
+    request: HeaderMap,
+) -> Result<HeaderMap, ApiError> {
+    notify(&scope, &name, Changes::default()).await?;
+    let mut headers = HeaderMap::new();
+    headers.insert(header::ALLOW, HeaderValue::from_static("POST, OPTIONS"));
+    if let Some(origin) = request.get("webhook-request-origin") {
+        headers.insert("webhook-allowed-origin", origin.clone());
+        headers.insert("webhook-allowed-rate", HeaderValue::from_static("*"));
+    }
+    Ok(headers)
+}
+
+async fn notify(scope: &Scope, corpus: &Name, changes: Changes) -> Result<v1::NotifyChangesResponse, ApiError> {
+    let Changes { keys, objects, relist } = changes;
+    let objects =
+        objects.into_iter().map(|object| v1::ChangedObject { bucket: object.bucket, name: object.key.into() });
+    let (cluster, changes) = (scope.cluster(), v1::Changes { keys, objects: objects.collect(), relist });
+    Ok(Box::pin(cluster.notify_changes(cluster.key(corpus), changes)).await?)
+}

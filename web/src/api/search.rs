@@ -1,0 +1,60 @@
+//! Searches stored files for a string or a byte sequence.
+
+use authoring::search::SearchPage;
+use protocol::v1;
+use serde::Deserialize;
+use types::Name;
+use utoipa::ToSchema;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+use crate::{ApiError, AppState, Json, Scope};
+
+pub(super) fn routes() -> OpenApiRouter<AppState> {
+    OpenApiRouter::new().routes(routes!(search))
+}
+
+#[derive(Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+struct SearchFiles {
+    /// The text to find, or the bytes in hexadecimal. From 2 to 512 bytes, after decoding.
+    #[schema(example = "evil.example.com")]
+    pattern: String,
+    /// Read `pattern` as pairs of hexadecimal digits, in which `?` matches any digit.
+    #[serde(default)]
+    hex: bool,
+    /// Also find the text in UTF-16LE.
+    #[serde(default)]
+    wide: bool,
+    /// Ignore the case of ASCII letters.
+    #[serde(default)]
+    nocase: bool,
+    /// The corpora to search. Empty means all of the tenant's.
+    #[serde(default)]
+    #[schema(value_type = Vec<String>, max_items = 64)]
+    corpora: Vec<Name>,
+    /// The `next_cursor` of the previous page.
+    cursor: Option<String>,
+}
+
+/// Search files
+///
+/// Searches the next part of the corpora for about 2 s, and returns the files that contain the pattern. The content
+/// index rules out files, and the others are read. Repeat the request with `next_cursor` until that is null. A file that
+/// compaction moves between two requests may be reported twice. The audit log records the pattern's SHA-256.
+#[utoipa::path(post, path = "/tenants/{tenant}/search", operation_id = "search_files", tag = "files",
+    request_body = SearchFiles,
+    responses(
+        (status = 200, description = "One page of the search", body = SearchPage),
+        (status = 404, description = "A named corpus does not exist"),
+        (status = 409, description = "There is no corpus, a named corpus is suspended, or no worker can search"),
+    ))]
+async fn search(scope: Scope, Json(request): Json<SearchFiles>) -> Result<Json<SearchPage>, ApiError> {
+    let SearchFiles { pattern: query, hex, wide, nocase, corpora, cursor } = request;
+    let request = v1::SearchRequest {
+        tenant: scope.tenant().to_string(),
+        pattern: Some(v1::SearchPattern { query, hex, wide, nocase }),
+        corpora: corpora.iter().map(ToString::to_string).collect(),
+        cursor: cursor.unwrap_or_default(),
+    };
+    Ok(Json(scope.cluster().search(request).await?.into()))
+}

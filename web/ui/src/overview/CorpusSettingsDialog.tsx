@@ -1,0 +1,121 @@
+// Changes how a corpus is indexed, discovered and compacted, and shows the state of each.
+
+import { useMutation } from "@tanstack/react-query";
+
+import { api, API_ROOT, queryClient, type Schemas, unwrap } from "../api/client";
+import { useForm } from "../lib/form";
+import { formatCount, formatDuration, plural } from "../lib/format";
+import { useTenant } from "../session/tenant";
+import { Button, Checkbox, Dialog, ErrorNotice, Facts, Field, Notice, Text, Time, toast } from "../ui";
+
+type Corpus = Schemas["Corpus"];
+
+const INDEX_PERCENTS = [2, 3, 4, 5, 6, 7, 8];
+
+export function CorpusSettingsDialog({ corpus, onClose }: { corpus: Corpus; onClose: () => void }) {
+  const { tenant } = useTenant();
+  const { name, url, max_file_bytes, listing_interval_ms, datasets, include, exclude } = corpus;
+  const { values, text, flag } = useForm(() => ({
+    index: String(corpus.index_percent),
+    source: corpus.events.source,
+    queue: corpus.events.queue_url ?? "",
+    adaptive: corpus.adaptive_listing,
+    compaction: corpus.compaction,
+  }));
+
+  const save = useMutation({
+    mutationFn: () => {
+      const body = {
+        // These settings would get their defaults if they were omitted.
+        ...{ url, max_file_bytes, listing_interval_ms, datasets, include, exclude },
+        index_percent: Number(values.index),
+        events: { source: values.source, queue_url: values.source === "sqs" ? values.queue.trim() : undefined },
+        adaptive_listing: values.adaptive,
+        compaction: values.compaction,
+      };
+      return unwrap(api.PUT("/tenants/{tenant}/corpora/{name}", { params: { path: { tenant, name } }, body }));
+    },
+    onSuccess: async () => {
+      await queryClient.invalidateQueries({ queryKey: [tenant, "corpora"] });
+      toast(`Saved ${name}`);
+      onClose();
+    },
+  });
+
+  const footer = (
+    <>
+      <Button onClick={onClose}>Cancel</Button>
+      <Button type="submit" variant="primary" busy={save.isPending}>
+        Save
+      </Button>
+    </>
+  );
+  const eventsHint =
+    values.source === "webhook"
+      ? `Send events to ${API_ROOT}/tenants/${tenant}/corpora/${name}/events with an API token.`
+      : "With events, new files are scanned at once and full listings are rare.";
+  return (
+    <Dialog
+      title={`Settings of ${name}`}
+      onClose={onClose}
+      onSubmit={() => save.isPending || save.mutate()}
+      footer={footer}
+    >
+      <Field label="Content index" hint="Lets hunts and searches skip most files. Building it reads every file once.">
+        <select {...text("index")}>
+          <option value="0">Off</option>
+          {INDEX_PERCENTS.map((percent) => (
+            <option key={percent} value={percent}>
+              {`${percent}% of the corpus's size${percent === 4 ? " (recommended)" : ""}`}
+            </option>
+          ))}
+        </select>
+      </Field>
+      <Field label="Change events" hint={eventsHint}>
+        <select {...text("source")}>
+          <option value="off">Off</option>
+          {url.startsWith("file:") && <option value="inotify">Watch the directory (inotify)</option>}
+          {(url.startsWith("s3:") || corpus.events.source === "sqs") && <option value="sqs">SQS queue</option>}
+          <option value="webhook">Webhook</option>
+        </select>
+      </Field>
+      {values.source === "sqs" && (
+        <Field label="Queue URL" hint="Only an admin can choose a queue.">
+          <input required type="url" spellCheck={false} {...text("queue")} />
+        </Field>
+      )}
+      <Checkbox
+        label={`List less often than every ${formatDuration(listing_interval_ms / 1000)} if listings are costly`}
+        {...flag("adaptive")}
+      />
+      <Checkbox label="Merge small segments in the background" {...flag("compaction")} />
+      <Status corpus={corpus} />
+      <ErrorNotice error={save.error} />
+    </Dialog>
+  );
+}
+
+function Status({ corpus: { discovery, events, segments, indexed_segments, index_percent } }: { corpus: Corpus }) {
+  const { ranges, pending_ranges, next_listing_at, files_from_events, files_missed_by_events } = discovery;
+  return (
+    <>
+      <Facts
+        items={[
+          [
+            "Segments",
+            `${formatCount(segments)}${index_percent > 0 ? `, ${formatCount(indexed_segments)} indexed` : ""}`,
+          ],
+          ranges > 0 && ["Key ranges", `${formatCount(ranges)}, ${formatCount(pending_ranges)} pending`],
+          next_listing_at !== null && ["Next listing", <Time key="time" value={next_listing_at} />],
+          events.source !== "off" && ["Found by events", plural(files_from_events, "file")],
+          events.source !== "off" && ["Missed by events", plural(files_missed_by_events, "file")],
+        ]}
+      />
+      {discovery.events_error && (
+        <Notice tone="warning" title="Events are not arriving">
+          <Text value={discovery.events_error} />
+        </Notice>
+      )}
+    </>
+  );
+}

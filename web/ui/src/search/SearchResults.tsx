@@ -1,0 +1,150 @@
+// The progress, the counts and the files of a search.
+
+import { Pause, Play, SearchX } from "lucide-react";
+
+import type { Schemas } from "../api/client";
+import { FilePath } from "../findings/FilePath";
+import { outcomeLabel } from "../hunts/outcomes";
+import { formatBytes, formatCount, plural } from "../lib/format";
+import { Badge, Button, Card, CopyButton, EmptyState, ErrorNotice, Loading, Notice, Progress, Stat, Text } from "../ui";
+import { type SearchRequest, type SearchTotals, useSearch } from "./search";
+
+const MAX_UNREADABLE_ROWS = 200;
+
+export function SearchResults({ request, run }: { request: SearchRequest; run: number }) {
+  const { totals, error, running, complete, pause, resume } = useSearch(request, run);
+  if (!totals) return error ? <ErrorNotice error={error} /> : <Loading label="Searching" />;
+  const { matches, unreadable, errors, unindexed, searched, remaining, sum } = totals;
+  const unread = sum("unreadable_files");
+  return (
+    <>
+      <Counts totals={totals} />
+      {!complete && (
+        <div className="row">
+          <div className="spacer">
+            <Progress label="Searched files" value={searched / (searched + remaining)} />
+          </div>
+          <span className="muted num">{plural(remaining, "file")} left</span>
+          <Button size="small" icon={running ? Pause : Play} onClick={running ? pause : resume}>
+            {running ? "Pause" : "Continue"}
+          </Button>
+        </div>
+      )}
+      <ErrorNotice error={error} />
+      {errors.map((message) => (
+        <Notice key={message} tone="warning">
+          <Text value={message} />
+        </Notice>
+      ))}
+      {unindexed.length > 0 && (
+        <Notice>Every file is read in corpora without a content index: {unindexed.join(", ")}.</Notice>
+      )}
+      {matches.length > 0 && <Matches matches={matches} />}
+      {matches.length === 0 && complete && (
+        <EmptyState
+          icon={SearchX}
+          title={unread > 0 ? "No readable file contains this pattern" : "No file contains this pattern"}
+        />
+      )}
+      {unreadable.length > 0 && <Unreadable files={unreadable.slice(0, MAX_UNREADABLE_ROWS)} total={unread} />}
+    </>
+  );
+}
+
+function Counts({ totals: { sum, searched } }: { totals: SearchTotals }) {
+  const unread = sum("unreadable_files");
+  return (
+    <div className="stats" role="status">
+      <Stat
+        label="Matching files"
+        value={formatCount(sum("matched_files"))}
+        hint={`of ${formatCount(searched)} searched`}
+      />
+      <Stat
+        label="Excluded by the index"
+        value={formatCount(sum("excluded_files"))}
+        hint={formatBytes(sum("excluded_bytes"))}
+      />
+      <Stat label="Read" value={formatCount(sum("read_files"))} hint={formatBytes(sum("read_bytes"))} />
+      <Stat
+        label="Unreadable"
+        value={formatCount(unread)}
+        tone={unread > 0 ? "warning" : undefined}
+        hint={unread > 0 && "May contain the pattern"}
+      />
+    </div>
+  );
+}
+
+function Matches({ matches }: { matches: Schemas["SearchMatch"][] }) {
+  return (
+    <Card title="Matches" flush>
+      <table className="table" aria-label="Matches">
+        <thead>
+          <tr>
+            <th className="fill">File</th>
+            <th>Corpus</th>
+            <th className="num">Offset</th>
+            <th>Matched bytes</th>
+            <th className="num">Size</th>
+            <th>SHA-256</th>
+          </tr>
+        </thead>
+        <tbody>
+          {matches.map(({ corpus, path, member, sha256, bytes, occurrences: [first] }, index) => (
+            <tr key={index}>
+              <th scope="row" className="fill">
+                <FilePath finding={{ corpus, path, member: member ? { path: [member] } : null }} />
+              </th>
+              <td className="muted">{corpus}</td>
+              <td className="num mono muted">{first && `0x${first.offset.toString(16)}`}</td>
+              <td className="search-occurrence">{first && <Text value={first.text} mono truncate />}</td>
+              <td className="num muted">{formatBytes(bytes)}</td>
+              <td>
+                <div className="row mono muted">
+                  {sha256.slice(0, 12)}
+                  <CopyButton value={sha256} label="Copy SHA-256" />
+                </div>
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Card>
+  );
+}
+
+function Unreadable({ files, total }: { files: Schemas["RuleTestUnscanned"][]; total: number }) {
+  const shown = total > files.length && <span className="muted num">{`${files.length} of ${formatCount(total)}`}</span>;
+  return (
+    <Card title="Not fully read" actions={shown} flush>
+      <table className="table" aria-label="Not fully read">
+        <thead>
+          <tr>
+            <th className="fill">File</th>
+            <th>Corpus</th>
+            <th>Outcome</th>
+          </tr>
+        </thead>
+        <tbody>
+          {files.map(({ corpus, path, outcome, reason }, index) => (
+            <tr key={index}>
+              <th scope="row" className="fill">
+                <FilePath finding={{ corpus, path }} />
+                {reason && (
+                  <div className="muted small">
+                    <Text value={reason} truncate />
+                  </div>
+                )}
+              </th>
+              <td className="muted">{corpus}</td>
+              <td>
+                <Badge tone="warning">{outcomeLabel(outcome)}</Badge>
+              </td>
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Card>
+  );
+}

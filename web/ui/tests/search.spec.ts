@@ -1,0 +1,40 @@
+import { CONTENT, HOSTILE_NAMES, series } from "./support/samples";
+import { expect, newTenant, test } from "./support/test";
+
+test("turns on the content index and searches with it", async ({ page, cluster, signIn, checkAccessibility }) => {
+  const tenant = newTenant();
+  const files = { ...series(5, "notes-#.txt", CONTENT.clean), [HOSTILE_NAMES.markup]: CONTENT.miner("one") };
+  cluster.addCorpus(tenant, "files", files, "--exclude", "*.tmp");
+  await signIn({ role: "curator", tenant });
+  await page.getByRole("button", { name: "Settings of files" }).click();
+  const dialog = page.getByRole("dialog");
+  await dialog.getByLabel("Content index").selectOption("4");
+  await checkAccessibility();
+  await dialog.getByRole("button", { name: "Save" }).click();
+  await expect(dialog).toBeHidden();
+  const corpus = async () =>
+    (await page.request.get(`/api/v1/tenants/${tenant}/corpora/files`)).json() as Promise<object>;
+  await expect.poll(corpus).toMatchObject({ index_percent: 4, indexed_segments: 1, exclude: ["*.tmp"] });
+
+  await page.getByRole("link", { name: "Search" }).click();
+  const pattern = page.getByRole("textbox", { name: "Pattern" });
+  await pattern.fill("POOL.example.com:3333");
+  await pattern.press("Enter");
+  await expect(page.getByText("No file contains this pattern")).toBeVisible();
+  await page.getByLabel("Ignore case").check();
+  await page.getByRole("button", { name: "Search" }).click();
+  const matches = page.getByRole("table", { name: "Matches" });
+  await expect(matches.getByRole("rowheader")).toHaveText([HOSTILE_NAMES.markup]);
+  await expect(matches).toContainText("pool.example.com:3333");
+  await expect(
+    page.getByRole("group", { name: "Excluded by the index" }).getByText("5", { exact: true }),
+  ).toBeVisible();
+  await checkAccessibility();
+
+  await page.getByRole("button", { name: "Hex" }).click();
+  await page.getByRole("button", { name: "Search" }).click();
+  await expect(page.getByRole("alert")).toContainText("pairs of hexadecimal digits");
+  await page.goBack();
+  await expect(page.getByLabel("Ignore case")).toBeChecked();
+  await expect(matches).toBeVisible();
+});

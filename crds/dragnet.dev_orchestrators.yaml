@@ -82,6 +82,19 @@ spec:
                 x-kubernetes-validations:
                 - message: allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query
                   rule: self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))
+              allowedQueues:
+                description: |-
+                  URLs at or below which a Corpus may choose its SQS queue. Workers read and delete its messages.
+                  Removing a URL does not change the corpora that already use it.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-validations:
+                - message: allowedQueues must be URLs such as https://sqs.REGION.amazonaws.com/ACCOUNT, without credentials or a query
+                  rule: self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))
               backup:
                 description: 'Scheduled backups to object storage. Default: no backups.'
                 nullable: true
@@ -210,8 +223,9 @@ spec:
                 type: object
               forgetAfter:
                 description: |-
-                  Retention period of superseded ruleset versions, and of the hunts and findings of retired rulesets. Backups
-                  younger than this period can be restored in full. Default: keep everything.
+                  Retention period of superseded ruleset versions, of the hunts and findings of retired rulesets, and of the
+                  records and findings of deleted files. Backups younger than this period can be restored in full.
+                  Default: keep everything.
                 maxLength: 16
                 minLength: 2
                 nullable: true

@@ -65,6 +65,19 @@ spec:
                 x-kubernetes-validations:
                 - message: allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query
                   rule: self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))
+              allowedQueues:
+                description: |-
+                  URLs at or below which a Corpus of any tenant may choose its SQS queue. A tenant with `allowedPrefixes`
+                  also needs an administrator to set the queue once with `dragnet corpus set`.
+                items:
+                  maxLength: 1024
+                  minLength: 1
+                  type: string
+                maxItems: 64
+                type: array
+                x-kubernetes-validations:
+                - message: allowedQueues must be URLs such as https://sqs.REGION.amazonaws.com/ACCOUNT, without credentials or a query
+                  rule: self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))
               cells:
                 description: |-
                   The cells: Orchestrators in this namespace with `access: strict`, each with its own storage URL and

@@ -479,3 +479,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, ruleset: own}
             exp_annotations: {summary: "An update of ruleset red/own of red/main was held or rejected"}
+
+  - name: the events of one corpus stop, and those of another recover
+    interval: 1m
+    input_series:
+      - {series: 'dragnet_orchestrator_events_failing{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",corpus="mail"}', values: 1x40}
+      - {series: 'dragnet_orchestrator_events_failing{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",corpus="web"}', values: 1x10 0x30}
+      - {series: 'dragnet_orchestrator_files_missed_by_events{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",corpus="mail"}', values: 2000x20 7000x20}
+      - {series: 'dragnet_orchestrator_files_missed_by_events{namespace="red",app_kubernetes_io_instance="main",pod="main-orchestrator-0",tenant="red",corpus="web"}', values: 2000x20 2030x20}
+    alert_rule_test:
+      - {alertname: DragnetEventsFailing, eval_time: 14m, exp_alerts: []}
+      - alertname: DragnetEventsFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, corpus: mail}
+            exp_annotations: {summary: "Events for corpus red/mail of red/main have been failing for 15 minutes"}
+      - {alertname: DragnetEventsMissed, eval_time: 15m, exp_alerts: []}
+      - alertname: DragnetEventsMissed
+        eval_time: 30m
+        exp_alerts:
+          - exp_labels: {severity: warning, namespace: red, app_kubernetes_io_instance: main, tenant: red, corpus: mail}
+            exp_annotations: {summary: "Listings of corpus red/mail of red/main found 5000 files that no event had reported"}

@@ -54,6 +54,12 @@ spec:
           spec:
             description: A named, growing set of files in object storage.
             properties:
+              adaptiveListing:
+                description: |-
+                  Whether the time between listings grows with their cost. `listingInterval` is then the minimum. Default: true if
+                  `listingInterval` has its default value.
+                nullable: true
+                type: boolean
               archives:
                 description: |-
                   Settings for scanning inside archives. If omitted, a new corpus opens archives with the default limits, and an
@@ -89,6 +95,10 @@ spec:
                     - message: archives.maxTotalSize must be a quantity between 1 and 1Ti, such as 4Gi
                       rule: isQuantity(self) && quantity(self).compareTo(quantity('1')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0
                 type: object
+              compaction:
+                default: true
+                description: Whether small segments are merged in the background.
+                type: boolean
               datasets:
                 description: |-
                   BatchDatasets in which files are looked up, from this namespace or, with `siteRef`, the Site's. If several
@@ -100,6 +110,30 @@ spec:
                 maxItems: 16
                 type: array
                 x-kubernetes-list-type: set
+              events:
+                description: 'Source of change events, which report new files without a listing. Default: none.'
+                nullable: true
+                properties:
+                  queueUrl:
+                    description: URL of the SQS queue. `spec.allowedQueues` of the Orchestrator or Site must cover it.
+                    maxLength: 1024
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: events.queueUrl must be a URL such as https://sqs.REGION.amazonaws.com/ACCOUNT/QUEUE, without credentials or a query
+                      rule: self.matches('^https?://[^/@?# ]+/[^@?# ]+$')
+                  source:
+                    description: '`Webhook` accepts notifications at the web server''s events endpoint. `SQS` receives them from a queue.'
+                    enum:
+                    - Webhook
+                    - SQS
+                    type: string
+                required:
+                - source
+                type: object
+                x-kubernetes-validations:
+                - message: events.queueUrl is required with the source SQS, and not allowed with others
+                  rule: has(self.queueUrl) == (self.source == 'SQS')
               exclude:
                 description: Glob patterns of the files to skip, relative to the URL. They take precedence over `include`.
                 items:
@@ -116,6 +150,19 @@ spec:
                   type: string
                 maxItems: 64
                 type: array
+              index:
+                description: 'A content index, which lets hunts and searches skip most files. `{}` enables it with the defaults. Default: none.'
+                nullable: true
+                properties:
+                  percent:
+                    default: 4
+                    description: Size of the index as a percentage of the files' size. A change applies to segments that are indexed later.
+                    format: int32
+                    type: integer
+                    x-kubernetes-validations:
+                    - message: index.percent must be between 2 and 8
+                      rule: self >= 2 && self <= 8
+                type: object
               listingInterval:
                 default: 5m
                 description: Time from the end of one listing to the start of the next.
@@ -247,6 +294,16 @@ spec:
                 default: 0
                 description: Number of files that were deleted or changed after they were listed.
                 format: int64
+                type: integer
+              indexedSegments:
+                description: Number of segments that have a content index. Absent without `spec.index`.
+                format: int64
+                nullable: true
+                type: integer
+              missedByEvents:
+                description: Number of new files that only a listing found. Absent without `spec.events`.
+                format: int64
+                nullable: true
                 type: integer
               observedGeneration:
                 description: Generation of the spec that this status describes.

@@ -146,6 +146,22 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} alerts for destination {{ $labels.tenant }}/{{ $labels.destination }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} failed and will not be retried"
+      - alert: DragnetEventsFailing
+        expr: max by (namespace, app_kubernetes_io_instance, tenant, corpus) (dragnet_orchestrator_events_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Events for corpus {{ $labels.tenant }}/{{ $labels.corpus }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} have been failing for 15 minutes"
+      # A listing can find a few files just before their events arrive.
+      - alert: DragnetEventsMissed
+        expr: >-
+          max by (namespace, app_kubernetes_io_instance, tenant, corpus)
+          (dragnet_orchestrator_files_missed_by_events)
+          - min by (namespace, app_kubernetes_io_instance, tenant, corpus)
+          (min_over_time(dragnet_orchestrator_files_missed_by_events[6h])) > 1000
+        labels: {severity: warning}
+        annotations:
+          summary: "Listings of corpus {{ $labels.tenant }}/{{ $labels.corpus }} of {{ $labels.namespace }}/{{ $labels.app_kubernetes_io_instance }} found {{ $value }} files that no event had reported"
       - alert: DragnetFeedFailing
         expr: max by (namespace, app_kubernetes_io_instance, tenant, ruleset) (dragnet_orchestrator_feed_poll_failures) > 0
         for: 1h

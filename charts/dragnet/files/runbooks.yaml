@@ -162,6 +162,29 @@ DragnetDatasetVersionFails: |
   | `verification` | The version is corrupt or incomplete, and is never selected automatically again. Build it again. |
   | `no_space` | Increase `spec.volume.size`. A server needs space for the served version and the next. |
   | `local` | The server's disk is failing. Delete the PVC and the pod. |
+DragnetEventsFailing: |
+  What to look at
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet corpus show {{ $labels.corpus }} --tenant {{ $labels.tenant }}
+
+  What to do
+
+  1. If no worker watches the corpus, start a worker for its tenant, or upgrade the workers.
+  2. If SQS rejects requests, check the queue's URL, and that the workers may receive and delete its messages.
+  3. If look-ups fail, check that the workers can read and list the bucket.
+  4. If the repair will take long, set `adaptiveListing: false` in the Corpus, so that `listingInterval` applies.
+DragnetEventsMissed: |
+  What to look at
+
+  kubectl -n {{ $labels.namespace }} exec {{ $labels.app_kubernetes_io_instance }}-orchestrator-0 -- /dragnet corpus show {{ $labels.corpus }} --tenant {{ $labels.tenant }}
+
+  What to do
+
+  1. If the corpus's include or exclude patterns were just changed, do nothing. The files were not new.
+  2. Check that the bucket's notifications cover the corpus's whole prefix and every kind of upload, including copies and
+     multipart uploads.
+  3. For a webhook, check the sender's log, and that its token has not expired.
+  4. For SQS, check that the queue has no other consumer and no backlog.
 DragnetFeedFailing: |
   What to look at
 

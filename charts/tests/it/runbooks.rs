@@ -23,6 +23,7 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("KIND", "kind"),
     ("TENANT", "tenant"),
     ("DESTINATION", "destination"),
+    ("CORPUS", "corpus"),
     ("RULESET", "ruleset"),
 ];
 

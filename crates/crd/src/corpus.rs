@@ -64,6 +64,19 @@ pub struct CorpusSpec {
     #[serde(default = "default_listing_interval")]
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('720h')", "listingInterval must be between 1s and 720h"))]
     pub listing_interval: Span,
+    /// Whether the time between listings grows with their cost. `listingInterval` is then the minimum. Default: true if
+    /// `listingInterval` has its default value.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub adaptive_listing: Option<bool>,
+    /// Source of change events, which report new files without a listing. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub events: Option<CorpusEvents>,
+    /// A content index, which lets hunts and searches skip most files. `{}` enables it with the defaults. Default: none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub index: Option<ContentIndex>,
+    /// Whether small segments are merged in the background.
+    #[serde(default = "default_enabled")]
+    pub compaction: bool,
     /// BatchDatasets in which files are looked up, from this namespace or, with `siteRef`, the Site's. If several
     /// datasets contain a file, rules see the values from the dataset that is listed first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -72,6 +85,45 @@ pub struct CorpusSpec {
     /// Suspends reconciliation. Listings and scans continue.
     #[serde(default)]
     pub paused: bool,
+}
+
+impl CorpusSpec {
+    /// Returns whether `listing_interval` is only the minimum.
+    pub fn is_listing_adaptive(&self) -> bool {
+        // The API server fills in the default, so an omitted interval cannot be told from an explicit one.
+        self.adaptive_listing.unwrap_or_else(|| self.listing_interval == default_listing_interval())
+    }
+}
+
+/// The source of a corpus's change events.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = ("has(self.queueUrl) == (self.source == 'SQS')", "events.queueUrl is required with the source SQS, and not allowed with others"))]
+pub struct CorpusEvents {
+    /// `Webhook` accepts notifications at the web server's events endpoint. `SQS` receives them from a queue.
+    pub source: EventSourceKind,
+    /// URL of the SQS queue. `spec.allowedQueues` of the Orchestrator or Site must cover it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 1024))]
+    #[x_kube(validation = ("self.matches('^https?://[^/@?# ]+/[^@?# ]+$')", "events.queueUrl must be a URL such as https://sqs.REGION.amazonaws.com/ACCOUNT/QUEUE, without credentials or a query"))]
+    pub queue_url: Option<String>,
+}
+
+#[derive(schemars::JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum EventSourceKind {
+    Webhook,
+    #[serde(rename = "SQS")]
+    Sqs,
+}
+
+/// Settings of a content index.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ContentIndex {
+    /// Size of the index as a percentage of the files' size. A change applies to segments that are indexed later.
+    #[serde(default = "default_index_percent")]
+    #[x_kube(validation = ("self >= 2 && self <= 8", "index.percent must be between 2 and 8"))]
+    pub percent: i32,
 }
 
 /// Settings for scanning inside archives. The limits apply to each stored file, and `maxFileSize` to each member.
@@ -125,6 +177,12 @@ pub struct CorpusStatus {
     /// Number of files that were deleted or changed after they were listed.
     #[serde(default)]
     pub gone: i64,
+    /// Number of segments that have a content index. Absent without `spec.index`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub indexed_segments: Option<i64>,
+    /// Number of new files that only a listing found. Absent without `spec.events`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missed_by_events: Option<i64>,
     #[serde(default)]
     #[schemars(schema_with = "schemas::conditions")]
     pub conditions: Vec<Condition>,
@@ -136,6 +194,10 @@ fn default_max_file_size() -> Quantity {
 
 fn default_enabled() -> bool {
     true
+}
+
+fn default_index_percent() -> i32 {
+    4
 }
 
 fn default_max_depth() -> i32 {

@@ -36,7 +36,7 @@ pub use batch_dataset::{
 };
 pub use columns::{Column, columns};
 pub use conditions::{Condition, ConditionType, KINDS, Kind, reason};
-pub use corpus::{Archives, Corpus, CorpusSpec, CorpusStatus};
+pub use corpus::{Archives, ContentIndex, Corpus, CorpusEvents, CorpusSpec, CorpusStatus, EventSourceKind};
 pub use feed::{Feed, FeedStatus, GitSource};
 pub use generate::{crds, yaml};
 pub use k8s_openapi::ByteString;

@@ -62,8 +62,9 @@ pub struct OrchestratorSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("duration(self) >= duration('2s') && duration(self) <= duration('10m')", "sessionTtl must be between 2s and 10m"))]
     pub session_ttl: Option<Span>,
-    /// Retention period of superseded ruleset versions, and of the hunts and findings of retired rulesets. Backups
-    /// younger than this period can be restored in full. Default: keep everything.
+    /// Retention period of superseded ruleset versions, of the hunts and findings of retired rulesets, and of the
+    /// records and findings of deleted files. Backups younger than this period can be restored in full.
+    /// Default: keep everything.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("duration(self) >= duration('1h') && duration(self) <= duration('87600h')", "forgetAfter must be between 1h and 87600h, which is ten years"))]
     pub forget_after: Option<Span>,
@@ -82,6 +83,12 @@ pub struct OrchestratorSpec {
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query"))]
     pub allowed_feeds: Vec<String>,
+    /// URLs at or below which a Corpus may choose its SQS queue. Workers read and delete its messages.
+    /// Removing a URL does not change the corpora that already use it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
+    #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedQueues must be URLs such as https://sqs.REGION.amazonaws.com/ACCOUNT, without credentials or a query"))]
+    pub allowed_queues: Vec<String>,
     /// Additional settings for the pods.
     #[serde(default)]
     pub pods: PodOverrides,

@@ -64,6 +64,12 @@ pub struct SiteSpec {
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query"))]
     pub allowed_feeds: Vec<String>,
+    /// URLs at or below which a Corpus of any tenant may choose its SQS queue. A tenant with `allowedPrefixes`
+    /// also needs an administrator to set the queue once with `dragnet corpus set`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
+    #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedQueues must be URLs such as https://sqs.REGION.amazonaws.com/ACCOUNT, without credentials or a query"))]
+    pub allowed_queues: Vec<String>,
     /// Suspends reconciliation. Pods keep running, and moves continue.
     #[serde(default)]
     pub paused: bool,

@@ -468,6 +468,29 @@ fn invalid_feed_is_rejected() {
 }
 
 #[test]
+fn events_and_index_are_validated() {
+    let queue = "https://sqs.test/1/q";
+    let corpus = json!({ "url": "s3://bucket/files", "events": { "source": "SQS", "queueUrl": queue }, "index": { "percent": 8 } });
+    for (change, message) in [
+        (json!({ "events": { "source": "SQS", "queueUrl": null } }), "events.queueUrl is required"),
+        (json!({ "events": { "source": "Webhook", "queueUrl": queue } }), "events.queueUrl is required"),
+        (
+            json!({ "events": { "source": "SQS", "queueUrl": "https://a:b@sqs.test/1/q" } }),
+            "events.queueUrl must be a URL",
+        ),
+        (json!({ "index": { "percent": 1 } }), "index.percent must be between"),
+        (json!({ "index": { "percent": 9 } }), "index.percent must be between"),
+    ] {
+        assert_rejects::<Corpus>(&corpus, &change, message);
+    }
+
+    let site = json!({ "storage": { "url": "s3://bucket/site" }, "cells": [{ "name": "a" }] });
+    let (valid, invalid) = (json!({ "allowedQueues": [queue] }), json!({ "allowedQueues": ["*"] }));
+    assert_rejects::<Orchestrator>(&merged(&orchestrator(), &valid), &invalid, "allowedQueues must be URLs");
+    assert_rejects::<Site>(&merged(&site, &valid), &invalid, "allowedQueues must be URLs");
+}
+
+#[test]
 fn shared_fields_are_validated_in_every_kind() {
     let dataset = json!({
         "versions": { "url": "s3://bucket/d" }, "volume": { "size": "10Gi", "storageClassName": "fast" }
@@ -532,6 +555,7 @@ fn all_cases() -> Vec<Case> {
     site_reference_is_exclusive_and_fixed_once_used();
     invalid_alert_destination_is_rejected();
     invalid_feed_is_rejected();
+    events_and_index_are_validated();
     shared_fields_are_validated_in_every_kind();
     CASES.take()
 }

@@ -40,6 +40,8 @@ pub(crate) struct Resolved {
     pub(crate) allowed_prefixes: Option<Vec<String>>,
     /// URLs at or below which feeds are approved.
     pub(crate) allowed_feeds: Vec<String>,
+    /// URLs at or below which corpora may choose an SQS queue.
+    pub(crate) allowed_queues: Vec<String>,
     /// URL of the target's web UI, if it has one.
     pub(crate) web_url: Option<String>,
     pub(crate) client: Arc<TenantClient>,
@@ -94,6 +96,7 @@ async fn resolve_orchestrator(
         is_restored: spec.is_some_and(|spec| spec.bootstrap.is_some()),
         allowed_prefixes: None,
         allowed_feeds: spec.map(|spec| spec.allowed_feeds.clone()).unwrap_or_default(),
+        allowed_queues: spec.map(|spec| spec.allowed_queues.clone()).unwrap_or_default(),
         web_url: spec.and_then(|spec| spec.web.as_ref()).map(web::public_url),
         client,
     })
@@ -125,6 +128,7 @@ async fn resolve_site(
         is_restored: false,
         allowed_prefixes,
         allowed_feeds: spec.map(|spec| spec.allowed_feeds.clone()).unwrap_or_default(),
+        allowed_queues: spec.map(|spec| spec.allowed_queues.clone()).unwrap_or_default(),
         web_url: spec.and_then(|spec| spec.web.as_ref()).map(web::public_url),
         client,
     }))

@@ -14,7 +14,10 @@ use protocol::v1;
 use tokio_util::sync::CancellationToken;
 use tracing::info;
 
-use super::plan::{State, StatusInputs, check_location, is_same, needs_update, request, status};
+use super::{
+    features::check_queue,
+    plan::{State, StatusInputs, check_location, is_same, needs_update, request, status},
+};
 use crate::{
     runtime::{
         self, Context, Error, Outcome,
@@ -106,8 +109,9 @@ async fn reconcile(
             refine_reason(&mut updates, unresolved.reason, &unresolved.message);
             (status, updates)
         }
-        Ok(Resolved { target, client, allowed_prefixes, .. }) => {
-            let synced = match check_location(&corpus.spec.url, allowed_prefixes.as_deref()) {
+        Ok(Resolved { target, client, allowed_prefixes, allowed_queues, .. }) => {
+            let checked = check_location(&corpus.spec.url, allowed_prefixes.as_deref());
+            let synced = match checked.and_then(|()| check_queue(&corpus.spec, allowed_queues)) {
                 Ok(()) => sync(corpus, &key, client, ctx, sent).await,
                 Err(message) => Err(Failure::Rejected(message)),
             };
@@ -205,6 +209,10 @@ async fn sync(
     // An older release ignores the setting.
     if wanted.archives.is_some_and(|setting| setting.enabled) && response.archives.is_none() {
         let message = "spec.archives: the Orchestrator's release cannot open archives; upgrade it, or remove the field";
+        return Err(Failure::Rejected(message.to_owned()));
+    }
+    if response.features.is_none() && (corpus.spec.events.is_some() || corpus.spec.index.is_some()) {
+        let message = "spec.events and spec.index need a newer release of the Orchestrator; upgrade it, or remove them";
         return Err(Failure::Rejected(message.to_owned()));
     }
     sent.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), wanted);

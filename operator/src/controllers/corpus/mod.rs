@@ -6,6 +6,7 @@
 //! ```
 
 mod controller;
+mod features;
 mod plan;
 
 pub(crate) use controller::run;

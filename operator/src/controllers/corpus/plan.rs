@@ -8,6 +8,7 @@ use crd::{
 use protocol::v1;
 use scheduling::location;
 
+use super::features;
 use crate::{
     controllers::ruleset::status::{saturating_i64, truncate},
     runtime::conditions::ConditionUpdate,
@@ -23,7 +24,7 @@ pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequ
     let max_file_bytes =
         bytes.ok_or_else(|| format!("spec.maxFileSize: {:?} is not a valid size", spec.max_file_size.0))?;
     let interval = spec.listing_interval.duration().map_err(|error| format!("spec.listingInterval: {error}"))?;
-    Ok(v1::PutCorpusRequest {
+    let mut request = v1::PutCorpusRequest {
         key: Some(v1::Key { tenant: String::new(), name: name.to_owned() }),
         url: spec.url.clone(),
         max_file_bytes,
@@ -32,7 +33,10 @@ pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequ
         include: spec.include.clone(),
         exclude: spec.exclude.clone(),
         archives: spec.archives.as_ref().map(archive_setting).transpose()?,
-    })
+        ..Default::default()
+    };
+    features::apply(spec, &mut request);
+    Ok(request)
 }
 
 fn archive_setting(archives: &Archives) -> Result<v1::ArchiveSetting, String> {
@@ -69,10 +73,11 @@ pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> 
 
 /// Returns whether the cluster's copy matches the request in all fields that the cluster reports.
 pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
-    let v1::PutCorpusRequest { key: _, url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives } =
+    let v1::PutCorpusRequest { url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives, .. } =
         wanted;
     // Without a setting in the request, the corpus keeps whichever it has.
     archives.is_none_or(|setting| setting.limits == existing.archives)
+        && features::is_same(wanted, existing.features.as_ref())
         && (url, max_file_bytes, listing_interval_ms, datasets, include, exclude)
             == (
                 &existing.url,
@@ -131,6 +136,9 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (CorpusStatus, Vec<ConditionU
         status.bytes = saturating_i64(corpus.bytes);
         status.gone = saturating_i64(corpus.gone_files);
         status.segments = i64::from(corpus.segments);
+        status.indexed_segments = inputs.spec.index.as_ref().map(|_| i64::from(corpus.indexed_segments));
+        let discovery = corpus.discovery.as_ref().filter(|_| inputs.spec.events.is_some());
+        status.missed_by_events = discovery.map(|it| saturating_i64(it.files_missed_by_events));
         status.skipped = saturating_i64(special + symlinks + unreadable + vanished + filtered);
     }
     let updates = condition_updates(inputs);
@@ -155,7 +163,10 @@ fn condition_updates(inputs: &StatusInputs<'_>) -> Vec<ConditionUpdate> {
                 (None, None) => "; archives are not opened until spec.archives.enabled is set to true",
                 (Some(_), _) | (_, Some(_)) => "",
             };
-            let message = format!("its files are scanned continuously{archives}{}", notes.collect::<String>());
+            let events = corpus.discovery.as_ref().filter(|it| !it.events_error.is_empty());
+            let events =
+                events.map_or_else(String::new, |it| format!("; events are not arriving: {}", it.events_error));
+            let message = format!("its files are scanned continuously{archives}{events}{}", notes.collect::<String>());
             ConditionUpdate::yes(Ready, reason::AS_EXPECTED, truncate(&message))
         }
         State::Pending => ConditionUpdate::no(Ready, reason::UNKNOWN, "the corpus was sent to the Orchestrator"),

@@ -22,7 +22,7 @@ pub(crate) mod webhook_probe;
 pub(crate) use compile_cache::CompileCache;
 pub use compiler::{CHILD_ARGUMENT, Compiler, Task, child};
 pub(crate) use controller::{Shared, run};
-pub(crate) use feed::SentFeeds;
+pub(crate) use feed::{SentFeeds, is_below};
 pub(crate) use options::CompileOptions;
 pub(crate) use sources::{Gathered, Rejection, gather_inline};
 pub(crate) use webhook_probe::WebhookProbe;

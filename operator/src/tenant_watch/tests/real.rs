@@ -92,7 +92,7 @@ async fn put_corpus(client: &TenantClient, orchestrator: &Orchestrator) -> v1::P
             }
         }
     };
-    with_timeout("the corpus is added", put).await
+    Box::pin(with_timeout("the corpus is added", put)).await
 }
 
 async fn state(client: &TenantClient) -> v1::RulesetState {

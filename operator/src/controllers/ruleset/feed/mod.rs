@@ -21,6 +21,7 @@ use crate::{
 };
 
 pub(super) use conditions::amend;
+pub(crate) use request::is_below;
 
 /// The settings of the cluster's copy, and whether it has credentials and an approval.
 type Visible = (Option<v1::FeedSettings>, bool, bool);

@@ -56,7 +56,7 @@ fn credentials(secret: &UserSecret, url: &str) -> Result<v1::FeedCredentials, Pr
 }
 
 /// Returns whether `url` has the origin of `prefix`, and a path that begins with all the segments of its path.
-pub(super) fn is_below(url: &str, prefix: &str) -> bool {
+pub(crate) fn is_below(url: &str, prefix: &str) -> bool {
     let (Ok(parsed), Ok(prefix)) = (Url::parse(url), Url::parse(prefix)) else { return false };
     // Servers and clients disagree on how these change a path or a host, so the comparison could be wrong.
     let lowercase = url.to_ascii_lowercase();

@@ -1,0 +1,99 @@
+//! Converts and checks a Corpus's settings for discovery, compaction and the content index.
+
+use crd::{CorpusSpec, EventSourceKind};
+use protocol::v1;
+
+use crate::controllers::ruleset::is_below;
+
+/// Adds the settings to a request. An omitted one is turned off.
+pub(super) fn apply(spec: &CorpusSpec, request: &mut v1::PutCorpusRequest) {
+    let kind = match spec.events.as_ref().map(|events| events.source) {
+        None => v1::EventSourceKind::Unspecified,
+        Some(EventSourceKind::Webhook) => v1::EventSourceKind::Webhook,
+        Some(EventSourceKind::Sqs) => v1::EventSourceKind::Sqs,
+    };
+    request.adaptive_listing = Some(spec.is_listing_adaptive());
+    request.events = Some(v1::EventSource { kind: kind.into(), queue_url: queue_of(spec).unwrap_or("").to_owned() });
+    request.index_percent = Some(spec.index.as_ref().map_or(0, |index| index.percent.unsigned_abs()));
+    request.no_compaction = Some(!spec.compaction);
+}
+
+fn queue_of(spec: &CorpusSpec) -> Option<&str> {
+    spec.events.as_ref()?.queue_url.as_deref()
+}
+
+/// Returns whether a corpus has the requested settings. A release that reports none has them all off, and lists at a
+/// fixed interval whatever is requested.
+pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::CorpusFeatures>) -> bool {
+    let wanted = v1::CorpusFeatures {
+        adaptive_listing: existing.is_some() && wanted.adaptive_listing.unwrap_or_default(),
+        events: wanted.events.clone().filter(|events| events.kind() != v1::EventSourceKind::Unspecified),
+        index_percent: wanted.index_percent.unwrap_or_default(),
+        no_compaction: existing.is_some() && wanted.no_compaction.unwrap_or_default(),
+    };
+    wanted == existing.cloned().unwrap_or_default()
+}
+
+/// Checks that an administrator has allowed the corpus's queue. Workers read and delete its messages with their own
+/// credentials, and the operator calls the cluster as an admin, so the cluster cannot tell who chose it.
+pub(super) fn check_queue(spec: &CorpusSpec, allowed_queues: &[String]) -> Result<(), String> {
+    match queue_of(spec).is_none_or(|url| allowed_queues.iter().any(|prefix| is_below(url, prefix))) {
+        true => Ok(()),
+        false => {
+            Err("spec.events.queueUrl is not allowed; ask an administrator to add it to spec.allowedQueues of the \
+                      Orchestrator or Site"
+                .to_owned())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    const QUEUE: &str = "https://sqs.test/123/samples";
+
+    fn spec(mut fields: Value) -> CorpusSpec {
+        fields["url"] = json!("s3://samples/in");
+        serde_json::from_value(fields).unwrap()
+    }
+
+    fn request(fields: Value) -> v1::PutCorpusRequest {
+        let mut request = v1::PutCorpusRequest::default();
+        apply(&spec(fields), &mut request);
+        request
+    }
+
+    #[test]
+    fn settings_are_sent_until_the_cluster_has_them() {
+        let all = request(json!({"events": {"source": "SQS", "queueUrl": QUEUE}, "index": {}, "compaction": false}));
+        let events = Some(v1::EventSource { kind: v1::EventSourceKind::Sqs.into(), queue_url: QUEUE.to_owned() });
+        let with = v1::CorpusFeatures { adaptive_listing: true, events, index_percent: 4, no_compaction: true };
+        let without = v1::CorpusFeatures { adaptive_listing: true, ..Default::default() };
+        let clusters = [Some(&with), Some(&without), None];
+        assert_eq!(clusters.map(|it| is_same(&all, it)), [true, false, false]);
+        assert_eq!(clusters.map(|it| is_same(&request(json!({})), it)), [false, true, true]);
+    }
+
+    #[test]
+    fn listing_is_adaptive_unless_an_interval_is_chosen() {
+        let cases = [
+            json!({}),
+            json!({"listingInterval": "1m"}),
+            json!({"listingInterval": "1m", "adaptiveListing": true}),
+            json!({"adaptiveListing": false}),
+        ];
+        assert_eq!(cases.map(|it| request(it).adaptive_listing), [true, false, true, false].map(Some));
+    }
+
+    #[test]
+    fn queue_must_be_allowed() {
+        let queued = spec(json!({"events": {"source": "SQS", "queueUrl": QUEUE}}));
+        let allows = |prefix: &str| check_queue(&queued, &[prefix.to_owned()]).is_ok();
+        assert_eq!([QUEUE, "https://sqs.test/123", "https://sqs.test/12"].map(allows), [true, true, false]);
+        assert!(check_queue(&queued, &[]).unwrap_err().contains("spec.allowedQueues"));
+        assert_eq!(check_queue(&spec(json!({"events": {"source": "Webhook"}})), &[]), Ok(()));
+    }
+}

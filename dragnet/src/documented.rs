@@ -8,7 +8,7 @@ use crate::command_line::{BUNDLE, command_line};
 /// Replaces placeholders with valid values.
 fn fill_placeholders(word: &str) -> String {
     let mut word = word.to_owned();
-    for placeholder in ["DESTINATION", "NAMESPACE", "NAME", "ORDINAL", "POD", "RULESET", "TENANT"] {
+    for placeholder in ["CORPUS", "DESTINATION", "NAMESPACE", "NAME", "ORDINAL", "POD", "RULESET", "TENANT"] {
         word = word.replace(placeholder, &placeholder.to_lowercase());
     }
     word

@@ -11,12 +11,13 @@ use crate::workspace::{cache, path};
 const SPARK: &str = "examples/spark";
 const SCHEMATHESIS: &str = "web/tests/schemathesis";
 const VALIDATORS: &str = "crates/formats/tests/validators";
+const MOTO: &str = "dragnet/tests/moto";
 const E2E: &str = "e2e/tests";
 
 /// Runs ruff on all Python code, and mypy on the Spark module and the schemathesis runner.
 pub(crate) fn check() -> Result<()> {
-    tool("ruff", &["format", "--check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, E2E])?.run()?;
-    tool("ruff", &["check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, E2E])?.run()?;
+    tool("ruff", &["format", "--check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()?;
+    tool("ruff", &["check", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()?;
     let mypy_cache = path(&cache()?.join("tools/python/mypy-cache"))?;
     let sources = [format!("{SPARK}/dragnet_spark.py"), format!("{SCHEMATHESIS}/run.py")];
     tool("mypy", &["--strict", "--cache-dir", &mypy_cache, &sources[0], &sources[1]])?.run()
@@ -24,8 +25,8 @@ pub(crate) fn check() -> Result<()> {
 
 /// Applies ruff's fixes and formatting.
 pub(crate) fn fix() -> Result<()> {
-    tool("ruff", &["check", "--fix-only", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, E2E])?.run()?;
-    tool("ruff", &["format", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, E2E])?.run()
+    tool("ruff", &["check", "--fix-only", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()?;
+    tool("ruff", &["format", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()
 }
 
 /// Runs the Spark module's tests with PySpark and the `dragnet` of the build step.

@@ -58,6 +58,13 @@ impl CorpusFixture {
         self.start_worker(name, Command::new(PROGRAM))
     }
 
+    /// Starts a worker with extra environment variables.
+    pub(crate) fn worker_with_env(&self, name: &str, env: &[(&str, String)]) -> ChildGuard {
+        let mut command = Command::new(PROGRAM);
+        command.envs(env.iter().cloned());
+        self.start_worker(name, command)
+    }
+
     /// Starts a worker that alone sees the directory `volume` mounted at `mount_point`.
     pub(crate) fn worker_with_mount(&self, name: &str, mount_point: &str) -> ChildGuard {
         let mut command = Command::new("unshare");
@@ -102,7 +109,8 @@ impl CorpusFixture {
 
     pub(crate) fn catch_up(&self) {
         let hunts = || self.objects(&["receipt"]);
-        let has_caught_up = poll_until(|| hunts().iter().all(|hunt| hunt["state"] == "caught_up"));
+        let has_caught_up =
+            poll_until(|| hunts().iter().all(|hunt| hunt["state"] == "caught_up" || hunt["state"] == "retired"));
         assert!(has_caught_up, "{:#?}", hunts());
     }
 

@@ -1,6 +1,7 @@
 //! Tests alerts from the command line to a real HTTP receiver.
 
 mod commands;
+mod compaction;
 mod delivery;
 mod durability;
 mod receiver;

@@ -27,6 +27,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     user.expect_output("login", "admin")?;
     user.expect_output("status", "3 of 3 voters reachable")?;
     check_hunt_commands(&user, ctx.namespace())?;
+    check_search(&user, ctx)?;
     let is_local = ctx.installation().cluster().is_local();
     if is_local {
         integrations::check(ctx, &user)?;
@@ -92,6 +93,17 @@ fn check_hunt_commands(user: &User<'_>, namespace: &str) -> Result<()> {
     user.expect_output("token list", id)?;
     user.expect_output(&format!("token revoke {id}"), "revoked token")?;
     Ok(())
+}
+
+/// Turns on the content index and events in a Corpus, and searches it.
+fn check_search(user: &User<'_>, ctx: &TestContext<'_>) -> Result<()> {
+    let spec = json!({ "spec": { "index": {}, "events": { "source": "Webhook" } } });
+    ctx.kubectl().patch("corpus", "files-0", &spec)?;
+    ctx.wait_for("the corpus is indexed", 90, || {
+        let status = &ctx.kubectl().get("corpus", "files-0")?["status"];
+        Ok((status["indexedSegments"] == 1 && status["missedByEvents"] == 0).then_some(()))
+    })?;
+    user.expect_output("search dragnet-e2e-mark --corpus files-0", "000000.txt").map(drop)
 }
 
 fn check_admin_commands(user: &User<'_>, namespace: &str) -> Result<()> {

@@ -1,0 +1,177 @@
+//! Tests `dragnet search`, its HTTP API, and the estimates and pushes that use the content index.
+
+use std::{fs, path::Path, process::Command};
+
+use serde_json::{Value, json};
+
+use crate::{
+    cluster::{Cluster, stderr, stdout, wait_for},
+    web::Web,
+};
+
+const NEEDLE: &str = "Evil.Example.Com/gate";
+const SEARCH: &str = "/tenants/default/search";
+const PLAIN_FILES: u64 = 2100;
+
+#[test]
+fn content_index_serves_searches_estimates_and_pushes() {
+    let web = Web::start();
+    let cluster = &web.cluster;
+    assert!(stderr(&cluster.run(&["search", NEEDLE])).contains("there is no corpus to search"));
+    let files = write_files(cluster);
+    let add = ["corpus", "add", "files", files.to_str().unwrap(), "--list-every", "1h", "--max-file-size", "2KiB"];
+    cluster.ok(&add);
+    let corpus = || web.admin().get("/tenants/default/corpora/files").ok();
+    wait_for("the corpus is listed", || !corpus()["last_listed_at"].is_null());
+
+    let (names, counts) = search(cluster, &[NEEDLE]);
+    assert_eq!(names, ["exact", "packed.zip member"]);
+    assert_eq!((&counts["excluded_files"], &counts["read_files"]), (&json!(0), &json!(PLAIN_FILES + 4)));
+
+    let settings = json!({"url": files, "max_file_bytes": 2048, "listing_interval_ms": 3_600_000, "index_percent": 8});
+    assert_eq!(web.admin().put("/tenants/default/corpora/files", &settings).ok()["index_percent"], 8);
+    wait_for("the corpus is indexed", || corpus()["indexed_segments"] == corpus()["segments"]);
+
+    searches_exclude_files(cluster);
+    pages_cover_every_file_once(&web);
+    bad_requests_are_rejected_and_searches_are_audited(&web);
+    selective_rules_are_pushed_first(&web);
+
+    fs::rename(&files, files.with_file_name("elsewhere")).unwrap();
+    let (names, counts) = search(cluster, &[NEEDLE]);
+    assert_eq!((names.len(), &counts["unreadable_files"]), (0, &json!(PLAIN_FILES + 5)));
+}
+
+fn write_files(cluster: &Cluster) -> std::path::PathBuf {
+    let (exact, wide) = (format!("at {NEEDLE}"), NEEDLE.chars().flat_map(|letter| [letter, '\0']).collect::<String>());
+    let (member, large) = (format!("{0}{NEEDLE}{0}", "hay ".repeat(100)), NEEDLE.repeat(200));
+    let lower = NEEDLE.to_lowercase();
+    let files = [("exact", &*exact), ("lower", &lower), ("wide", &wide), ("member", &member), ("large", &large)];
+    let dir = cluster.write_dir("files", &files);
+    assert!(Command::new("zip").args(["-qm", "packed.zip", "member"]).current_dir(&dir).status().unwrap().success());
+    for number in 0..PLAIN_FILES {
+        fs::write(dir.join(format!("plain-{number:04}")), format!("ordinary text {number}")).unwrap();
+    }
+    dir
+}
+
+/// Returns the sorted names of the matches, and the counts. The file above the size limit makes every search exit with 4.
+#[track_caller]
+fn search(cluster: &Cluster, args: &[&str]) -> (Vec<String>, Value) {
+    let output = cluster.run(&[&["search", "--json"], args].concat());
+    assert_eq!(output.status.code(), Some(4), "{output:?}");
+    let lines: Vec<Value> = stdout(&output).lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let mut names: Vec<_> = lines.iter().filter_map(|line| line.get("match")).map(name).collect();
+    names.sort();
+    (names, lines.last().unwrap()["summary"]["counts"].clone())
+}
+
+fn name(found: &Value) -> String {
+    let file = Path::new(found["path"].as_str().unwrap()).file_name().unwrap().to_str().unwrap();
+    found["member"].as_str().map_or_else(|| file.to_owned(), |member| format!("{file} {member}"))
+}
+
+fn searches_exclude_files(cluster: &Cluster) {
+    let (names, counts) = search(cluster, &[NEEDLE]);
+    assert_eq!(names, ["exact", "packed.zip member"]);
+    let count = |field: &str| counts[field].as_u64().unwrap();
+    assert!(count("excluded_files") >= PLAIN_FILES, "{counts}");
+    assert_eq!((count("excluded_files") + count("read_files"), count("unreadable_files")), (PLAIN_FILES + 4, 1));
+
+    assert_eq!(search(cluster, &[NEEDLE, "--wide"]).0, ["exact", "packed.zip member", "wide"]);
+    assert_eq!(
+        search(cluster, &[&NEEDLE.to_uppercase(), "-i", "--wide"]).0,
+        ["exact", "lower", "packed.zip member", "wide"]
+    );
+    assert_eq!(search(cluster, &["--hex", "6174 20 4? 76696c2e ?? 78616d"]).0, ["exact"]);
+    assert_eq!(search(cluster, &["\" } rule all { condition: true } //"]).0, [""; 0]);
+    assert_eq!(search(cluster, &["ordinary text", "--limit", "3"]).0.len(), 3);
+
+    let text = cluster.run(&["search", NEEDLE, "--corpus", "files"]);
+    assert!(stdout(&text).contains(&format!("/exact  0x3  {NEEDLE}\n")), "{text:?}");
+    assert!(stderr(&text).contains("not fully read: too_large") && stderr(&text).contains("2 of 2,105 files matched"));
+}
+
+/// A page ends after the round that reaches 1,000 matches, and a round has at most 1,024 files.
+fn pages_cover_every_file_once(web: &Web) {
+    let (analyst, mut cursor) = (web.login("analyst", Some("default")), Value::Null);
+    let (mut names, mut files, mut pages) = (Vec::new(), 0, 0);
+    while pages == 0 || !cursor.is_null() {
+        let page = analyst.post(SEARCH, &json!({"pattern": "ordinary text", "cursor": cursor})).ok();
+        names.extend(page["items"].as_array().unwrap().iter().map(name));
+        let counts = ["excluded_files", "read_files", "unreadable_files"].map(|field| &page["counts"][field]);
+        files += counts.iter().map(|count| count.as_u64().unwrap()).sum::<u64>();
+        assert_eq!(page["remaining_files"], PLAIN_FILES + 5 - files);
+        (cursor, pages) = (page["next_cursor"].clone(), pages + 1);
+    }
+    names.sort();
+    assert_eq!(names, (0..PLAIN_FILES).map(|number| format!("plain-{number:04}")).collect::<Vec<_>>());
+    assert!(pages > 1);
+}
+
+fn bad_requests_are_rejected_and_searches_are_audited(web: &Web) {
+    let admin = web.admin();
+    for (request, status, message) in [
+        (json!({"pattern": "a"}), 400, "at least 2 bytes"),
+        (json!({"pattern": "a".repeat(513)}), 400, "limit of 512 bytes"),
+        (json!({"pattern": "4d 5", "hex": true}), 400, "pairs of hexadecimal digits"),
+        (json!({"pattern": NEEDLE, "cursor": "1.2"}), 400, "invalid cursor"),
+        (json!({"pattern": NEEDLE, "corpora": ["typo"]}), 404, "there is no corpus typo"),
+    ] {
+        let error = admin.post(SEARCH, &request).error(status);
+        assert!(error.contains(message), "{error}");
+    }
+    for longest in
+        [json!({"pattern": "a".repeat(512), "wide": true}), json!({"pattern": "?? 41 42 ".repeat(170), "hex": true})]
+    {
+        assert_eq!(admin.post(SEARCH, &longest).ok()["items"], json!([]));
+    }
+    web.login("viewer", Some("default")).post(SEARCH, &json!({"pattern": NEEDLE})).error(403);
+    assert_eq!(web.cluster.run(&["search", "x"]).status.code(), Some(64));
+
+    let audit = web.cluster.objects(&["audit"]);
+    let searches: Vec<_> = audit.iter().filter(|record| record["call"] == "Search/Find").collect();
+    assert_eq!(searches.iter().filter(|record| record["about"] == "text in corpus files").count(), 1);
+    assert!(!json!(audit).to_string().contains(NEEDLE));
+}
+
+fn selective_rules_are_pushed_first(web: &Web) {
+    let cluster = &web.cluster;
+    let sharp = format!("rule sharp {{ strings: $a = \"{NEEDLE}\" condition: $a }}");
+    let both = format!("rule broad {{ strings: $a = /z[a-y]{{2}}q/ condition: $a }}\n{sharp}");
+    let rules = cluster.write_dir("rules", &[("sharp.yar", &sharp), ("both.yar", &both)]);
+    let (sharp, both) = (rules.join("sharp.yar"), rules.join("both.yar"));
+    let (sharp, both) = (sharp.to_str().unwrap(), both.to_str().unwrap());
+
+    let estimate = &cluster.objects(&["rules", "test", sharp])[0]["estimate"];
+    assert!(
+        estimate["bytes"].as_u64().unwrap() * 10 < estimate["index_excluded_bytes"].as_u64().unwrap(),
+        "{estimate}"
+    );
+    let warning = stderr(&cluster.run(&["rules", "test", both]));
+    assert!(warning.contains("to read for 1 rule: broad (100%)\n"), "{warning}");
+
+    let pushed = cluster.run(&["rules", "push", both, "--selective-first"]);
+    assert!(stderr(&pushed).contains("pushed both version 1 without 1 rule: broad\n"), "{pushed:?}");
+    assert!(
+        stdout(&pushed).contains("both version 2") && stdout(&pushed).contains("1 unit new, 1 reused"),
+        "{pushed:?}"
+    );
+    let repeated = cluster.run(&["rules", "push", both, "--selective-first"]);
+    assert!(stdout(&repeated).contains("nothing changed"), "{repeated:?}");
+
+    cluster.ok(&["rules", "retire", "both"]);
+
+    // A rule that reads 5% of the files is still worth running before one that reads them all.
+    let common = r#"rule common { strings: $a = "ordinary text 12" condition: $a }
+                    rule broad { strings: $a = /z[a-y]{2}q/ condition: $a }"#;
+    fs::write(rules.join("common.yar"), common).unwrap();
+    let pushed = cluster.run(&["rules", "push", rules.join("common.yar").to_str().unwrap(), "--selective-first"]);
+    assert!(stderr(&pushed).contains("without 1 rule: broad\n"), "{pushed:?}");
+    cluster.ok(&["rules", "retire", "common"]);
+
+    cluster.ok(&["rules", "push", sharp]);
+    let hunt = || web.admin().get("/tenants/default/hunts/sharp/files").ok();
+    wait_for("the hunt has caught up", || hunt()["state"] == "caught_up");
+    assert!(hunt()["index_excluded"].as_u64().unwrap() > PLAIN_FILES * 9 / 10, "{}", hunt());
+}

@@ -57,6 +57,10 @@ else
 	@"$(BIN)/bench" scan
 	@"$(BIN)/bench" findings
 	@"$(BIN)/bench" alerts
+	@"$(BIN)/bench" listing
+	@"$(BIN)/bench" events
+	@"$(BIN)/bench" compaction
+	@"$(BIN)/bench" index
 	@"$(BIN)/bench" kv
 	@"$(BIN)/bench" scheduler
 	@"$(BIN)/bench" sweep

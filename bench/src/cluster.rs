@@ -69,6 +69,10 @@ impl Receipt {
 pub(crate) struct Corpora(Vec<String>);
 
 impl Corpora {
+    pub(crate) fn named(name: &str) -> Self {
+        Self(vec![name.to_owned()])
+    }
+
     pub(crate) fn all<'c>(sets: impl IntoIterator<Item = &'c Self>) -> Self {
         Self(sets.into_iter().flat_map(|corpora| corpora.0.iter().cloned()).collect())
     }
@@ -95,14 +99,25 @@ pub(crate) struct CpuByRole {
 impl Cluster {
     /// Starts a cluster and waits until it is ready. `options` are extra worker flags.
     pub(crate) fn start(scanners: NonZeroUsize, options: &[&str]) -> Result<Self> {
+        Self::start_with_storage(scanners, options, None, &[])
+    }
+
+    /// Like [`Self::start`], with the URL of the object storage and the environment that gives access to it.
+    pub(crate) fn start_with_storage(
+        scanners: NonZeroUsize,
+        options: &[&str],
+        storage: Option<&str>,
+        environment: &[(&str, String)],
+    ) -> Result<Self> {
         let programs = binary_dir()?;
         let dir = tempfile::tempdir().context("failed to create a directory for the cluster")?;
         let address = free_address()?;
-        let storage = format!("file://{}", dir.path().join("objects").display());
+        let storage = storage.map_or_else(|| format!("file://{}", dir.path().join("objects").display()), str::to_owned);
 
         let mut orchestrator = Command::new(programs.join("orchestrator"));
         orchestrator.arg("--dir").arg(dir.path().join("node"));
         orchestrator.args(["--listen", &address, "--storage", &storage, "--bootstrap"]);
+        orchestrator.envs(environment.iter().cloned());
         let keyring = dir.path().join("keyring");
         outbound::Keyring::create(&keyring)?;
         orchestrator.env("DRAGNET_KEYRING", keyring).env("DRAGNET_WEB_URL", "http://127.0.0.1:7680");
@@ -110,7 +125,7 @@ impl Cluster {
 
         let mut worker = Command::new(programs.join("scan-worker"));
         worker.args(["--orchestrators", &address, "--name", "bench", "--scanners", &scanners.to_string()]);
-        worker.args(options);
+        worker.args(options).envs(environment.iter().cloned());
         let worker = ChildProcess::start(worker, &dir.path().join("scan-worker.log"))?;
 
         let mut cluster = Self { programs, address, worker, orchestrator, _dir: dir };
@@ -129,6 +144,12 @@ impl Cluster {
             names.push(name);
         }
         Ok(Corpora(names))
+    }
+
+    /// Like [`Self::add_corpora`], for one URL and with further flags of `dragnet corpus add`.
+    pub(crate) fn add_bucket(&self, name: &str, url: &str, flags: &[&str]) -> Result<Corpora> {
+        self.dragnet(&[&["corpus", "add", name, url, "--list-every", "24h", "--no-archives"], flags].concat())?;
+        Ok(Corpora(vec![name.to_owned()]))
     }
 
     /// Pushes rules for `corpora` and waits until the hunt has caught up. Prints the number of files that were not
@@ -185,6 +206,11 @@ impl Cluster {
         peaks.into_iter().reduce(f64::max).context("the worker has no scanner")
     }
 
+    /// Returns the peak memory of the worker without its scanners, in MiB.
+    pub(crate) fn peak_worker_memory(&self) -> Result<f64> {
+        peak_memory(self.worker.id())
+    }
+
     /// Retires a ruleset, so that it does not compete with the next one for the worker.
     pub(crate) fn retire(&self, ruleset: &str) -> Result<()> {
         self.dragnet(&["rules", "retire", ruleset]).map(drop)
@@ -219,7 +245,7 @@ impl Cluster {
         sum.with_context(|| format!("no receipt for {ruleset}"))
     }
 
-    fn cpu(&self) -> Result<CpuByRole> {
+    pub(crate) fn cpu(&self) -> Result<CpuByRole> {
         let total = |process: &Process| process.own + process.exited_children;
         let orchestrator = process_tree(self.orchestrator.id())?.values().map(total).sum();
         let worker = process_tree(self.worker.id())?;

@@ -8,6 +8,10 @@
 //! on-demand ──► cluster, yara (the peer) ──► measure ─────────────────► report ──► table, target/bench/on-demand.json
 //! findings ──► cluster, web server, SQLite (the peer) ──► measure ────► report ──► table, target/bench/findings.json
 //! alerts ──► cluster, an HTTP client (the peer) ──► receiver ─────────► report ──► table, target/bench/alerts.json
+//! events ──► cluster with inotify ──► receiver ───────────────────────► report ──► table, target/bench/events.json
+//! index ──► cluster, S3 server, with and without the content index ───► report ──► table, target/bench/index.json
+//! compaction ──► cluster, a bulk load (the peer) ──► measure ─────────► report ──► table, target/bench/compaction.json
+//! listing ──► cluster, find (the peer) ──► measure ───────────────────► report ──► table, target/bench/listing.json
 //! operator ──► testcluster (three nodes, kubectl, helm) ───────────────► report ──► table, target/bench/operator.json
 //! scheduler ──► three orchestrators, PostgreSQL (the peer) ◄── load ───► report ──► table, target/bench/scheduler.json
 //! sweep ──► three orchestrators, workers with and without work stealing ► report ──► table, target/bench/sweep.json
@@ -18,9 +22,13 @@
 mod alerts;
 mod cells;
 mod cluster;
+mod compaction;
+mod events;
 mod findings;
 mod generate;
+mod index;
 mod kv;
+mod listing;
 mod machine;
 mod measure;
 mod on_demand;
@@ -55,6 +63,14 @@ enum Bench {
     Findings(findings::Args),
     /// Compare the delivery of alerts with a plain HTTP client, and measure the memory of a backlog
     Alerts(alerts::Args),
+    /// Compare hunts over files that arrived one by one, before and after compaction, with a bulk load
+    Compaction(compaction::Args),
+    /// Measure the time from a new file to its finding with events, and the idle cost of a large corpus
+    Events(events::Args),
+    /// Measure the content index: size, build speed, and hunts of single rules on a bucket with and without it
+    Index(index::Args),
+    /// Compare the listing of a large directory with find, and measure the worker's memory and the idle cost
+    Listing(listing::Args),
     /// Measure the operator on a real cluster: time to first finding, API load, 1,000 rulesets, a node crash
     Operator(operator::Args),
     /// Compare scheduling for thousands of workers with a PostgreSQL queue: latency, throughput, failover
@@ -77,6 +93,10 @@ fn main() -> ExitCode {
         Bench::OnDemand(args) => on_demand::run(&args),
         Bench::Findings(args) => findings::run(&args),
         Bench::Alerts(args) => alerts::run(&args),
+        Bench::Compaction(args) => compaction::run(&args),
+        Bench::Events(args) => events::run(&args),
+        Bench::Index(args) => index::run(&args),
+        Bench::Listing(args) => listing::run(&args),
         Bench::Operator(args) => operator::run(&args),
         Bench::Scheduler(args) => scheduler::run(&args),
         Bench::Sweep(args) => sweep::run(&args),

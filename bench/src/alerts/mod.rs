@@ -2,7 +2,7 @@
 //!
 //! The peer posts the bodies that Dragnet has sent. It reads, formats, signs and commits nothing.
 
-mod receiver;
+pub(crate) mod receiver;
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -14,19 +14,19 @@ use tokio::runtime::Runtime;
 
 use crate::measure::timed;
 
-pub(super) struct Receiver {
+pub(crate) struct Receiver {
     origin: String,
     requests: Arc<Mutex<Vec<Request>>>,
     _runtime: Runtime,
 }
 
-pub(super) struct Request {
-    pub(super) arrived_at: SystemTime,
-    pub(super) body: Vec<u8>,
+pub(crate) struct Request {
+    pub(crate) arrived_at: SystemTime,
+    pub(crate) body: Vec<u8>,
 }
 
 impl Receiver {
-    pub(super) fn start() -> Result<Self> {
+    pub(crate) fn start() -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0))).context("failed to listen")?;
         let origin = format!("http://{}", listener.local_addr()?);
@@ -43,7 +43,7 @@ impl Receiver {
     }
 
     /// Returns the URL that accepts and records every request.
-    pub(super) fn url(&self) -> String {
+    pub(crate) fn url(&self) -> String {
         format!("{}/accept", self.origin)
     }
 
@@ -53,7 +53,7 @@ impl Receiver {
     }
 
     /// Returns the requests since the previous call.
-    pub(super) fn take(&self) -> Vec<Request> {
+    pub(crate) fn take(&self) -> Vec<Request> {
         std::mem::take(&mut lock(&self.requests))
     }
 

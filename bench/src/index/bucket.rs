@@ -1,0 +1,89 @@
+//! Times hunts with one rule on a bucket, with and without the index. The cluster's storage is in the bucket too.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result, ensure};
+use rules::Units;
+use rustix::fs::{XattrFlags, setxattr};
+use testcluster::{Checkout, S3Server};
+use testkit::Rng;
+
+use super::Sample;
+use crate::cluster::Cluster;
+use crate::machine;
+use crate::report::{Better, Row, median};
+
+/// Runs first, and again as a control after the timed hunts, because public rules rarely match ordinary files.
+const FIRST_RULE: &str = r#"rule first { strings: $a = "Free Software Foundation" condition: $a }"#;
+
+/// The measurements of one cluster, in seconds.
+struct Hunts {
+    /// The first scan, which hashes the files and builds the index.
+    first: f64,
+    times: Vec<f64>,
+    matched: u64,
+}
+
+pub(super) fn measure(files: &[Sample], units: &Units, hunts: usize) -> Result<Vec<Row>> {
+    Checkout::find()?.s3_server()?;
+    let s3 = S3Server::start_or_skip("bench index", "bench").context("failed to start the S3 server")?;
+    upload(files, &s3.bucket().join("files"))?;
+    let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
+    let rules = write_rules(units, hunts, dir.path())?;
+    let without = hunt(&s3, "s3://bench/without", &[], &rules)?;
+    let with = hunt(&s3, "s3://bench/with", &["--index"], &rules)?;
+
+    let mean = |hunts: &Hunts| hunts.times.iter().sum::<f64>() / hunts.times.len() as f64;
+    let row = |label: &str, with, without| Row::against_peer(label, "s", with, without, Better::Lower);
+    Ok(vec![
+        row("first scan (peer: no index)", with.first, without.first),
+        row("one rule, push to caught up, mean", mean(&with), mean(&without)).with_ratio_at_least(10.0),
+        row("one rule, push to caught up, median", median(&with.times), median(&without.times)),
+        Row::expect_equal("matched files", "files", with.matched, without.matched),
+    ])
+}
+
+fn upload(files: &[Sample], dir: &Path) -> Result<()> {
+    fs::create_dir(dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    for (number, file) in files.iter().enumerate() {
+        let object = dir.join(format!("{number:08}"));
+        fs::copy(&file.path, &object).with_context(|| format!("failed to copy {}", file.path.display()))?;
+        // versitygw keeps an object's ETag in this attribute.
+        setxattr(&object, "user.etag", b"\"1\"", XattrFlags::empty()).context("failed to set an ETag")?;
+    }
+    Ok(())
+}
+
+/// Writes [`FIRST_RULE`] and `count` random rules that compile, each to a file of its own.
+fn write_rules(units: &Units, count: usize, dir: &Path) -> Result<Vec<PathBuf>> {
+    let mut public: Vec<_> = units.iter().filter(|unit| !unit.is_private).collect();
+    let mut rng = Rng::new(2);
+    public.sort_by_cached_key(|_| rng.next_u64());
+    let sources = public.into_iter().map(|unit| units.sources_for([unit]));
+    let valid = sources.filter(|sources| engine::compile(&[engine::Part { name: "", sources }]).is_ok());
+    let texts = valid.flatten().take(count).map(|source| source.text);
+    let write = |(number, text)| {
+        let file = dir.join(format!("{number}.yar"));
+        fs::write(&file, text).with_context(|| format!("failed to write {}", file.display())).map(|()| file)
+    };
+    let files: Vec<_> =
+        [FIRST_RULE.to_owned()].into_iter().chain(texts).enumerate().map(write).collect::<Result<_>>()?;
+    ensure!(files.len() > 1, "none of the rules compiles");
+    Ok(files)
+}
+
+fn hunt(s3: &S3Server, storage: &str, flags: &[&str], rules: &[PathBuf]) -> Result<Hunts> {
+    let cluster = Cluster::start_with_storage(machine::cores()?, &[], Some(storage), &s3.environment())?;
+    let corpus = cluster.add_bucket("files", "s3://bench/files", flags)?;
+    let (mut times, mut matched) = (Vec::new(), 0);
+    for (number, rule) in rules.iter().enumerate() {
+        let ruleset = format!("rule-{number}");
+        let sweep = cluster.sweep(&ruleset, rule, &corpus)?;
+        cluster.retire(&ruleset)?;
+        times.push(sweep.time.as_secs_f64());
+        matched += sweep.receipt.matched;
+    }
+    matched += cluster.sweep("control", &rules[0], &corpus)?.receipt.matched;
+    Ok(Hunts { first: times.remove(0), times, matched })
+}

@@ -472,7 +472,6 @@ fn events_and_index_are_validated() {
     let queue = "https://sqs.test/1/q";
     let corpus = json!({ "url": "s3://bucket/files", "events": { "source": "SQS", "queueUrl": queue }, "index": { "percent": 8 } });
     for (change, message) in [
-        (json!({ "events": { "source": "SQS", "queueUrl": null } }), "events.queueUrl is required"),
         (json!({ "events": { "source": "Webhook", "queueUrl": queue } }), "events.queueUrl is required"),
         (
             json!({ "events": { "source": "SQS", "queueUrl": "https://a:b@sqs.test/1/q" } }),
@@ -483,6 +482,8 @@ fn events_and_index_are_validated() {
     ] {
         assert_rejects::<Corpus>(&corpus, &change, message);
     }
+    let webhook = json!({ "url": "s3://bucket/files", "events": { "source": "Webhook" } });
+    assert_rejects::<Corpus>(&webhook, &json!({ "events": { "source": "SQS" } }), "events.queueUrl is required");
 
     let site = json!({ "storage": { "url": "s3://bucket/site" }, "cells": [{ "name": "a" }] });
     let (valid, invalid) = (json!({ "allowedQueues": [queue] }), json!({ "allowedQueues": ["*"] }));

@@ -2,9 +2,9 @@
 //!
 //! | job | finds files by | compares them with |
 //! |---|---|---|
-//! | list ([`whole`]) | walking the corpus | a cached index of all segments |
-//! | list range ([`ranges`]) | walking a key range | the range's catalog and the newer segments |
-//! | look up ([`look_up`]) | checking the keys from events | the same, for those keys only |
+//! | list (`whole`) | walking the corpus | a cached index of all segments |
+//! | list range (`ranges`) | walking a key range | the range's catalog and the newer segments |
+//! | look up (`look_up`) | checking the keys from events | the same, for those keys only |
 //!
 //! See `docs/design/discovery.md`.
 

@@ -4,9 +4,9 @@ use types::Timestamp;
 
 use crate::Corpus;
 
-/// The interval as a multiple of a listing's cost. Listing then takes at most 5% of one job slot, or 0.5% with events.
+/// The interval as a multiple of a listing's cost. Listing then takes at most 5% of one job slot, or 0.05% with events.
 const COST_FACTOR: u64 = 20;
-const COST_FACTOR_WITH_EVENTS: u64 = 200;
+const COST_FACTOR_WITH_EVENTS: u64 = 2_000;
 const MIN_INTERVAL_WITH_EVENTS_MS: u64 = 3_600_000;
 const MAX_ADAPTIVE_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
 /// The tail may hold this many files, or 1% of the corpus, before a listing is due. Workers keep it in memory.

@@ -52,7 +52,7 @@ pub(super) fn after_failure(backoff: Backoff, now: Timestamp, max_seconds: u64) 
 impl CorpusRow {
     pub(super) fn interval_ms(&self) -> u64 {
         const HOUR_MS: u64 = 3_600_000;
-        let (factor, least_ms) = if self.spec.events.is_some() { (200, HOUR_MS) } else { (20, 0) };
+        let (factor, least_ms) = if self.spec.events.is_some() { (2_000, HOUR_MS) } else { (20, 0) };
         let adaptive_ms = self.discovery.cost_ms.saturating_mul(factor).clamp(least_ms, 7 * 24 * HOUR_MS);
         self.spec.listing_interval_ms.max(if self.spec.adaptive_listing { adaptive_ms } else { 0 })
     }

@@ -156,7 +156,7 @@ fn interval_adapts_to_the_summed_cost() {
     };
     assert_eq!([100, 1_000].map(|ms| interval_after(None, ms)), [5_000, 20_000]);
     let with_events = [1_000, 60_000, 36_000_000].map(|ms| interval_after(Some(EventSource::Webhook), ms));
-    assert_eq!(with_events, [3_600_000, 12_000_000, 7 * 86_400_000]);
+    assert_eq!(with_events, [3_600_000, 120_000_000, 7 * 86_400_000]);
     scenario.respecify(corpus, |spec| spec.exclude = vec!["*.log".to_owned()]);
     assert_eq!(scenario.stored(corpus).listing.due_at, scenario.now(), "new patterns apply at once");
 }

@@ -3,7 +3,7 @@
 use rules::{Comparison, Literal, Precondition, Test, Value};
 use types::FileKind;
 
-use crate::{kind::FileClass, window};
+use crate::{integers::compare, kind::FileClass, window};
 
 /// Frequency per position above which a literal occurs in most files of typical size.
 const COMMON: f64 = 1e-4;
@@ -59,17 +59,6 @@ fn holds_for_most_sizes(test: &Test) -> bool {
         _ => false,
     };
     SIZES.into_iter().filter(|size| holds(*size)).count() * 2 > SIZES.len()
-}
-
-fn compare(left: i64, comparison: Comparison, right: i64) -> bool {
-    match comparison {
-        Comparison::Equal => left == right,
-        Comparison::NotEqual => left != right,
-        Comparison::Less => left < right,
-        Comparison::LessOrEqual => left <= right,
-        Comparison::Greater => left > right,
-        Comparison::GreaterOrEqual => left >= right,
-    }
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, bail, ensure};
 use crate::process::{cargo, program};
 use crate::workspace::{Workspace, cache, path};
 
-/// Manifest of the separate fuzz workspace. Its first line explains why it is separate.
+/// Manifest of the fuzz targets. They have their own workspace because they are instrumented and never shipped.
 pub(crate) const MANIFEST: &str = "fuzz/Cargo.toml";
 
 const SECONDS_PER_TARGET: u32 = 60;
@@ -22,8 +22,8 @@ const INSTRUMENTATION: &str = "-Cpasses=sancov-module -Cllvm-args=-sanitizer-cov
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares --cfg fuzzing";
 
-/// Resource limits for libFuzzer. Inputs are at most 4 KiB and should need only a few copies, so correct code stays far
-/// below these.
+/// Memory and time limits for libFuzzer. Correct code stays far below them, because an input is at most 4 KiB and
+/// should be copied only a few times.
 const LIMITS: [&str; 3] = ["-malloc_limit_mb=64", "-rss_limit_mb=1024", "-timeout=10"];
 
 /// Builds all targets, and returns their directory.

@@ -71,7 +71,7 @@ enum Command {
         /// First seed; without --seeds, reproduces that one run
         #[arg(long)]
         seed: Option<u64>,
-        /// Number of seeds, of which the site runs the first tenth [default: 1 with --seed, otherwise 5000]
+        /// Number of seeds; the site simulation uses only the first 10% [default: 1 with --seed, otherwise 5000]
         #[arg(long)]
         seeds: Option<u64>,
     },

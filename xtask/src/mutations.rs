@@ -117,7 +117,8 @@ impl Checkout {
         let patch = path(&mutation.patch)?;
         let arguments =
             [&["-C", &self.tree, "apply", "--recount", "--whitespace=nowarn"], extra_args, &[&patch]].concat();
-        // If git found a repository in a parent directory, it would resolve the patch's paths against that.
+        // Stop git from searching the parent directories for a repository. If it found one, it would treat the paths in
+        // the patch as relative to that repository.
         program("git", &arguments).with_env("GIT_CEILING_DIRECTORIES", &self.parent_dir()?).run()
     }
 

@@ -29,20 +29,20 @@ pub(crate) fn fix() -> Result<()> {
     tool("ruff", &["format", "--no-cache", SPARK, SCHEMATHESIS, VALIDATORS, MOTO, E2E])?.run()
 }
 
-/// Runs the Spark module's tests with PySpark and the `dragnet` of the build step.
+/// Runs the Spark module's tests with PySpark and the `dragnet` binary that the build step produced.
 pub(crate) fn test(counts: &mut TestCounts) -> Result<()> {
     let pytest = tool("pytest", &["--quiet", SPARK])?;
     with_programs(pytest, "python")?.run_observed(|line| observe(line, counts))
 }
 
-/// Runs schemathesis against the `dragnet` of the build step.
+/// Runs schemathesis against the `dragnet` binary that the build step produced.
 pub(crate) fn schemathesis() -> Result<()> {
     let python = cache()?.join("tools/schemathesis/bin/python");
     ensure!(python.is_file(), "schemathesis is not installed: run `tools/setup.sh`");
     with_programs(program(&path(&python)?, &[&format!("{SCHEMATHESIS}/run.py")]), "schemathesis")?.run()
 }
 
-/// Puts Dragnet's programs and those of the virtual environment `venv` on the `PATH` of `process`.
+/// Adds Dragnet's binaries and the `bin` directory of the virtual environment `venv` to the `PATH` of `process`.
 fn with_programs(process: Process, venv: &str) -> Result<Process> {
     let programs = env::current_exe().context("failed to find the xtask executable")?.with_file_name("");
     let tools = cache()?.join("tools").join(venv).join("bin");
@@ -56,8 +56,8 @@ fn tool(name: &str, arguments: &[&str]) -> Result<Process> {
     Ok(program(&path(&tool)?, arguments))
 }
 
-/// Updates the counts from pytest's summary, which has lines such as `FAILED name - reason`, and ends with one such as
-/// `1 failed, 2 passed in 3.00s`.
+/// Updates the counts from one line of pytest's summary. The summary lists each failure as `FAILED name - reason`, and
+/// ends with totals such as `1 failed, 2 passed in 3.00s`.
 fn observe(line: &str, counts: &mut TestCounts) {
     if let Some(failure) = line.strip_prefix("FAILED ").or_else(|| line.strip_prefix("ERROR ")) {
         counts.failures.insert(failure.to_owned());

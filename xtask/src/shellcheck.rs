@@ -8,7 +8,8 @@ use crate::process::program;
 use crate::tidy::shell_of;
 use crate::workspace::{Workspace, path};
 
-/// Scripts with known findings. `tidy` checks only their syntax. Do not add to this list.
+/// Scripts that ShellCheck skips because they have known warnings. `tidy` still checks their syntax. Do not add to this
+/// list.
 const EXEMPT: &[&str] = &[
     "e2e/cluster/api-server.sh",
     "e2e/cluster/build.sh",

@@ -1,6 +1,7 @@
 //! Reports tests that could not run on this machine.
 //!
-//! The test harness hides their output and counts them as passed, so they record themselves in a file.
+//! Rust's test harness counts such a test as passed and hides its output. Each skipped test therefore writes its name
+//! to a file, which this module reads.
 
 use std::collections::BTreeMap;
 use std::fs;

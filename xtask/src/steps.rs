@@ -53,8 +53,9 @@ impl Suite {
 
 /// A step of `verify`.
 ///
-/// Cargo steps use `--release` and share one target directory, so each heavy dependency is compiled once for binaries
-/// and tests and checked once for clippy and docs. They use `--locked` because a check must not change `Cargo.lock`.
+/// All cargo steps use `--release` and share one target directory. Each dependency is therefore compiled only once for
+/// the binaries and tests, and type-checked only once for clippy and the docs. The steps also use `--locked`, because a
+/// check must not change `Cargo.lock`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Step {
     /// Check formatting
@@ -104,8 +105,8 @@ impl Step {
         matches!(self, Self::System | Self::Spark | Self::Browser | Self::Schemathesis | Self::Kubernetes)
     }
 
-    /// Returns whether the step has no timeouts and no other step depends on its timing, so that it can run on idle CPU
-    /// time.
+    /// Returns whether the step can run at low priority alongside other steps. This requires that the step has no
+    /// timeouts and that no other step depends on its timing.
     pub(crate) fn can_run_in_background(self) -> bool {
         self == Self::FuzzBuild || Suite::Check.steps().contains(&self)
     }
@@ -155,7 +156,8 @@ fn clippy() -> Result<()> {
 
 fn docs() -> Result<()> {
     let process = cargo(&["doc", "--locked", "--release", "--workspace", "--no-deps", "--quiet"]);
-    // With the environment that `cargo clippy -- -D warnings` sets, Cargo reuses the crates that clippy has checked.
+    // Set the same environment variables as `cargo clippy -- -D warnings`, so that cargo reuses the clippy step's
+    // results instead of checking the crates again.
     let sysroot = program("rustc", &["--print", "sysroot"]).output()?;
     let driver = format!("{}/bin/clippy-driver", String::from_utf8_lossy(&sysroot).trim());
     let process = process.with_env("RUSTC_WORKSPACE_WRAPPER", &driver);

@@ -54,8 +54,10 @@ pub(crate) fn kubernetes(counts: &mut TestCounts) -> Result<()> {
     })
 }
 
-/// Runs the tests of every package except `e2e`, on `extra_threads` more threads than there are cores. They use the CPU
-/// while other tests wait for a process, a timer or the disk.
+/// Runs the tests of every package except `e2e`.
+///
+/// Uses one thread per core plus `extra_threads`. The extra threads keep the CPU busy while some tests wait for a
+/// process, a timer or the disk.
 fn run_tests(counts: &mut TestCounts, extra_threads: usize, cargo_args: &[&str], harness_args: &[&str]) -> Result<()> {
     skipped::clear()?;
     let cores = thread::available_parallelism().context("failed to count the cores")?;

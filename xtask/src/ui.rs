@@ -10,7 +10,8 @@ use crate::test_counts::TestCounts;
 use crate::workspace::path;
 
 const DIR: &str = "web/ui";
-/// Where [`check`] builds the bundle. The committed one must not change, because that would recompile the server.
+/// Directory in which [`check`] builds the bundle. Overwriting the committed bundle would make cargo recompile the
+/// server.
 const FRESH_BUNDLE: &str = "target/ui";
 
 /// Runs Prettier, ESLint and tsc, and checks that the API types and the committed bundle are current.
@@ -27,7 +28,8 @@ pub(crate) fn fix() -> Result<()> {
     ["types", "format", "build"].into_iter().try_for_each(|script| npm(script, &[])?.run())
 }
 
-/// Runs the browser tests against the `dragnet` of the build step. Like other tests, a failed one is retried once.
+/// Runs the browser tests against the `dragnet` binary that the build step produced. A failed test is retried once, as
+/// in the other test steps.
 pub(crate) fn test(counts: &mut TestCounts) -> Result<()> {
     let dragnet = env::current_exe().context("failed to find the xtask executable")?.with_file_name("dragnet");
     let playwright = npm("test", &["--retries", "1", "--max-failures", "5"])?;
@@ -37,7 +39,7 @@ pub(crate) fn test(counts: &mut TestCounts) -> Result<()> {
 
 fn npm(script: &str, arguments: &[&str]) -> Result<Process> {
     let is_installed = Path::new(DIR).join("node_modules").is_dir();
-    ensure!(is_installed, "the packages of {DIR} are not installed: run `tools/setup.sh check`");
+    ensure!(is_installed, "the npm packages for {DIR} are not installed: run `tools/setup.sh check`");
     Ok(program("npm", &[&["--prefix", DIR, "run", "--silent", script, "--"], arguments].concat()))
 }
 

@@ -13,7 +13,8 @@ use crate::workspace::{Workspace, cache, path};
 
 /// Directory of data written by releases, with one subdirectory per release commit.
 const RELEASES: &str = "orchestrator/testdata";
-/// The release that `cargo xtask verify` tests against. It supports the fewest log commands.
+/// The release that `cargo xtask verify` tests against. As the oldest release, it supports the fewest Raft log
+/// commands.
 const FIRST_RELEASE: &str = "67ba489";
 /// The mixed-version test. It is ignored by default because it needs an earlier binary.
 pub(crate) const TEST: &str = "upgrade::members_of_two_releases_read_one_log_and_hold_one_state";
@@ -78,7 +79,8 @@ fn build(root: &str, commit: &str) -> Result<String> {
         fs::create_dir_all(&tree).with_context(|| format!("failed to create {}", tree.display()))?;
         let (tree, archive) = (path(&tree)?, path(&dir.join("tree.tar"))?);
         program("git", &["-C", root, "archive", "--output", &archive, &commit]).run()?;
-        // `-m` sets mtimes to now. Cargo would treat files older than its last build, of another release, as unchanged.
+        // `-m` sets the files' mtimes to now. All releases share one target directory, so with older mtimes cargo would
+        // treat the sources as unchanged and reuse its build of another release.
         program("tar", &["-xmf", &archive, "-C", &tree]).run()?;
         let manifest = format!("{tree}/Cargo.toml");
         let target = path(&cache()?.join("former/target"))?;
@@ -87,7 +89,7 @@ fn build(root: &str, commit: &str) -> Result<String> {
         let process =
             cargo(&build).with_env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "0").with_env("CARGO_PROFILE_RELEASE_DEBUG", "0");
         process.with_env("CARGO_TARGET_DIR", &target).run()?;
-        // Rename into place, because later runs assume that an existing binary is complete.
+        // Copy to a temporary file and then rename it, because later runs assume that an existing binary is complete.
         let new = dir.join("orchestrator.new");
         let cached = fs::copy(format!("{target}/release/orchestrator"), &new).and_then(|_| fs::rename(&new, &built));
         cached.with_context(|| format!("failed to cache {}", built.display()))?;

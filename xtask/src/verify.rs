@@ -81,7 +81,7 @@ impl Schedule {
 fn run_with_background(foreground: &[Step], background: &[Step]) -> Vec<StepResult> {
     thread::scope(|scope| {
         let others = scope.spawn(|| {
-            // On Linux this applies to the calling thread and the processes that it starts.
+            // On Linux, `nice` affects only the calling thread and the processes that it starts.
             if let Err(error) = rustix::process::nice(19) {
                 eprintln!("failed to lower the priority of the background steps: {error}");
             }

@@ -1,6 +1,6 @@
-//! Generates the reference's sections on conditions and reasons from `crates/crd/src/conditions.rs`.
+//! Generates the "Conditions" and "Reasons" sections of the CRD reference from `crates/crd/src/conditions.rs`.
 //!
-//! The file is parsed as text so that xtask does not depend on a Kubernetes client.
+//! That file is parsed as text so that xtask does not depend on a Kubernetes client.
 
 use std::fmt::Write as _;
 
@@ -9,8 +9,8 @@ use anyhow::{Result, ensure};
 /// Renders the sections from the source text of `conditions.rs`.
 pub(super) fn sections(source: &str) -> Result<String> {
     let (conditions, reasons) = (meanings(source), reasons(source));
-    ensure!(!conditions.is_empty(), "no meanings of conditions were found in conditions.rs");
-    ensure!(!reasons.is_empty(), "no reasons of conditions were found in conditions.rs");
+    ensure!(!conditions.is_empty(), "found no condition descriptions in conditions.rs");
+    ensure!(!reasons.is_empty(), "found no reason constants in conditions.rs");
     let mut text = "\n## Conditions\n\n| condition | meaning when true |\n|---|---|\n".to_owned();
     for (name, meaning) in conditions {
         writeln!(text, "| `{name}` | {meaning} |")?;

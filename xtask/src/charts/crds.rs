@@ -1,4 +1,4 @@
-//! Reads CRD files and converts them to Helm templates that survive uninstalling the chart.
+//! Reads CRD files and converts them to Helm templates. The CRDs stay in the cluster when the chart is uninstalled.
 
 use std::fs;
 use std::path::Path;

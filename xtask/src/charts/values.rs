@@ -1,6 +1,7 @@
 //! Generates the values table in a chart's README from the comments in `values.yaml`.
 //!
-//! A `# -- text` comment documents the key below it. A key without one must be a map whose keys are all documented.
+//! A `# -- text` comment documents the key below it. Every key needs such a comment, unless its value is a map whose
+//! keys are all documented.
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
@@ -51,7 +52,8 @@ fn rows(values: &str) -> Result<Vec<Row>> {
             && !content.starts_with(['#', '-'])
         {
             let depth = (line.len() - content.len()) / 2;
-            // Keys nested in a list or a documented map may be examples rather than values.
+            // Skip a key that is indented more than one level below the previous key. Such keys are nested in a list or
+            // a documented map, and may be examples rather than chart values.
             if depth <= path.len() {
                 path.truncate(depth);
                 path.push(key.to_owned());

@@ -60,8 +60,10 @@ fn skip_string(rest: &mut Peekable<Chars>) {
     }
 }
 
-/// Returns whether the `r` just read starts a raw string. It must not end a longer word (except `br` and `cr`), and
-/// optional `#`s and a quote must follow. `r#name` is an identifier.
+/// Returns whether the `r` just read starts a raw string.
+///
+/// The whole prefix must be `r`, `br` or `cr`, followed by zero or more `#` characters and a quote. This excludes raw
+/// identifiers such as `r#name`.
 fn is_raw_string(before: &str, rest: &Peekable<Chars>) -> bool {
     let word: String = before.chars().rev().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
     let stands_alone = matches!(word.as_str(), "" | "b" | "c");

@@ -1,11 +1,12 @@
-//! Enforces the allowed dependencies between crates. A crate cannot accidentally use code that its manifest does not
-//! list.
+//! Enforces the allowed dependencies between crates. Checking the manifests is enough, because a crate can use only the
+//! dependencies that its manifest lists.
 
 use anyhow::Result;
 
 use crate::workspace::{Dependency, Package, Workspace};
 
-/// Allowed `[dependencies]` of the pure cores: data types and formats, but nothing that uses a clock, disk or socket.
+/// Allowed `[dependencies]` of the pure core crates, which do no I/O. They may use data types and formats, but nothing
+/// that uses a clock, disk or socket.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("types", &["hex", "serde", "sha2", "thiserror"]),
     ("scheduling", &["rmp-serde", "roaring", "serde", "thiserror", "types"]),

@@ -21,7 +21,7 @@ fn features(selection: &[&str]) -> Result<BTreeSet<String>> {
     let tree = ["tree", "--locked", "--edges", "normal,build", "--prefix", "none", "--format", "{p} {f}"];
     let output = cargo(&[&tree, selection].concat()).output()?;
     let text = String::from_utf8(output).context("the output of cargo tree is not UTF-8")?;
-    // Cargo marks a package whose dependencies it has already listed.
+    // Remove the `(*)` that cargo appends to a package whose dependencies it has already listed.
     Ok(text.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
 }
 

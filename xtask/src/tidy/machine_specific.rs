@@ -8,7 +8,8 @@ use crate::workspace::Workspace;
 /// Directories whose contents vary by machine. The strings are split so that this file passes its own check.
 const DIRS: &[&str] = &[concat!("/", "work/"), concat!("/", "root/"), concat!("/", "home/")];
 
-/// Registry hosts, which belong in a package client's configuration. Each is split after its first label.
+/// Host names of package registries, which belong only in a package manager's configuration. Each name is split at its
+/// first dot so that this file passes its own check.
 const HOSTS: &[(&str, &str)] = &[
     ("index", "crates.io"),
     ("static", "crates.io"),

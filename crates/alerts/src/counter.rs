@@ -1,7 +1,7 @@
 //! Counts a destination's pending alerts by reading ahead of its cursor.
 //!
-//! The state does not know how many of an entry's findings are new and pass the filter. The counter reads each entry
-//! once and keeps only a sum, so its memory does not depend on the backlog.
+//! The replicated state does not record how many findings of an outbox entry are new and pass the filter. The counter
+//! reads each entry once and keeps only a sum, so its memory use does not depend on the backlog.
 
 use std::time::Duration;
 
@@ -14,12 +14,14 @@ use crate::{
     shared::{Context, Observed, Shared},
 };
 
-/// A head start for the sender. The entries that it handles in this time are read only once.
+/// Delay before the counter reads new outbox entries. The counter skips the entries that the sender handles during the
+/// delay, which avoids reading them twice.
 const START_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 const CONCURRENT_READS: usize = 4;
 
-/// The number of alerts that are due before a position. Delivering them does not change it.
+/// The total number of a destination's alerts before the outbox position `next`. It includes both handled and pending
+/// alerts, so a delivery does not change it.
 #[derive(Clone)]
 pub(crate) struct Count {
     due: u64,
@@ -36,7 +38,8 @@ impl Count {
         Self { due: handled(destination), next: *cursor, filter, unscanned, overflowed: *overflowed }
     }
 
-    /// Returns false if the cursor has overtaken the count, or other alerts are due than were counted.
+    /// Returns whether the count is still usable. It becomes stale when the cursor passes `next`, when the settings
+    /// that select alerts change, or when the outbox overflows.
     pub(crate) fn is_valid_for(&self, destination: &Destination) -> bool {
         let Destination { spec, cursor, overflowed, .. } = destination;
         *cursor <= self.next
@@ -52,7 +55,7 @@ fn handled(destination: &Destination) -> u64 {
     destination.delivered.saturating_add(destination.held_back).saturating_add(destination.failed)
 }
 
-/// Keeps the count up to date, also while the destination is paused or not approved. Never returns.
+/// Keeps the count up to date, even while the destination is paused or not approved. Never returns.
 pub(crate) async fn run(context: &Context, shared: &Shared) {
     let mut signal = shared.signal.subscribe();
     loop {

@@ -12,11 +12,12 @@ use types::{DestinationKey, DestinationSpec, Timestamp};
 
 use crate::{blocking, ledger::Reply, shared::Context};
 
-/// Standard Webhooks recommends 15 to 30 seconds.
+/// Timeout for one request. The Standard Webhooks specification recommends 15 to 30 seconds.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// A response is read only so that its connection can be reused. A longer one closes the connection.
+/// Maximum number of bytes to read from a response. The body is read only so that the connection can be reused. If the
+/// body is longer, the connection is closed.
 const MAX_RESPONSE_BYTES: usize = 64 << 10;
-/// Larger batches are rendered on a blocking thread.
+/// Size of the largest batch that is rendered on an async thread. Larger batches use a blocking thread.
 const MAX_INLINE_ALERTS: usize = 8;
 
 /// The result of one request.
@@ -49,7 +50,7 @@ impl Endpoint {
         blocking(move || {
             let secrets: DestinationSecrets = keyring.open(&key.tenant, &spec.sealed).map_err(|it| it.to_string())?;
             let url = secrets.url().map_err(|error| error.to_string())?;
-            // Administrators approve the origin that is shown, and cannot see the URL.
+            // Administrators approve `spec.origin` without seeing the secret URL, so the two must agree.
             if outbound::origin(&url) != spec.origin {
                 return Err("the stored URL does not have the destination's origin; set the URL again".to_owned());
             }
@@ -111,7 +112,8 @@ impl Attempt {
     }
 }
 
-/// Returns this machine's time, which receivers compare with theirs. The cluster's time may be ahead of it.
+/// Returns this machine's wall-clock time. Receivers compare a request's timestamp with their own clocks, so it must
+/// not use the cluster's time, which may run ahead.
 fn wall_time() -> Timestamp {
     Timestamp(service::clock::unix_millis())
 }

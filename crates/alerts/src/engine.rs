@@ -26,9 +26,10 @@ use crate::{
     shared::{Context, Shared, Signal},
 };
 
-/// The minimum time between looks at the state, which can change thousands of times per second.
+/// Minimum interval between checks of the replicated state, which can change thousands of times per second.
 const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
-/// The maximum time. A member can lose the leadership without a change of its state.
+/// Maximum interval between checks of the replicated state. Polling is needed because a member can lose leadership
+/// without any state change.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const MAX_CONCURRENT_TESTS: usize = 16;
 
@@ -68,7 +69,7 @@ pub enum TestError {
 }
 
 impl Engine {
-    /// Creates an engine. `web_url` is for the links of destinations that have none of their own.
+    /// Creates an engine. Links in alerts point to `web_url`, unless the destination sets its own web UI address.
     pub fn new(host: Arc<dyn Host>, store: Store, keyring: Keyring, web_url: Option<String>) -> Self {
         let (sender_reader, counter_reader) = (Reader::new(store.clone()), Reader::new(store));
         let context = Arc::new(Context { host, sender_reader, counter_reader, keyring, web_url });

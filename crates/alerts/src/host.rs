@@ -19,7 +19,7 @@ pub trait Host: Send + Sync {
     /// Returns whether this member considers itself the leader.
     fn is_leader(&self) -> bool;
 
-    /// Returns whether this member is still the leader, once its state includes every committed entry.
+    /// Waits until this member's state includes every committed entry, and returns whether it is still the leader.
     fn confirm_leadership(&self) -> BoxFuture<'_, bool>;
 
     /// Commits and applies progress. After an error, it may or may not have been committed.

@@ -11,7 +11,7 @@ use types::{CorpusId, CorpusKey, Name, RulesetKey, Tenant, Timestamp};
 
 use crate::policy::{Policy, has_ended};
 
-/// The time for which the first notice of an hour waits for the rule's hunts to catch up.
+/// Maximum delay of a rule's first cap notice in an hour. The notice is sent earlier if the rule's hunts catch up.
 const FIRST_NOTICE_MS: u64 = 60 * 1000;
 const SUMMARY_INTERVAL_MS: u64 = 15 * 60 * 1000;
 
@@ -23,10 +23,10 @@ pub(crate) enum Activity {
     Stopped,
 }
 
-/// How far a destination has come.
+/// A destination's progress through the outbox.
 #[derive(Clone, Copy)]
 pub(crate) struct Horizon {
-    /// The time of the first result that is not handled, or else the current time.
+    /// The time of the oldest unhandled result, or the current time if there is none.
     pub(crate) at: Timestamp,
     /// Whether every result is handled.
     pub(crate) is_drained: bool,
@@ -42,7 +42,10 @@ enum Source {
     Hunt(HuntKey),
 }
 
-/// Returns the notices to send. `activity` describes a ruleset's hunt in one corpus, or with `None` in all of them.
+/// Returns the notices to send.
+///
+/// `activity(ruleset, corpus)` returns the activity of a hunt. If `corpus` is `None`, it covers all hunts of the
+/// ruleset.
 pub(crate) fn due(
     policy: Policy,
     tallies: &Tallies,
@@ -68,7 +71,7 @@ pub(crate) fn is_any_waiting(tallies: &Tallies) -> bool {
     !tallies.hunts.is_empty() || tallies.windows.values().any(|window| window.held_back > 0)
 }
 
-/// Returns the activity of a ruleset's hunt in one corpus, or with `None`, of its busiest hunt.
+/// Returns the activity of a ruleset's hunt in `corpus`. If `corpus` is `None`, uses the ruleset's most active hunt.
 pub(crate) fn activity(state: &State, tenant: &Tenant, ruleset: &Name, corpus: Option<&Name>) -> Activity {
     let of = |corpus: CorpusId| {
         let id = state.ruleset_id(&RulesetKey { tenant: tenant.clone(), name: ruleset.clone() })?;
@@ -92,7 +95,7 @@ impl Notice {
         let notice = CapNotice {
             ruleset: rule.ruleset.to_string(),
             rule: rule.rule.clone(),
-            // The cap may have been removed since.
+            // The cap may have been removed after these alerts were held back.
             cap: if policy.cap > 0 { policy.cap } else { window.sent },
             held_back: window.held_back,
             since: window.started_at,
@@ -114,14 +117,15 @@ impl Notice {
         Self { alert: Arc::new(Alert { at, subject }), source: Source::Hunt(hunt.clone()) }
     }
 
-    /// Removes the counts that the notice reports from the tallies that it was made of.
+    /// Updates `tallies` after this notice is sent, so that the same held-back alerts are not reported again.
     pub(crate) fn record(&self, tallies: &mut Tallies) {
         match &self.source {
             Source::Hunt(hunt) => drop(tallies.hunts.remove(hunt)),
             Source::Cap(rule) => {
                 let Some(window) = tallies.windows.get_mut(rule) else { return };
-                // Counting the notice as sent marks the hour as having had its first one. A notice's ID depends on the
-                // start, so moving that by 1 ms keeps receivers from dropping a second notice with the same count.
+                // Incrementing `sent` past the cap records that this hour's first notice was sent. A notice's ID
+                // depends on `started_at`, so advance that time by 1 ms. Otherwise, receivers would drop a second
+                // notice with the same count as a duplicate.
                 (window.sent, window.held_back) = (window.sent.saturating_add(1), 0);
                 if !has_ended(window, self.alert.at) {
                     window.started_at = window.started_at.plus_ms(1);

@@ -1,7 +1,7 @@
 //! Decides which alerts are sent, and tallies those that are held back.
 //!
-//! A cap's hours are measured by the times of the results, not of their delivery. An outage or a retry therefore does
-//! not change which findings are held back.
+//! The hourly cap uses the time of each scan result, not the time of delivery. An outage or a retry therefore does not
+//! change which findings are held back.
 
 use formats::{Discovery, Subject};
 use scheduling::{CapWindow, HuntTally, RuleKey, Tallies};
@@ -31,15 +31,16 @@ impl Policy {
         Self { cap: spec.max_per_rule_per_hour, summarizes: spec.format == AlertFormat::Slack }
     }
 
-    /// Decides about the next alert that is not a false positive, and records it in the tallies.
+    /// Decides whether to send or hold back an alert, and records it in the tallies. The caller skips false positives.
     ///
-    /// If the tallies have no room for another hunt or rule, its alerts are sent rather than dropped without a notice.
+    /// If the tallies have no room for the alert's hunt or rule, the alert is sent, because no notice could report it.
     pub(crate) fn decide(self, tallies: &mut Tallies, candidate: &Candidate) -> Verdict {
         let is_summarized = self.summarizes && is_retroactive(candidate) && summarize(tallies, candidate);
         if is_summarized || self.is_over_cap(tallies, candidate) { Verdict::HoldBack } else { Verdict::Send }
     }
 
-    /// Returns whether an alert would start a new hour for a rule whose last hour still needs a notice.
+    /// Returns whether a cap notice must be sent before this alert. That is the case if the alert starts a new hour for
+    /// its rule, and the previous hour has held-back alerts that are not reported yet.
     pub(crate) fn needs_notice_before(self, tallies: &Tallies, candidate: &Candidate) -> bool {
         let window = self.capped_rule(candidate).and_then(|rule| tallies.windows.get(&rule));
         window.is_some_and(|window| window.held_back > 0 && has_ended(window, candidate.alert.at))
@@ -52,7 +53,7 @@ impl Policy {
         }
         let window = tallies.windows.entry(rule).or_insert(CapWindow { started_at: at, sent: 0, held_back: 0 });
         if has_ended(window, at) {
-            // Findings that no notice has reported yet are left for the next one.
+            // Keep `held_back`, so that the next notice includes the findings that are not reported yet.
             (window.started_at, window.sent) = (at, 0);
         }
         let is_over = window.sent >= self.cap;

@@ -4,8 +4,8 @@ use scheduling::Cursor;
 
 use crate::reader::Item;
 
-/// The number of items in a round: 4 requests of the largest batch size. The queue grows only while it has fewer, so it
-/// holds at most this many plus one read.
+/// Maximum number of items in a round: enough for 4 requests of the largest batch size. The queue is refilled only
+/// while it is below this size, so it exceeds the size by at most the items of one read.
 pub(crate) const WINDOW: usize = 4_000;
 
 #[derive(Default)]
@@ -44,7 +44,8 @@ impl Queue {
         &self.items[..self.items.len().min(WINDOW)]
     }
 
-    /// Returns the cursor after the first `handled` items, which also skips what the filter excluded after them.
+    /// Returns the cursor position after the first `handled` items. The position also skips any filtered-out alerts
+    /// that directly follow those items.
     pub(crate) fn position_after(&self, handled: usize) -> Cursor {
         self.items.get(handled).map_or(self.end, |item| item.position)
     }

@@ -20,7 +20,8 @@ pub(crate) struct Context {
     pub(crate) web_url: Option<String>,
 }
 
-/// One generation of a destination, for as long as this member leads and serves its tenant.
+/// The state that a destination's sender and counter share. It belongs to one generation of the destination, and exists
+/// while this member is the leader and serves the tenant.
 pub(crate) struct Shared {
     pub(crate) key: DestinationKey,
     pub(crate) generation: u64,
@@ -29,7 +30,7 @@ pub(crate) struct Shared {
     observed: Mutex<Observed>,
 }
 
-/// The values whose change can give a destination work.
+/// The values that a destination's tasks watch. A change in any of them may mean that there is new work.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Signal {
     pub(crate) revision: u64,

@@ -20,7 +20,7 @@ pub struct Status {
     pub last_success: Option<Timestamp>,
     /// Set if the last attempt failed.
     pub failure: Option<Failure>,
-    /// The reason why an alert last counted as failed under this leader.
+    /// The reason for the most recent permanent failure of an alert. It is reset when the leader changes.
     pub last_loss: Option<String>,
 }
 

@@ -1,8 +1,8 @@
-//! Groups alerts into requests, and remembers the responses until the cursor has passed them.
+//! Groups alerts into requests, and remembers each alert's outcome until the cursor has passed it.
 //!
-//! Requests are sent in waves: a few at once, then the next few. A rejected batch is halved until the offending alert is
-//! alone. That alert fails only if the receiver has accepted another one since it first rejected this one, so a
-//! misconfigured receiver that rejects everything loses nothing.
+//! Requests are sent in waves, which are small groups of concurrent requests. A rejected batch is halved until the
+//! offending alert is isolated. That alert is marked as failed only if the receiver has accepted a different alert
+//! since the first rejection. No alerts are therefore lost if a misconfigured receiver rejects everything.
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +15,7 @@ use scheduling::Cursor;
 /// The number of times that an alert must be rejected on its own before it fails.
 const REJECTIONS_TO_FAIL: u32 = 3;
 
-/// Identifies something to send.
+/// Identifies an alert or a notice to send.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Key {
     Notice(AlertId),
@@ -38,7 +38,7 @@ pub(crate) enum Outcome {
     Failed,
 }
 
-/// The most that a destination allows.
+/// A destination's maximum batch size and number of concurrent requests.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) batch_size: usize,
@@ -57,10 +57,11 @@ pub(crate) struct Ledger {
     limits: Limits,
     /// The current batch size, which shrinks on rejections and grows back.
     batch_size: usize,
-    /// The number of the last wave, and of the last one in which a request was accepted. The first is 1.
+    /// `wave` is the number of the latest wave, counting from 1. `accepting_wave` is the number of the latest wave in
+    /// which a request was accepted.
     wave: u64,
     accepting_wave: u64,
-    /// Whether the whole last wave was accepted. Until then, requests are sent one at a time.
+    /// Whether every request of the last wave was accepted. While this is false, requests are sent one at a time.
     is_healthy: bool,
 }
 
@@ -77,7 +78,7 @@ impl Ledger {
         }
     }
 
-    /// Forgets the receiver's behaviour after a change of configuration, but not what was delivered.
+    /// Resets what was learned about the receiver, after a configuration change. Keeps the record of delivered alerts.
     pub(crate) fn reconfigure(&mut self, limits: Limits) {
         *self = Self { outcomes: std::mem::take(&mut self.outcomes), ..Self::new(limits) };
     }
@@ -99,7 +100,8 @@ impl Ledger {
 
     /// Returns the next requests, as indices into `keys`.
     ///
-    /// Returns none if the only keys without an outcome are rejected ones that cannot fail yet.
+    /// The result is empty if every remaining key was rejected individually and the receiver has accepted nothing
+    /// since. Such keys cannot be marked as failed yet.
     pub(crate) fn next_wave(&self, keys: &[Key]) -> Vec<Vec<usize>> {
         let can_fail = |key: &Key| self.rejected_alone(key).is_some_and(|it| it.first_wave < self.accepting_wave);
         if self.has_rejections()
@@ -114,7 +116,8 @@ impl Ledger {
         open.chunks(self.batch_size).map(<[usize]>::to_vec).collect()
     }
 
-    /// Returns the rejected key that has waited longest, to find out whether the receiver has been fixed.
+    /// Returns the index of the rejected key that was tried least recently. The caller resends it to find out whether
+    /// the receiver has been fixed.
     pub(crate) fn next_probe(&self, keys: &[Key]) -> Option<usize> {
         let waves =
             keys.iter().enumerate().filter_map(|(index, key)| Some((self.rejected_alone(key)?.last_wave, index)));

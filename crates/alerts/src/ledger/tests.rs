@@ -54,7 +54,7 @@ fn one_bad_alert_fails_at_any_position_in_a_batch() {
 #[test]
 fn receiver_that_starts_to_reject_everything_loses_nothing() {
     let (mut ledger, keys) = (Ledger::new(Limits { batch_size: 1, concurrency: 4 }), keys(30));
-    // It breaks in the middle of a wave, whose last request it accepts.
+    // The receiver starts rejecting in the middle of a wave, but still accepts that wave's last request.
     let mut replies = [Reply::Accepted, Reply::Rejected, Reply::Rejected, Reply::Rejected, Reply::Accepted].into_iter();
     run(&mut ledger, &keys, 500, |_| replies.next().unwrap_or(Reply::Rejected));
     assert_eq!(with_outcome(&ledger, &keys, Outcome::Failed), []);

@@ -1,8 +1,8 @@
 //! Turns the contents of an outbox entry into numbered alerts.
 //!
-//! A finding's offset is its rank by ID among all findings of the object, and unscanned files follow the last possible
-//! finding. Offsets therefore stay the same if the filter changes or another object is lost. Cursors are stored, so
-//! this numbering must never change.
+//! A finding's offset is its index when all findings of the stored object are sorted by ID. Offsets of unscanned files
+//! start after the highest possible offset of a finding. Offsets therefore stay the same if the filter changes or
+//! another object is lost. Stored cursors contain offsets, so this numbering must never change.
 
 use std::{collections::HashSet, os::unix::ffi::OsStringExt as _, sync::Arc};
 
@@ -21,7 +21,7 @@ pub(crate) struct Item {
 
 pub(crate) enum Content {
     Alert(Candidate),
-    /// Stands for the alerts of an object that is missing or corrupt. Their number is an upper bound.
+    /// A placeholder for the alerts in a missing or corrupt object. `alerts` is an upper bound on their number.
     Lost {
         alerts: u64,
         key: String,
@@ -50,7 +50,7 @@ impl Item {
     }
 }
 
-/// Returns the findings from `from` on that are not `known` and pass the filter.
+/// Returns the findings at or after the position `from`. Omits those that are in `known` or fail the filter.
 pub(super) fn of_findings(
     entry: &OutboxEntry,
     findings: Vec<Finding>,
@@ -64,7 +64,7 @@ pub(super) fn of_findings(
     findings.dedup_by_key(|(id, _)| *id);
 
     let is_selected = |finding: &Finding| {
-        // Finding the severity means parsing the metadata.
+        // Get the severity only if the filter needs it, because that requires parsing the metadata.
         let severity = filter.min_severity.and_then(|_| formats::severity(finding));
         filter.selects_finding(&finding.rule, &finding.tags, severity)
     };
@@ -80,7 +80,7 @@ pub(super) fn of_findings(
         .collect()
 }
 
-/// Returns the unscanned files from `from` on. `manifest` is `None` if the object at `key` is lost.
+/// Returns the unscanned files at or after the position `from`. `manifest` is `None` if the object at `key` is lost.
 pub(super) fn of_unscanned(entry: &OutboxEntry, manifest: Option<&Manifest>, key: &str, from: Cursor) -> Vec<Item> {
     let (hunt, discovery) = (hunt_of(entry), discovery_of(entry));
     let root = root_path(&entry.corpus_url);

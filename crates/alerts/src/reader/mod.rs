@@ -20,7 +20,8 @@ pub(crate) use items::{Candidate, Content, Item};
 pub(crate) use plan::ReadPlan;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// The limit for all destinations together, which bounds the memory of reads in progress.
+/// Maximum number of outbox entries that one `Reader` reads concurrently, across all destinations. It bounds memory
+/// use.
 const MAX_CONCURRENT_ENTRIES: usize = 16;
 
 /// The error for an object that exists, or may exist, but cannot be read now.
@@ -89,7 +90,7 @@ impl Reader {
         let mut known = HashSet::new();
         for previous in &entry.previous {
             let ids = |bytes| Ok(decode_findings(bytes)?.iter().map(Finding::id).collect::<Vec<_>>());
-            // If the object is lost, its findings alert again, which is better than missing new ones.
+            // If a previous result is lost, treat its findings as new. Duplicate alerts are better than missed ones.
             known.extend(self.fetch(&findings_key(plan, entry, previous), ids).await?.unwrap_or_default());
         }
         let key = findings_key(plan, entry, &object);
@@ -118,7 +119,8 @@ impl Reader {
         Ok(None)
     }
 
-    /// The store checks the cluster's marker, so unmounted storage is an error and not a missing object.
+    /// Reads an object, or returns `None` if it is missing. Unmounted storage causes an error instead of `None`,
+    /// because the store checks for the cluster's marker object.
     async fn get(&self, key: &str) -> Result<Option<Bytes>, ReadError> {
         let failed = |reason| ReadError { key: key.to_owned(), reason };
         let read = timeout(READ_TIMEOUT, self.store.get_optional(key)).await;

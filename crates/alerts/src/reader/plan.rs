@@ -5,13 +5,13 @@ use std::sync::Arc;
 use scheduling::{Cursor, Outbox, OutboxEntry};
 use types::{AlertFilter, DestinationKey, DestinationSpec, Tenant};
 
-/// A plan ends once it has this many entries, or they may hold this many alerts.
+/// A plan ends once it has `MAX_ENTRIES` entries, or once its entries may hold `MAX_ALERTS` alerts.
 const MAX_ENTRIES: usize = 64;
 const MAX_ALERTS: u64 = 4_000;
 /// Maximum number of entries to look at, which bounds the time for which the state is locked.
 const MAX_VISITED: usize = 4_096;
 
-/// A copy of the entries that can hold a destination's alerts between two positions.
+/// A copy of the outbox entries between two positions, limited to those that may have alerts for one destination.
 pub(crate) struct ReadPlan {
     pub(super) tenant: Tenant,
     pub(super) filter: Arc<AlertFilter>,

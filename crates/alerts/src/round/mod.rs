@@ -1,7 +1,8 @@
 //! Plans one round of delivery, and turns its outcomes into progress.
 //!
-//! The policy runs twice: over the whole window to choose what to send, and afterwards over the items that the cursor
-//! can pass. The stored tallies therefore never include an alert at or after the cursor.
+//! The policy runs twice. Before sending, it runs over the whole window to choose what to send. Afterwards, it runs
+//! over only the completed items to compute the tallies to store. The stored tallies therefore never include an alert
+//! at or after the cursor.
 
 #[cfg(test)]
 mod tests;
@@ -18,12 +19,12 @@ use crate::{
     reader::{Content, Item},
 };
 
-/// The inputs of a round, taken from one state.
+/// The inputs of a round, all read from the same version of the replicated state.
 pub(crate) struct Round {
     policy: Policy,
     tallies: Tallies,
     notices: Vec<(Key, Notice)>,
-    /// Whether each item is a false positive. The round covers this many items of the window.
+    /// Whether each item is a false positive. The length of this list is the number of items that the round covers.
     false_positives: Vec<bool>,
 }
 
@@ -33,10 +34,10 @@ pub(crate) struct Outgoing {
     pub(crate) alerts: Vec<Arc<Alert>>,
 }
 
-/// The result of a round, for the longest prefix of the window that needs no further request.
+/// The result of a round. It covers the items at the start of the window, up to the first that must still be sent.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settled {
-    /// The length of the prefix.
+    /// The number of items covered.
     pub(crate) items: usize,
     pub(crate) delivered: u64,
     pub(crate) held_back: u64,
@@ -63,7 +64,8 @@ impl Round {
         self.notices.iter().map(|(key, _)| *key).collect()
     }
 
-    /// Ends the round before the first item that should follow a notice, which the next round then sends.
+    /// Shortens the round if one of its items must be preceded by a cap notice. The round then ends before that item,
+    /// and the next round sends the notice.
     pub(crate) fn end_before_next_notice(&mut self, window: &[Item]) {
         let mut tallies = self.tallies.clone();
         let must_wait = |(index, item): (usize, &Item)| {

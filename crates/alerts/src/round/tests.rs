@@ -23,7 +23,7 @@ struct Delivery {
     queue: Vec<Item>,
     next_sequence: u64,
     activity: Activity,
-    /// Delivered and held back.
+    /// The numbers of delivered and held-back alerts.
     counts: (u64, u64),
     notice_keys: Vec<Key>,
 }

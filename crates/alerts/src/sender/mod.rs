@@ -22,7 +22,8 @@ use crate::{
 
 const CONCURRENT_READS: usize = 8;
 const CONCURRENT_REQUESTS: usize = 4;
-/// The pause after catching up. It limits a steady stream of results to 50 commits per second and destination.
+/// The pause after the sender has caught up. Under a steady stream of results, it limits each destination to 50 commits
+/// per second.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(20);
 /// The interval between checks for conditions that the signal does not cover, such as a hunt catching up.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -40,7 +41,7 @@ enum Next {
 pub(crate) struct Sender<'a> {
     context: &'a Context,
     shared: &'a Shared,
-    /// The revision of the destination, and its settings, that the other fields are for.
+    /// The destination's revision and settings when the other fields were last reset.
     settings: Option<(u64, DestinationSpec)>,
     /// Opened when there is something to send.
     endpoint: Option<Arc<Endpoint>>,
@@ -77,7 +78,8 @@ impl<'a> Sender<'a> {
         let found = self.context.host.read(|state| self.shared.find(state).map(|(found, _)| found.clone()));
         let Some(destination) = found.filter(Destination::is_active) else {
             (self.queue, self.endpoint) = (Queue::default(), None);
-            // The tenant may be served again before the engine notices that it was not.
+            // If the signal still shows the destination as active, keep polling. This cell may stop and resume serving
+            // the tenant before the engine notices, and then the signal would never change.
             return if self.shared.signal.borrow().is_active { Next::Poll } else { Next::Idle };
         };
         self.adopt(&destination);
@@ -96,7 +98,7 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Catches up with the destination's settings and cursor.
+    /// Updates the sender to match the destination's current settings and cursor.
     fn adopt(&mut self, destination: &Destination) {
         let Destination { spec, revision, cursor, .. } = destination;
         if self.settings.as_ref().is_none_or(|(known, _)| known != revision) {
@@ -105,7 +107,8 @@ impl<'a> Sender<'a> {
                 .as_ref()
                 .is_some_and(|(_, old)| (&old.filter, old.unscanned) != (&spec.filter, spec.unscanned))
             {
-                // The last round may have been committed under the old filter, after counting began under the new one.
+                // The count may be wrong: the counter may have switched to the new filter before the last round was
+                // committed with the old filter.
                 self.shared.recount();
             }
             (self.settings, self.endpoint, self.queue) = (Some((*revision, spec.clone())), None, Queue::default());
@@ -149,7 +152,8 @@ impl<'a> Sender<'a> {
 
     fn prepare(&mut self, mut round: Round, cursor: Cursor) -> Round {
         self.ledger.advance_to(cursor, &round.notice_keys());
-        // A rejected alert can only fail once a later one is accepted, so those must not be left out.
+        // Do not shorten the round while there are rejections. A rejected alert can be marked as failed only after
+        // another alert is accepted, so the later alerts must stay in the round.
         if !self.ledger.has_rejections() {
             round.end_before_next_notice(self.queue.window());
         }

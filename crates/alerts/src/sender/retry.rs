@@ -10,15 +10,17 @@ use tokio::time::{sleep, timeout};
 use super::Sender;
 use crate::{Failure, backoff, endpoint::Attempt, ledger::Reply, queue::Queue, shared::Signal};
 
-/// The queue is freed for longer delays, so that a destination that is down holds no findings in memory.
+/// Longest retry delay during which the queue is kept. For longer delays it is freed, so that a destination that is
+/// down holds no findings in memory.
 const MAX_DELAY_WITH_QUEUE: Duration = Duration::from_secs(5);
-/// The minimum delay before new alerts are tried on a receiver that has rejected the others.
+/// Minimum delay before sending new alerts to a receiver that has just rejected earlier alerts.
 const REJECTION_DELAY: Duration = Duration::from_secs(1);
 
 impl Sender<'_> {
-    /// Waits until the next attempt is due. `seen` is the signal at the start of the round.
+    /// Waits until the next attempt is due. `seen` is the signal's value at the start of the round.
     ///
-    /// A change of the destination ends the wait. So does a successful test, unless the receiver set the time.
+    /// The wait ends early if the destination changes. It also ends after a successful test alert, unless the receiver
+    /// sent `Retry-After`.
     pub(super) async fn back_off(&mut self, attempt: Attempt, seen: Signal) {
         let delay = self.record_failure(&attempt);
         let is_rejected = attempt.reply == Reply::Rejected;
@@ -26,7 +28,8 @@ impl Sender<'_> {
             self.queue = Queue::default();
         }
         let may_shorten = attempt.retry_after.is_none();
-        // New alerts must not wait behind a rejected one, and show whether the receiver accepts others.
+        // After a rejection, new alerts end the wait. They must not be blocked by the rejected alert, and sending them
+        // shows whether the receiver accepts other alerts.
         let read_to = Some(self.queue.end()).filter(|_| may_shorten && is_rejected && !self.queue.is_full());
         let (mut changes, mut entries) = (self.shared.signal.subscribe(), self.shared.signal.subscribe());
         let revision = self.settings.as_ref().map_or(0, |(revision, _)| *revision);

@@ -13,14 +13,15 @@ use crate::{
     round::Outgoing,
 };
 
-/// A round starts no request after this time, which bounds what a new leader sends again.
+/// Time after which a round stops sending and commits. It limits the duplicates that are sent after a leader change.
 const ROUND_TIME: Duration = Duration::from_secs(1);
-/// The number of waves in a row that may be rejected before backing off. Halving the largest batch takes 11.
+/// Maximum number of consecutive rejected waves before backing off. Isolating one alert in the largest batch takes 11
+/// waves.
 const MAX_REJECTED_WAVES: u32 = 16;
 
 impl Sender<'_> {
-    /// Sends waves until everything has an outcome, the round's time is up or the destination changes. Returns the
-    /// failure if it should back off.
+    /// Sends waves until every alert has an outcome, the round's time is up or the destination changes. Returns the
+    /// failed attempt as an error if the caller should back off.
     pub(super) async fn send(&mut self, destination: &Destination, outgoing: Outgoing) -> Result<(), Attempt> {
         let (mut keys, mut alerts) = (&outgoing.keys[..], &outgoing.alerts[..]);
         let (deadline, mut rejected_waves, mut rejection) = (Instant::now() + ROUND_TIME, 0, None);

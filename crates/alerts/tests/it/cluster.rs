@@ -170,7 +170,7 @@ impl Cluster {
     }
 }
 
-/// Returns a finding. Rules whose name starts with `high` have that severity.
+/// Returns a finding. Its severity is high if the rule's name starts with `high`.
 fn finding(version: u32, segment: u32, file: u32, rule: &str) -> Finding {
     Finding {
         tenant: "default".to_owned(),

@@ -1,4 +1,4 @@
-//! The alerts that a destination gets, and their requests.
+//! Tests which alerts a destination receives, and what the requests contain.
 
 use alerts::TestError;
 use outbound::{Secret, SigningKey};

@@ -74,8 +74,8 @@ fn owner_with(
 ) -> io::Result<Option<u32>> {
     match look_up(client, server) {
         Ok(Some(socket)) => Ok(socket.owner_if_client(client, server)),
-        // A kernel without `inet_diag` also returns ENOENT. If the server's end is found, the client's really is
-        // absent, so remote clients do not cause a table search.
+        // ENOENT can also mean that the kernel lacks `inet_diag`. If the server's socket can be found, `inet_diag`
+        // works and the client's socket really is absent. This check avoids a table search for remote clients.
         Ok(None) if matches!(look_up(server, client), Ok(Some(_))) => Ok(None),
         Ok(None) | Err(_) => search_tables(client, server),
     }
@@ -219,7 +219,7 @@ mod tests {
         Some(Connection { client, peer, server: accepted.local_addr().unwrap(), _accepted: accepted })
     }
 
-    /// Returns the owner according to `sock_diag`, and on a kernel that fails every request with ENOENT.
+    /// Looks up the owner in two ways: normally, and with a simulated kernel that lacks `inet_diag`.
     fn owners(client: SocketAddr, server: SocketAddr) -> [Option<u32>; 2] {
         let without_inet_diag = owner_with(|_, _| Ok(None), canonical(client), canonical(server));
         [owner(client, server).unwrap(), without_inet_diag.unwrap()]

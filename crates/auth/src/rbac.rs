@@ -11,8 +11,8 @@ pub struct RpcRule {
     /// The gRPC request path without the package, such as `Scan/ListHunts`.
     pub name: &'static str,
     pub roles: &'static [Role],
-    /// Whether the call affects all tenants. Users scoped to one tenant are denied, whatever their role, and so
-    /// are calls that a router forwards.
+    /// Whether the call affects all tenants. Such a call is denied to users who are scoped to one tenant, whatever
+    /// their role. A router cannot forward it.
     pub cluster_scoped: bool,
 }
 

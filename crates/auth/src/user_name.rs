@@ -2,7 +2,7 @@
 
 use types::{Digest, Name};
 
-/// Room for a label, next to a hyphen and the 12 hex digits of a short digest.
+/// Maximum length of a name's label. It leaves room for the suffix: a hyphen and 12 hex digits.
 const MAX_LABEL_BYTES: usize = Name::MAX_LEN - 13;
 
 /// Returns the name of a local account if it is a valid [`Name`], and otherwise a [`unique`] one that resembles it.

@@ -54,7 +54,8 @@ pub(crate) fn unpack(kind: Kind, limit: usize, object: &[u8]) -> Result<(Digest,
         return Err(bad_magic);
     };
     if (tag, format) != (kind.tag, kind.format) {
-        // The digest covers both bytes, so it matches the expected ones only if they were corrupted.
+        // Distinguish a corrupt header from a different kind of object. The digest covers the tag and format bytes. If
+        // it verifies with their expected values, the bytes in the header must be corrupt.
         let is_corrupt = decompress(compressed, limit).is_ok_and(|payload| kind.digest(&payload).as_bytes() == digest);
         return Err(if is_corrupt {
             Error::Corrupt { reason: "invalid header" }

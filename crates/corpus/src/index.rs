@@ -190,8 +190,8 @@ impl Diff<'_> {
         let first = self.by_key.partition_point(|&row| index.key(row) < entry.key.as_slice());
         let stored = self.by_key[first..].iter().take_while(|&&row| index.key(row) == entry.key).count();
         let positions = first..first + stored;
-        // A key has several rows if its file changed and the old one has not been reported as gone yet. After a rewrite
-        // that kept the etag, only their order distinguishes them.
+        // A key has several rows if its file changed and the old version has not been reported as gone yet. If a
+        // rewrite kept the etag, several rows match, so choose the last one.
         let etag = etag_hash(&entry.etag);
         let current = positions.clone().rfind(|position| index.row(self.by_key[*position]).etag == etag);
         self.statuses[positions].fill(RowStatus::Replaced);

@@ -109,8 +109,8 @@ impl Source {
         Listing { kind }
     }
 
-    /// Lists the start of `span` in byte order, and stops after `limit` directory entries of any type. `mounts` is as
-    /// for [`Listing::track_mounts`]. Fails like [`Listing::finish`].
+    /// Lists `span` in byte order, and stops after `limit` directory entries of any type. See [`Listing::track_mounts`]
+    /// for the meaning of `mounts`. Fails like [`Listing::finish`].
     pub fn list_span(&self, span: &KeySpan, limit: usize, mounts: &[Mount]) -> Result<SpanListing, Error> {
         match &self.kind {
             Kind::Local(dir) => dir.list_span(span, limit, mounts),

@@ -38,13 +38,13 @@ pub struct ListedFile {
     pub ctime: Option<Ctime>,
 }
 
-/// The files at the start of a span.
+/// The result of listing a span. It covers only the first part of the span if the listing reached its limit.
 #[derive(Debug, Default)]
 pub struct SpanListing {
     /// Sorted by key.
     pub files: Vec<ListedFile>,
-    /// Empty if the whole span was listed. Otherwise the first key that was not listed, followed by ascending keys at
-    /// which the rest can be divided.
+    /// Split points for the unlisted part of the span, in ascending order, starting with the first unlisted key. Empty
+    /// if the whole span was listed.
     pub rest: Vec<Vec<u8>>,
     pub summary: ListingSummary,
 }
@@ -62,8 +62,10 @@ pub enum Presence {
 /// Maximum number of keys that [`cuts`] returns.
 const MAX_CUTS: u64 = 64;
 
-/// Chooses keys that divide a sequence into parts of about `part` files, or larger parts if there would be more than
-/// 64. Each item is a key and the estimated number of files from there to the next item.
+/// Chooses split points that divide a sequence of keys into parts of about `part` files. Uses larger parts if there
+/// would otherwise be more than 64 parts.
+///
+/// Each item is a key, with the estimated number of files between that key and the next.
 pub fn cuts(items: Vec<(Vec<u8>, u64)>, part: u64) -> Vec<Vec<u8>> {
     let total = items.iter().fold(0_u64, |total, (_, files)| total.saturating_add(*files));
     let part = part.max(total.div_ceil(MAX_CUTS)).max(1);

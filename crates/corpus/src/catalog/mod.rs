@@ -87,7 +87,7 @@ impl CatalogHeader {
             .ok_or(Error::Format { expected: "a catalog" })
     }
 
-    /// Returns the digest that names the catalog with this start, or `None` if the header is incomplete.
+    /// Computes a catalog's digest from its first bytes. Returns `None` if `start` does not contain the whole header.
     pub fn digest_of(start: &[u8]) -> Option<Digest> {
         start.get(..Self::length(start).ok()?).map(Digest::of)
     }

@@ -37,7 +37,8 @@ fn open(approved: &Path, path: &Path, flags: OFlags) -> Result<OwnedFd, Errno> {
         beneath::open(&root, relative.as_os_str().as_bytes(), flags)
     };
     match open_below(approved, path) {
-        // There may be a link on the way. Its target is opened without following links, so a concurrent swap fails.
+        // The path may contain a symbolic link. Resolve it, then open the result without following links, so that the
+        // open fails if a link is swapped in between.
         Err(Errno::LOOP | Errno::NOTDIR) => {
             let resolve = |path| fs::canonicalize(path).map_err(|_| Errno::XDEV);
             open_below(&resolve(approved)?, &resolve(path)?)

@@ -102,8 +102,8 @@ impl Root {
 
     pub(crate) fn open_file(&mut self, entry: &FileEntry) -> Result<File, OpenError> {
         let file = self.open_key(&entry.key).map_err(|error| match error {
-            // Only a nested mount has failed, since the root still responds. Use `fstatfs`, because `fstat` may be
-            // cached.
+            // If the root still responds, only a nested mount has failed. Test the root with `fstatfs`, because the
+            // result of `fstat` may be cached.
             Errno::NOTCONN | Errno::TIMEDOUT | Errno::HOSTDOWN if fstatfs(&self.dir).is_ok() => {
                 OpenError::Outcome(Exception::Unreadable)
             }

@@ -50,7 +50,7 @@ impl MountTracker {
         }
     }
 
-    /// Records that the directory that was entered last has a regular file. Call it for each such file.
+    /// Records that the current directory contains a regular file. Call it for each regular file.
     pub(super) fn record_file(&mut self) {
         for visit in &self.enclosing {
             self.visits[*visit].has_files = true;
@@ -59,7 +59,8 @@ impl MountTracker {
 
     /// Returns the mounts to record, and the keys of the directories whose volume seems to be unmounted.
     ///
-    /// A walk that does not call [`MountTracker::record_file`] passes a function that searches a directory for files.
+    /// `search` returns whether a directory contains any files. It is needed by walks that do not call
+    /// [`MountTracker::record_file`].
     pub(super) fn finish(&self, root: &OwnedFd, search: impl Fn(&[u8]) -> bool) -> (Vec<Mount>, Vec<Vec<u8>>) {
         let (mut mounts, mut unmounted) = (Vec::new(), Vec::new());
         for Visit { directory, has_files } in &self.visits {
@@ -82,7 +83,7 @@ impl MountTracker {
             // Without a record, an empty root is indistinguishable from a mount point.
             return recorded.is_none_or(|recorded| !is_same(recorded, identity));
         }
-        // The birth time does not count here: a tmpfs below the root gets a new one with each boot.
+        // Ignore the birth time here, because a tmpfs below the root gets a new birth time at each boot.
         recorded.is_some_and(|recorded| !is_mount_point || recorded.inode != identity.inode)
     }
 

@@ -1,4 +1,4 @@
-//! Walks the start of a key range in byte order, with memory that depends only on a limit.
+//! Walks a key range in byte order, up to a limit on the number of entries. Memory use depends only on that limit.
 //!
 //! A directory sorts as its name followed by `/`, so a depth-first walk yields the keys in byte order. Each directory
 //! is read in full, but only the names that the walk can reach before its limit are kept.
@@ -36,10 +36,10 @@ struct Level {
     prefix: Vec<u8>,
     /// The next entries. Names of directories end with `/`.
     names: vec::IntoIter<Box<[u8]>>,
-    /// One of every `stride` entries after `names`.
+    /// A sample of the entries that follow `names`: one in every `stride`.
     samples: Vec<Box<[u8]>>,
     stride: u64,
-    /// The walk's count when it entered the directory.
+    /// The value of the walk's `visited` counter when it entered this directory.
     visited_before: usize,
     taken: usize,
 }
@@ -93,7 +93,8 @@ impl SpanWalk<'_> {
             Err(reason) => return self.skip_directory(&prefix, reason),
         };
         self.mounts.enter(key, &descriptor);
-        // Besides the entries that count, there is room for one that contains the span's start, and one to stop at.
+        // Keep 2 names more than the limit allows: the directory that contains the span's start, which does not count
+        // as visited, and the entry at which the walk stops.
         let mut names = Smallest::new((self.limit - self.visited).saturating_add(2));
         if self.read_names(&descriptor, &prefix, &mut names).is_err() {
             self.skip_directory(&prefix, NotEntered::Unreadable);
@@ -121,7 +122,8 @@ impl SpanWalk<'_> {
                     .is_ok_and(|stat| file_type(&stat) == FileType::Directory),
                 known => known == FileType::Directory,
             };
-            // A directory is entered if the span has only its own key, because it may be a mount point to record.
+            // Enter a directory whose own key is in the span, even if its contents are not. It may be a mount point
+            // that must be recorded.
             let mut is_wanted = self.span.contains(&key);
             if is_directory {
                 key.push(b'/');
@@ -158,7 +160,8 @@ impl SpanWalk<'_> {
         }
     }
 
-    /// Records a directory that was not read. Only the span that contains its start counts it.
+    /// Records a directory that was not read. A directory can overlap several spans, so only the span that contains
+    /// `prefix` counts it as skipped.
     fn skip_directory(&mut self, prefix: &[u8], reason: NotEntered) {
         let (summary, count) = (&mut self.listing.summary, u64::from(self.span.contains(prefix)));
         match reason {
@@ -171,8 +174,10 @@ impl SpanWalk<'_> {
         }
     }
 
-    /// Ends the walk before `key`, and divides the rest. It assumes that each remaining entry of a directory is as
-    /// large as the average of those that were visited.
+    /// Ends the walk before `key`, and chooses split points for the rest of the span.
+    ///
+    /// Sizes are estimated: each unvisited entry is assumed to hold as many files as the average visited entry of the
+    /// same directory.
     fn stop_at(&mut self, key: Vec<u8>) {
         let mut remaining = Vec::new();
         for Level { prefix, names, samples, stride, visited_before, taken } in self.levels.drain(..).rev() {

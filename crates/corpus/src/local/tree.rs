@@ -11,7 +11,8 @@ use super::{LocalDir, beneath, file_type, pseudo_fs};
 use crate::Error;
 
 const DIRECTORY: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::NOFOLLOW).union(OFlags::CLOEXEC);
-/// Depth at which [`Tree::has_files`] assumes that there are files. It holds 2 descriptors per level.
+/// Depth at which [`Tree::has_files`] stops searching and assumes that there are files. The search holds 2 file
+/// descriptors per level.
 const MAX_SEARCH_DEPTH: usize = 32;
 
 #[derive(Debug)]

@@ -27,7 +27,7 @@ pub(crate) struct Walk {
     /// Stack of the keys of unvisited directories.
     pending: Vec<Vec<u8>>,
     current: Option<OpenDir>,
-    /// Maximum number of entries in one directory, and whether a directory exceeded it and ended the walk.
+    /// Maximum number of entries in one directory. A larger directory ends the walk and sets `is_too_large`.
     max_names: usize,
     is_too_large: bool,
     summary: ListingSummary,

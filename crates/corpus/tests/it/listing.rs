@@ -151,7 +151,7 @@ fn skips_paths_longer_than_path_max() {
     let dir = TestDir::new();
     build_deep_tree(&dir, 40);
     let (entries, listed) = dir.list();
-    // Each level costs 201 bytes of key: 20 of them leave room for "/file" below 4,096, a 21st does not.
+    // Each level adds 201 bytes to the key. With "/file" appended, 20 levels stay below 4,096 bytes and 21 do not.
     assert_eq!(entries.len(), 20);
     assert_eq!(listed.skipped, Skipped { unreadable: 1, ..Skipped::default() });
     assert!(dir.source().open_file(entries.last().unwrap(), 100).is_ok());

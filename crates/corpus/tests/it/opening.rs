@@ -125,7 +125,7 @@ fn keys_cannot_escape_the_root() {
             corpus::display_key(key)
         );
     }
-    // The same etag opens inside the root, so the path caused the rejections above.
+    // The same file can be opened inside the root, which proves that the path caused the rejections above.
     fs::hard_link(dir.path("secret"), dir.path("root/inside")).unwrap();
     assert!(source.open_file(&forged(b"inside", &secret), NO_LIMIT).is_ok());
 }

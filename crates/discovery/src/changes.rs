@@ -1,4 +1,4 @@
-//! The hints that every event source produces.
+//! The common output of all event sources: hints about which files may have changed.
 
 /// An object in a bucket or an Azure container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

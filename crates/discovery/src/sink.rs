@@ -10,8 +10,8 @@ const FIRST_DELAY: Duration = Duration::from_millis(250);
 
 /// Receives the output of a watch.
 pub trait Sink: Send + Sync {
-    /// Sends hints to the cluster, and returns once their look-ups are committed. An error is the reason why they were
-    /// not.
+    /// Sends hints to the cluster, and waits until the results of their look-ups are committed. On failure, returns the
+    /// reason.
     fn deliver(&self, changes: Changes) -> BoxFuture<'_, Result<(), String>>;
 
     /// Reports the watch's health: `None` if it works, or else the reason. Calls may repeat the same value.
@@ -43,7 +43,7 @@ impl Backoff {
     }
 }
 
-/// Formats an error with its causes, omitting those that it already quotes.
+/// Formats an error with its causes. Omits any cause whose text is already in the message.
 pub(crate) fn describe(error: &dyn Error) -> String {
     let mut text = error.to_string();
     for cause in std::iter::successors(error.source(), |&cause| cause.source()).map(ToString::to_string) {

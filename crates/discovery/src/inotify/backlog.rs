@@ -9,7 +9,8 @@ use tokio::sync::Notify;
 
 use crate::Changes;
 
-/// Maximum number of keys, which take about 20 MB at 100 bytes each. Further changes are left to a listing.
+/// Maximum number of queued keys. With 100-byte keys, a full queue takes about 20 MB. If the queue overflows, a full
+/// listing finds the remaining changes.
 pub(super) const MAX_KEYS: usize = 65_536;
 
 /// A bounded queue without duplicates, from one thread to one task.

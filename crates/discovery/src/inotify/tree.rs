@@ -22,7 +22,7 @@ use rustix::{
 
 use super::{Directory, Error};
 
-/// `MODIFY` is omitted because every write would cause an event.
+/// The inotify events to subscribe to. `MODIFY` is omitted because every write would cause an event.
 const EVENTS: WatchFlags = WatchFlags::CREATE
     .union(WatchFlags::CLOSE_WRITE)
     .union(WatchFlags::ATTRIB)
@@ -83,7 +83,7 @@ impl<'w> Tree<'w> {
     pub(super) fn add(&mut self, prefix: Vec<u8>, found: &mut dyn FnMut(Vec<u8>)) -> Result<(), Error> {
         let mut pending = vec![prefix];
         while let Some(prefix) = pending.pop().filter(|_| !self.stop.load(Ordering::Relaxed)) {
-            // The watch comes first, so that every file is either read here or causes an event.
+            // Add the watch before reading the directory, so that every file is either found here or causes an event.
             let Some(dir) = self.watch(&prefix)? else { continue };
             corpus::atime::preserve(&dir);
             for entry in Dir::new(dir).map_err(|errno| Error::Io(errno.into()))?.map_while(Result::ok) {

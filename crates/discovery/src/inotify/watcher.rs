@@ -23,9 +23,9 @@ use super::{
     tree::Tree,
 };
 
-/// Interval between checks of the root, the stop flag and the unsettled files.
+/// Interval between checks of the root, the stop flag and the files that may still be open for writing.
 const TICK: Duration = Duration::from_millis(250);
-/// Time for which an unsettled file must stay unchanged before it is reported.
+/// Time for which a file must stay unchanged before it is reported without a close event.
 const QUIET_PERIOD: Duration = Duration::from_millis(500);
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -40,7 +40,7 @@ pub(super) fn run(
         inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK).map_err(|errno| Error::Init(errno.into()))?;
     let tree = Tree::new(inotify.as_fd(), directory, stop)?;
     let mut watcher = Watcher { tree, backlog, unsettled: HashSet::new() };
-    // Changes before this point have caused no events.
+    // Request a full listing, because changes made before the watches existed caused no events.
     backlog.relist();
     started();
     let mut buffer = vec![MaybeUninit::uninit(); BUFFER_BYTES];
@@ -50,7 +50,7 @@ pub(super) fn run(
         match events.next() {
             Ok(event) => watcher.handle(event.wd(), event.events(), event.file_name().map(|name| name.to_bytes()))?,
             Err(Errno::AGAIN | Errno::INTR) => {
-                // The next read reports any lasting error.
+                // Ignore errors here. If an error persists, the next read reports it.
                 let _ = poll(&mut [PollFd::new(&inotify, PollFlags::IN)], Some(&timeout));
             }
             Err(errno) => return Err(Error::Io(errno.into())),
@@ -67,8 +67,8 @@ pub(super) fn run(
 struct Watcher<'w> {
     tree: Tree<'w>,
     backlog: &'w Backlog,
-    /// Files that may still be open for writing. Each is reported when it is closed, or after the quiet period,
-    /// because no close follows `link` or `utimes`.
+    /// Files that may still be open for writing. Each is reported when it is closed or when the quiet period ends. The
+    /// quiet period is needed because `link` and `utimes` cause no close event.
     unsettled: HashSet<Vec<u8>>,
 }
 

@@ -5,8 +5,8 @@ use serde_json::Value;
 
 use super::{Error, Handshake, Notification, code, json, text};
 
-/// Prefixes of the events that can change an object. Others are ignored, in particular MinIO's `ObjectAccessed`, which
-/// each look-up would trigger again.
+/// Name prefixes of the events that can change an object. Other events are ignored. In particular, MinIO's
+/// `ObjectAccessed` would cause a loop, because each look-up triggers that event again.
 const RECORD_EVENTS: [&str; 5] =
     ["ObjectCreated", "ObjectRemoved", "ObjectRestore", "LifecycleExpiration", "ObjectLifecycle"];
 const EVENT_BRIDGE_EVENTS: [&str; 3] = ["Object Created", "Object Deleted", "Object Restore Completed"];
@@ -45,10 +45,10 @@ pub(super) fn read_sns(notification: &mut Notification, event: &Value, envelopes
     }
 }
 
-/// Adds a key both as it is and form-decoded.
+/// Adds two versions of a key: the raw text and the form-decoded text.
 ///
-/// Amazon sends `a b+c` as `a+b%2Bc`, while some compatible servers send it unchanged. A message does not show which
-/// applies, and a wrong name costs only a look-up.
+/// Amazon sends `a b+c` as `a+b%2Bc`, while some S3-compatible servers send it unchanged. A message does not show
+/// whether its key is encoded, and the wrong version costs only one extra look-up.
 fn add_encoded(notification: &mut Notification, bucket: &str, key: &str) {
     notification.add(bucket, key);
     if let Ok(decoded) = percent_decode_str(&key.replace('+', " ")).decode_utf8() {

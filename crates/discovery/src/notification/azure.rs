@@ -22,7 +22,7 @@ pub(super) fn read(notification: &mut Notification, kind: &str, event: &Value) -
             add_url(notification, event, "data.sourceUrl")?;
             add_url(notification, event, "data.destinationUrl")?;
         }
-        // These have no events for the files in the directory.
+        // Azure sends no events for the individual files in the directory, so a full listing is needed.
         "Storage.DirectoryRenamed" | "Storage.DirectoryDeleted" => notification.changes.relist = true,
         _ => {}
     }
@@ -36,7 +36,7 @@ fn add_subject(notification: &mut Notification, event: &Value) -> Result<(), Err
     Ok(())
 }
 
-/// Adds the blob at `https://ACCOUNT/CONTAINER/KEY`, both as it is and decoded.
+/// Adds the blob at `https://ACCOUNT/CONTAINER/KEY`, under both its raw and its percent-decoded key.
 fn add_url(notification: &mut Notification, event: &Value, field: &'static str) -> Result<(), Error> {
     let path = text(event, field)?.splitn(4, '/').nth(3);
     let (container, key) = path.and_then(|path| path.split_once('/')).ok_or(Error::Field(field))?;

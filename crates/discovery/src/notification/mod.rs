@@ -118,7 +118,8 @@ impl Notification {
         Ok(())
     }
 
-    /// Adds an object, unless its name cannot be that of a file. An error would only make the sender retry.
+    /// Adds an object. Silently ignores names that are invalid for a file, because an error would only make the sender
+    /// retry.
     fn add(&mut self, bucket: &str, key: &str) {
         if bucket.len() <= MAX_BUCKET_BYTES && (1..=MAX_KEY_BYTES).contains(&key.len()) {
             self.changes.objects.push(Object { bucket: bucket.to_owned(), key: key.to_owned() });

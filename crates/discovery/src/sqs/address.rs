@@ -36,7 +36,7 @@ impl Address {
         let url = Url::parse(queue_url).ok()?;
         let (service, rest) = url.host_str()?.split_once('.')?;
         let (region, domain) = rest.split_once('.')?;
-        // Without this check, `sqs.s3.amazonaws.com` would address a bucket.
+        // Validate the region's format. Otherwise `sqs.s3.amazonaws.com`, the host of an S3 bucket, would be accepted.
         let parts: Vec<_> = region.split('-').collect();
         let is_region = matches!(parts[..], [area, _, .., number] if area.len() == 2
             && area.bytes().all(|byte| byte.is_ascii_lowercase())

@@ -64,7 +64,8 @@ pub async fn watch(queue: &Queue, sink: &dyn Sink) -> Infallible {
                     polls.push(poll(queue, sink, LONG_POLL));
                 }
             }
-            // The other polls finish, so that their messages do not wait for the visibility timeout.
+            // Let the other polls finish. Cancelling them would hide their messages until the visibility timeout
+            // expires.
             Some(Err(error)) => sink.set_problem(Some(describe(&error))),
             None => {
                 backoff.wait().await;
@@ -84,7 +85,8 @@ async fn poll(queue: &Queue, sink: &dyn Sink, wait: Duration) -> Result<usize, E
                 changes.append(notification.changes);
                 handled.push(message.receipt_handle);
             }
-            // It may be meant for another consumer. The queue's redrive policy or retention period removes it.
+            // Leave an invalid message in the queue, because it may be meant for another consumer. The queue's redrive
+            // policy or retention period eventually removes it.
             Err(error) => {
                 warn!(%error, "leaving an invalid message in the queue");
                 sink.count_invalid();

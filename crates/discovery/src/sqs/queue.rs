@@ -11,11 +11,11 @@ use tokio::time::timeout;
 use super::{Error, address::Address};
 use crate::sink::describe;
 
-/// The most that SQS returns per request.
+/// Maximum number of messages that SQS returns per request.
 const MAX_MESSAGES: usize = 10;
-/// Covers fetching credentials and the longest poll, which is 20 s.
+/// Timeout for one request. It covers fetching credentials and the longest poll, which is 20 s.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
-/// Allows for 10 messages of 1 MiB, with JSON escaping.
+/// Maximum size of a response. It allows for 10 messages of 1 MiB, with JSON escaping.
 const MAX_RESPONSE_BYTES: usize = 32 << 20;
 
 pub(super) struct Message {
@@ -101,9 +101,9 @@ impl Queue {
     }
 }
 
-/// Returns the code in a value such as `com.amazonaws.sqs#QueueDoesNotExist`.
+/// Extracts the error code from a value such as `com.amazonaws.sqs#QueueDoesNotExist`.
 ///
-/// The error's message is never used, because that of a signature error quotes the session token.
+/// The accompanying message is never used, because for signature errors it contains the session token.
 fn error_code(value: &Value) -> String {
     let code = value.as_str().and_then(|text| text.rsplit('#').next()).unwrap_or("UnknownError");
     code.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '.').take(100).collect()

@@ -13,7 +13,7 @@ use crate::{CachedDownload, Content, FetchError, Fetched, Request, fetch::blocki
 
 const MAX_REDIRECTS: usize = 5;
 const MAX_ETAG_BYTES: usize = 256;
-/// The first bytes of a ZIP archive with and without members.
+/// The magic numbers of a non-empty and of an empty ZIP archive.
 const ZIP_MAGIC: [&[u8]; 2] = [b"PK\x03\x04", b"PK\x05\x06"];
 
 pub(crate) async fn fetch(url: &str, request: &Request<'_>) -> Result<Fetched, FetchError> {

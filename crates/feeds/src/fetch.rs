@@ -8,7 +8,7 @@ use types::FeedSource;
 
 use crate::{FetchError, download, git};
 
-/// Limits on one fetch. Those on the rules themselves are the same as for a push.
+/// Limits on one fetch. The fetched rules are also subject to the same limits as pushed rules.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
     /// Time for all requests and git commands together.
@@ -30,14 +30,14 @@ pub struct Request<'a> {
     pub credentials: Option<&'a FeedCredentials>,
     /// The CAs to trust instead of the system's.
     pub ca_pem: Option<&'a str>,
-    /// The revisions whose content is not needed.
+    /// The revisions that the caller already knows. Their content is not returned.
     pub known: &'a [String],
     /// The result of the previous download from this source.
     pub cached: Option<&'a CachedDownload>,
     pub limits: Limits,
 }
 
-/// The validator of a download, with which the next request can be conditional.
+/// The ETag and revision of a download, used to make the next request conditional.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CachedDownload {
     pub(crate) etag: String,

@@ -6,12 +6,12 @@ use types::{Digest, RulesetArtifact};
 
 /// Delay after the first failure.
 const RETRY_DELAY_MS: u64 = 5_000;
-/// Number of rules that a reason names.
+/// Maximum number of rules to list in the message that explains why an update is held.
 const LISTED_RULES: usize = 5;
 /// The shortest abbreviation of a revision, as in git.
 const MIN_PREFIX_CHARS: usize = 7;
 
-/// Returns the time until the next poll. After a failure it starts at 5 s, and doubles up to the interval.
+/// Returns the delay until the next poll. After a failure, the delay starts at 5 s and doubles up to `interval_ms`.
 pub fn delay_ms(interval_ms: u64, failures: u32) -> u64 {
     match failures.checked_sub(1) {
         None => interval_ms,
@@ -31,9 +31,10 @@ pub fn excessive_loss(before: usize, after: usize, max_loss_percent: u32) -> Opt
         .then(|| format!("the number of rules would drop from {before} to {after}, by more than {max_loss_percent}%"))
 }
 
-/// The rules of an update that the current version lacks or has in another form.
+/// The rules that an update adds or changes.
 ///
-/// Only these can hold an update, so a match that a user has accepted does not hold every later update.
+/// Only matches of these rules in the known-good corpus cause the update to be held. Otherwise, a match that a user has
+/// already accepted would block every later update.
 pub struct ChangedRules(BTreeSet<(String, String)>);
 
 /// A rule that matched files of the known-good corpus.

@@ -1,7 +1,8 @@
 //! Fetches rule files from a git repository, by running git.
 //!
-//! A poll without a change only lists the server's references. A new commit is fetched without its history into a
-//! temporary bare repository. Nothing is checked out, so a repository's paths, links, hooks and filters have no effect.
+//! If nothing has changed, a poll only lists the server's references. A new commit is fetched without its history into
+//! a temporary bare repository. Nothing is checked out, so a repository's paths, links, hooks and filters have no
+//! effect.
 
 mod output;
 mod process;
@@ -71,7 +72,8 @@ impl<'r> Repository<'r> {
         output::find_reference(&String::from_utf8_lossy(&self.run("ls-remote", &args, b"").await?), reference)
     }
 
-    /// Fetches a reference and returns its commit, which may be newer than listed. Returns `None` if it is too large.
+    /// Fetches a reference and returns its commit ID, or `None` if the commit is too large. The reference may have
+    /// moved to a newer commit since it was looked up.
     async fn fetch(&self, reference: &Reference) -> Result<Option<String>, FetchError> {
         let format = if reference.commit.len() == 64 { "--object-format=sha256" } else { "--object-format=sha1" };
         self.run("init", &["--quiet", "--bare", "--template=", format], b"").await?;

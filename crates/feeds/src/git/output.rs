@@ -1,4 +1,4 @@
-//! Parses the output of git commands. A server controls the names and the contents in it.
+//! Parses the output of git commands. The names and contents in the output come from the server and are untrusted.
 
 use crate::FetchError;
 
@@ -29,7 +29,8 @@ pub(super) fn full_names(reference: &str) -> Vec<String> {
 
 /// Finds a branch or tag in the output of `git ls-remote`.
 ///
-/// A name that is both is an error. Git would prefer the tag, which would let a new tag replace a protected branch.
+/// Fails if a branch and a tag both have the name. Git would prefer the tag, which would let a new tag override a
+/// protected branch.
 pub(super) fn find_reference(output: &str, reference: &str) -> Result<Reference, FetchError> {
     let id_of = |name: &str| {
         let mut lines = output.lines().filter_map(|line| line.split_once('\t'));

@@ -26,7 +26,8 @@ pub(super) const MAX_OUTPUT_BYTES: usize = 32 << 20;
 const MAX_STDERR_BYTES: u64 = 64 << 10;
 const REPOSITORY: &str = "repository";
 
-/// Keeps a fetch in a single file, so that the file size limit bounds it, and in little memory.
+/// Git settings that reduce memory use and store a fetch as a single pack file. The file size limit then bounds the
+/// size of the whole fetch.
 const CONFIG: [(&str, &str); 7] = [
     ("fetch.unpackLimit", "1"),
     ("pack.threads", "1"),
@@ -40,12 +41,12 @@ const CONFIG: [(&str, &str); 7] = [
 /// A temporary directory in which git runs. It is deleted on drop.
 pub(super) struct Git {
     dir: TempDir,
-    /// Passed in the environment, because other users can read a process's arguments.
+    /// Git settings. They are passed in the environment, because other users can read a process's arguments.
     config: Vec<(&'static str, OsString)>,
     max_file_bytes: u64,
 }
 
-/// The reason why a command that was started has no output.
+/// The reason why a git command failed after it was started.
 pub(super) enum Failure {
     /// The command failed, and wrote this to standard error.
     Exited(String),
@@ -96,8 +97,8 @@ impl Git {
 
     /// Returns whether a failed fetch reached the file size limit.
     ///
-    /// Git does not report the signal that then ends its helper, but the partial pack remains. Where that signal is
-    /// ignored, the write fails instead.
+    /// At the limit, SIGXFSZ kills git's helper process. Git does not report the signal, so this checks the size of the
+    /// partial pack file. If SIGXFSZ is ignored, the write fails instead and the error appears in `stderr`.
     pub(super) fn has_hit_file_limit(&self, stderr: &str) -> bool {
         let packs = fs::read_dir(self.dir().join(REPOSITORY).join("objects/pack")).into_iter().flatten().flatten();
         let mut sizes = packs.filter_map(|pack| Some(pack.metadata().ok()?.len()));
@@ -143,7 +144,7 @@ async fn read_errors(mut stderr: impl AsyncRead + Unpin) -> io::Result<String> {
 struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
-    /// Limits the group's leader, and so the helpers that it starts from now on.
+    /// Sets resource limits on the git process. Helpers that it starts afterwards inherit them.
     fn limit(&self, max_file_bytes: u64) -> rustix::io::Result<()> {
         let Some(leader) = self.0 else { return Ok(()) };
         let limits = [(Resource::Core, 0), (Resource::Fsize, max_file_bytes), (Resource::Data, MEMORY_LIMIT_BYTES)];
@@ -158,7 +159,8 @@ impl Drop for ProcessGroup {
     fn drop(&mut self) {
         let Some(group) = self.0 else { return };
         let _ = kill_process_group(group, Signal::KILL);
-        // As the first process of a container, this one inherits the helpers, which would otherwise remain zombies.
+        // Reap the killed helpers. If this process is PID 1 in a container, it inherits them, and they would otherwise
+        // remain zombies.
         let _ = thread::Builder::new().spawn(move || while waitpgid(group, WaitOptions::empty()).is_ok() {});
     }
 }

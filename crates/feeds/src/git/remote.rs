@@ -8,9 +8,9 @@ use outbound::{FeedCredentials, Reach, Secret, Url};
 use super::process::{Failure, Git, MAX_OUTPUT_BYTES};
 use crate::{FetchError, Request};
 
-/// The first release that can be told which addresses to connect to. Older ones ignore the setting.
+/// The first git release that can pin a host name to given IP addresses. Older releases ignore that setting.
 const MIN_VERSION: (u32, u32) = (2, 37);
-/// The user name that GitHub documents for tokens. GitLab, Gitea and Azure DevOps accept any.
+/// The user name to send with a token. GitHub documents this name. GitLab, Gitea and Azure DevOps accept any name.
 const TOKEN_USERNAME: &str = "x-access-token";
 const MAX_MESSAGE_CHARS: usize = 400;
 
@@ -39,7 +39,8 @@ pub(super) async fn configure(git: &mut Git, url: &Url, request: &Request<'_>) -
     Ok(())
 }
 
-/// Formats an entry of curl's `--resolve`. It applies to any name, in case curl reads the URL's host differently.
+/// Formats an entry for curl's `--resolve` option. The entry matches every host name, in case curl parses the URL's
+/// host differently than Dragnet does.
 fn resolve_entry(addresses: &[SocketAddr]) -> String {
     let format = |address: &SocketAddr| match address {
         SocketAddr::V4(address) => address.ip().to_string(),
@@ -76,7 +77,7 @@ pub(super) fn explain(command: &'static str, failure: Failure, credentials: Opti
     if stderr.contains("returned error: 30") {
         return FetchError::GitRedirect;
     }
-    // Git repeats a server's error messages, which could quote the request.
+    // Redact the credentials. Git prints the server's error messages, which could quote the request.
     if let Some(credentials) = credentials {
         stderr = stderr.replace(&basic_auth(credentials), "***").replace(credentials.secret.expose(), "***");
     }

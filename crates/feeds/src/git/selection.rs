@@ -47,7 +47,7 @@ impl Selection {
 
     /// Returns the files that have one of these base names and were not returned before.
     ///
-    /// That may be more files than are included. The loader resolves the actual paths.
+    /// Matching by base name may select files that no rule file includes. The rule loader resolves the actual paths.
     pub(super) fn take_includes(&mut self, names: &BTreeSet<String>) -> Result<Vec<Blob>, String> {
         let taken: Vec<_> = self.others.extract_if(.., |blob| names.contains(base_name(&blob.path))).collect();
         self.count(&taken)?;

@@ -96,7 +96,8 @@ fn is_metadata_v6(address: Ipv6Addr) -> bool {
 fn is_internal(address: IpAddr) -> bool {
     match address {
         IpAddr::V4(v4) => {
-            // Carrier-grade NAT, protocol assignments, benchmarking and the reserved range. Clusters use all of them.
+            // Carrier-grade NAT, protocol assignments, benchmarking and the reserved range. Cluster networks use all of
+            // these ranges for internal addresses.
             let is_special =
                 matches!(v4.octets(), [100, 64..=127, ..] | [192, 0, 0, _] | [198, 18..=19, ..] | [240..=255, ..]);
             is_special || v4.is_private() || v4.is_loopback()

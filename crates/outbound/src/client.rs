@@ -12,7 +12,8 @@ use url::Url;
 use crate::{Reach, address};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Shorter than the idle timeouts of common servers, so that a request rarely meets a closing connection.
+/// Time after which an idle connection is closed. It is shorter than the idle timeouts of common servers, so that a
+/// request is rarely sent on a connection that the server is closing.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 const USER_AGENT: &str = concat!("dragnet/", env!("CARGO_PKG_VERSION"));
 
@@ -115,7 +116,7 @@ fn setup_error(error: reqwest::Error) -> RequestError {
     RequestError::Setup { reason: error.source().map_or_else(|| error.to_string(), ToString::to_string) }
 }
 
-/// Resolves names, and fails for those with an address that is out of reach.
+/// A DNS resolver that rejects a name if any of its addresses is not allowed by the `Reach`.
 struct CheckingResolver(Reach);
 
 impl Resolve for CheckingResolver {

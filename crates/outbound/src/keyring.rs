@@ -1,7 +1,7 @@
-//! Encrypts secrets before they enter the Raft log, and so snapshots and backups.
+//! Encrypts secrets before they enter the Raft log, which also protects them in snapshots and backups.
 //!
-//! A sealed value is `version (1) | key ID (8) | nonce (12) | AES-256-GCM ciphertext and tag`. The plaintext is JSON,
-//! and the tenant's name is the associated data, so a value cannot be copied to another tenant.
+//! A sealed (encrypted) value is `version (1) | key ID (8) | nonce (12) | AES-256-GCM ciphertext and tag`. The
+//! plaintext is JSON. The tenant's name is the associated data, so a value cannot be copied to another tenant.
 
 use std::{
     fs::{self, DirBuilder, File},
@@ -17,14 +17,14 @@ use types::{Digest, Sealed, Tenant};
 
 use crate::random;
 
-/// Name of the key file that seals new secrets.
+/// Name of the file whose key encrypts new secrets.
 pub const CURRENT_KEY_FILE: &str = "current.key";
 const VERSION: u8 = 1;
 const KEY_ID_BYTES: usize = 8;
 const MIN_KEY_BYTES: usize = 32;
 const MAX_KEY_BYTES: usize = 4096;
 
-/// The error for a secret that cannot be sealed or opened.
+/// The error for a secret that cannot be encrypted or decrypted.
 #[derive(Debug, thiserror::Error)]
 pub enum KeyringError {
     #[error("the orchestrator has no keyring to encrypt secrets with; start it with --keyring DIR")]
@@ -44,7 +44,8 @@ pub enum KeyringError {
     Corrupt,
 }
 
-/// A directory of `*.key` files. [`CURRENT_KEY_FILE`] seals, and any key opens what it has sealed.
+/// A directory of `*.key` files. New values are encrypted with [`CURRENT_KEY_FILE`]. A stored value is decrypted with
+/// whichever key encrypted it.
 ///
 /// The files are read on every use, so keys can be added and rotated without a restart.
 #[derive(Clone, Debug, Default)]
@@ -58,7 +59,8 @@ pub fn generate_key() -> String {
 }
 
 impl Keyring {
-    /// Returns the keyring in `dir`, without reading it. With `None`, every use fails with advice.
+    /// Returns the keyring in `dir`, without reading it. If `dir` is `None`, every operation fails with an error that
+    /// explains how to configure a keyring.
     pub fn new(dir: Option<PathBuf>) -> Self {
         Self { dir }
     }
@@ -94,7 +96,8 @@ impl Keyring {
         serde_json::from_slice(plaintext).map_err(|_| KeyringError::Corrupt)
     }
 
-    /// Returns whether the current key sealed a value. If not, sealing it again lets the older key be removed.
+    /// Returns whether a value was encrypted with the current key. Other values must be re-encrypted before their key
+    /// can be removed.
     pub fn is_current(&self, sealed: &Sealed) -> bool {
         let current = self.dir().and_then(|dir| Key::read(&dir.join(CURRENT_KEY_FILE)));
         current.is_ok_and(|key| split(&sealed.0).is_some_and(|(id, ..)| id == key.id))
@@ -135,7 +138,7 @@ impl Key {
             .and_then(|file| file.take(MAX_KEY_BYTES as u64 + 1).read_to_end(&mut contents))
             .map_err(|error| KeyringError::Read { path: path.to_owned(), error })?;
         let material = contents.trim_ascii();
-        // Random binary keys can start or end with a few whitespace bytes.
+        // Allow trimming to remove 4 bytes, because a random binary key can start or end with whitespace bytes.
         if !(MIN_KEY_BYTES..=MAX_KEY_BYTES).contains(&contents.len()) || material.len() < MIN_KEY_BYTES - 4 {
             return Err(KeyringError::InvalidKey { path: path.to_owned() });
         }
@@ -152,7 +155,8 @@ fn split(sealed: &[u8]) -> Option<([u8; KEY_ID_BYTES], [u8; NONCE_LEN], &[u8])> 
     Some((*id, *nonce, ciphertext))
 }
 
-/// Writes a key durably. Linking never replaces a file, so processes that race end up with the same key.
+/// Writes a key durably. The file is put in place with a hard link, which never replaces an existing file, so
+/// concurrent processes end up with the same key.
 fn create_key(dir: &Path, path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let temp = dir.join(format!(".{:016x}.tmp", u64::from_le_bytes(random())));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::fmt::rfc2822::DateTimeParser;
 use types::Timestamp;
 
-/// Limits the effect of a wrong header.
+/// Maximum delay to accept, in case a server sends an unreasonable value.
 const MAX_DELAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Returns how long a `Retry-After` value asks to wait, up to 24 hours, or `None` if it is invalid.

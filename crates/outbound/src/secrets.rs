@@ -1,4 +1,4 @@
-//! The secrets of destinations and feeds, as they are before [`Keyring::seal`](crate::Keyring::seal).
+//! The plaintext secrets of destinations and feeds, which [`Keyring::seal`](crate::Keyring::seal) encrypts.
 
 use std::fmt;
 
@@ -10,7 +10,7 @@ use crate::{SigningKey, SigningKeyError, UrlError, generate_signing_secret, orig
 
 /// Maximum length of a token, password or user name.
 pub const MAX_SECRET_BYTES: usize = 1024;
-/// How long webhooks also carry a signature by the previous secret: 24 hours.
+/// Time after a secret rotation during which webhooks are also signed with the previous secret: 24 hours.
 const ROTATION_MS: u64 = 24 * 60 * 60 * 1000;
 const SPLUNK_EVENT_PATH: &str = "/services/collector/event";
 
@@ -45,7 +45,7 @@ pub enum SecretsError {
     SigningKey(#[from] SigningKeyError),
     #[error("the destination needs a URL")]
     MissingUrl,
-    #[error("a splunk-hec destination needs its HEC token as the secret, also when its host or port changes")]
+    #[error("a splunk-hec destination needs its HEC token as the secret; set it again if the host or port changes")]
     MissingToken,
     #[error("a slack destination takes no secret, because its URL contains one")]
     UnusedSecret,
@@ -100,8 +100,8 @@ pub struct UpdatedSecrets {
 impl DestinationSecrets {
     /// Validates a change, and applies it to the stored secrets, if any.
     ///
-    /// A stored secret is kept only for the same origin and the same kind of authentication. A webhook without a secret
-    /// gets a generated one. A Splunk URL without a path gets that of the event endpoint.
+    /// A stored secret is kept only if the origin and the kind of authentication stay the same. If a webhook has no
+    /// secret, one is generated. If a Splunk URL has no path, the path of the HEC event endpoint is added.
     pub fn update(
         stored: Option<&Self>,
         change: SecretsChange<'_>,
@@ -137,7 +137,8 @@ impl DestinationSecrets {
         }
     }
 
-    /// Returns the keys that sign a webhook at `now`: the current one, and for 24 hours after a rotation the previous.
+    /// Returns the keys that sign a webhook at `now`. These are the current key and, for 24 hours after a rotation, the
+    /// previous key.
     pub fn signing_keys(&self, now: Timestamp) -> Vec<SigningKey> {
         let Credential::Signing { secret, previous } = &self.credential else { return Vec::new() };
         let previous = previous.as_ref().filter(|previous| now < previous.until).map(|previous| &previous.secret);
@@ -145,7 +146,7 @@ impl DestinationSecrets {
     }
 }
 
-/// Returns the credential of a webhook, and its secret if that was generated.
+/// Returns the signing credential of a webhook. If a new secret had to be generated, also returns that secret.
 fn signing_credential(
     kept: &Credential,
     given: Option<Secret>,

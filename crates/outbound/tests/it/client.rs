@@ -14,7 +14,7 @@ use tokio_rustls::{
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Returns a listener and a URL with a secret that leads to it.
+/// Returns a listener and its URL. The URL contains a secret.
 async fn listen(scheme_and_host: &str) -> (TcpListener, outbound::Url) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("{scheme_and_host}:{}/hunter2?hunter2", listener.local_addr().unwrap().port());

@@ -6,10 +6,10 @@ use std::process::{Command, Output, Stdio};
 
 use anyhow::{Context, Result, bail};
 
-/// Copies an executable so that it can be run at once.
+/// Copies an executable so that the copy can be run immediately.
 ///
-/// With `fs::copy`, a child that another thread forks meanwhile would inherit the descriptor that is open for writing,
-/// and running the copy would fail with `ETXTBSY`.
+/// `fs::copy` is not suitable. If another thread forks during the copy, the child inherits the writable descriptor, and
+/// running the copy then fails with `ETXTBSY`.
 pub fn copy_program(from: &Path, to: &Path) -> Result<()> {
     let mut command = Command::new("cp");
     command.arg("--").arg(from).arg(to);

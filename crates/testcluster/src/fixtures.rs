@@ -152,8 +152,8 @@ spec:
 /// Number of directories across which [`write_corpus`] spreads its files.
 pub const CORPUS_DIRS: u32 = 8;
 
-/// Returns one Corpus per directory of [`write_corpus`]. That gives at least as many segments, so workers can run in
-/// parallel.
+/// Returns one Corpus for each directory of [`write_corpus`]. Each corpus has at least one segment, so workers can scan
+/// in parallel.
 #[must_use]
 pub fn corpora(namespace: &str) -> String {
     let corpus = |number: u32| {

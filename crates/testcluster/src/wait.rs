@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-/// Limits of the pause between polls. Within them, a pause is twice as long as the last poll took, so that a poll that
-/// starts `kubectl exec` does not take the CPU from the cluster that it waits for.
+/// Bounds on the pause between polls. The pause is twice the duration of the last poll, clamped to these bounds. This
+/// keeps expensive polls, such as `kubectl exec`, from starving the cluster of CPU.
 const MIN_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 

@@ -200,7 +200,7 @@ pub(crate) struct Config {
     pub(crate) http_listen: Option<SocketAddr>,
     /// Authentication for the metrics endpoint.
     pub(crate) metrics_auth: MetricsAuth,
-    /// Directory of the keys that encrypt secrets. Without it, the node can neither store nor use any.
+    /// Directory of the keys that encrypt secrets. If it is `None`, the node cannot store or use secrets.
     pub(crate) keyring: Option<PathBuf>,
     /// The web UI's URL, without a trailing slash.
     pub(crate) web_url: Option<String>,
@@ -331,7 +331,7 @@ impl Config {
     }
 }
 
-/// Validates the base of links. It is sent to every receiver, so it must not contain a secret.
+/// Validates the web UI's base URL. Links in alerts reveal it to every receiver, so it must not contain a secret.
 fn parse_web_url(text: &str) -> Result<String, Error> {
     let url = url::Url::parse(text).map_err(|_| Error::WebUrl)?;
     let has_credentials = !url.username().is_empty() || url.password().is_some();

@@ -44,8 +44,8 @@ pub(crate) struct Node {
 
     pub(crate) storage: Arc<Storage>,
     pub(crate) artifacts: Artifacts,
-    /// Held exclusively from checking the version that a saved ruleset is based on until the new version is committed,
-    /// and shared by pushes.
+    /// Makes conditional ruleset saves atomic. A save holds the write lock from checking its base version until the new
+    /// version is committed. Unconditional pushes hold the read lock.
     pub(crate) ruleset_saves: tokio::sync::RwLock<()>,
 
     pub(crate) cell: Arc<Cell>,
@@ -53,7 +53,7 @@ pub(crate) struct Node {
     pub(crate) alerts: Alerts,
     pub(crate) feeds: Feeds,
     pub(crate) keyring: Keyring,
-    /// Held from reading a destination or feed until its replacement or deletion is committed.
+    /// Serializes changes to destinations and feeds. Held from reading the stored value until the change is committed.
     pub(crate) outbound_writes: tokio::sync::Mutex<()>,
 
     pub(crate) backups: BackupRunner,

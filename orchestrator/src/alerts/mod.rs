@@ -32,7 +32,8 @@ impl Alerts {
         Box::pin(self.engine.run())
     }
 
-    /// Returns a destination's status, which is empty if it does not exist. Must not be called while reading the state.
+    /// Returns a destination's status, or an empty status if there is no such destination. Must not be called while
+    /// holding the lock on the replicated state.
     pub(crate) fn status(&self, key: &DestinationKey) -> Status {
         self.engine.status(key).unwrap_or_default()
     }

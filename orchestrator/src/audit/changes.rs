@@ -97,7 +97,7 @@ pub(super) fn describe(state: &State, command: &Command) -> String {
     }
 }
 
-/// Gives the start of the note and the first findings, which is as much as fits in a record.
+/// Describes a triage change. Truncates the note and the list of findings so that they fit in an audit record.
 fn describe_triage(command: &SetTriage) -> String {
     let note = command.note.as_ref().map(|note| format!("; note {:?}", note.chars().take(500).collect::<String>()));
     let findings: Vec<_> = command.findings.iter().take(32).map(|finding| format!("{finding:032x}")).collect();

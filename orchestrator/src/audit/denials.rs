@@ -49,6 +49,6 @@ fn denial(caller: &Caller, path: &str, status: &Status) -> Option<AuditAction> {
     };
     // The caller chooses the path, so only known names are recorded.
     let call = rbac::rule(path).map_or("unknown", |call| call.name);
-    // The record counts against the caller's own tenant, not against the one that it asked for.
+    // Attribute the record to the caller's own tenant, not to the tenant that the caller tried to access.
     Some(AuditAction { tenant: caller.tenant().cloned(), ..caller.audit_action(call).with_denial(reason) })
 }

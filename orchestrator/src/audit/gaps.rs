@@ -6,7 +6,8 @@ use protocol::v1;
 use scheduling::{AuditAction, AuditPosition};
 use types::{Tenant, Timestamp};
 
-/// Follows the chain of each tenant's records during one read.
+/// Detects missing records during one read of the audit log. Each record links to its tenant's previous record, so a
+/// broken link reveals a gap.
 pub(super) struct GapDetector {
     /// The reader asked for records after this log index.
     after: u64,

@@ -96,7 +96,7 @@ impl AuditLog {
     /// Writes a record from the backlog of this or another member. Leader only.
     pub(crate) async fn accept(&self, action: AuditAction) -> Result<(), Status> {
         if action.denied.is_some() {
-            // Denials have no older format, so the record must wait.
+            // Older log formats cannot represent a denial, so the record must wait until every member is upgraded.
             self.log_versions.require_format(action.format()).await?;
         }
         self.record(action).await
@@ -123,7 +123,7 @@ impl AuditLog {
 
     /// Sends the backlog to the leader, and returns whether that succeeded. Undelivered records stay in the backlog.
     async fn deliver_backlog(&self) -> bool {
-        // One record first: while delivery fails, each attempt should cost one call.
+        // Send one record before the rest, so that each attempt costs only one call while delivery is failing.
         for limit in [1, usize::MAX] {
             let actions = self.backlog().take(limit);
             let results = join_all(actions.iter().map(|action| self.deliver(action.clone()))).await;
@@ -143,7 +143,7 @@ impl AuditLog {
     /// Makes one last attempt to write the backlog, including summaries of denied calls whose window is still open.
     pub(crate) async fn flush(&self) {
         self.backlog().close_all_windows();
-        // The records are in this process's log already.
+        // A failure is tolerable, because the records were already written to this process's log output.
         let _ = timeout(FORMAT_TIMEOUT, self.deliver_backlog()).await;
     }
 

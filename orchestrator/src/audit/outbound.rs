@@ -104,7 +104,8 @@ fn feed_settings(spec: &FeedSpec) -> Vec<Setting> {
     ]
 }
 
-/// Describes a source without the `#` of its usual form, because a record hides everything after that in a URL.
+/// Describes a feed's source. Avoids the usual notation with `#`, because audit records redact everything after a `#`
+/// in a URL.
 fn source(source: &FeedSource) -> String {
     match source {
         FeedSource::Git { url, reference, path } => format!("{url} [git, reference {reference:?}, path {path:?}]"),

@@ -1,7 +1,7 @@
-//! Keeps garbage collection from deleting the objects of an arriving tenant.
+//! Keeps garbage collection from deleting the objects of a tenant that is moving to this cell.
 //!
-//! Until the tenant is activated, its objects look like garbage: both new copies, and those left from an earlier stay
-//! that the move does not copy again.
+//! Until the tenant is activated, its objects look like garbage. This affects newly copied objects. It also affects
+//! objects that remain from when this cell last owned the tenant, which the move does not copy again.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tonic::Status;
 
 use crate::cluster::Replica;
 
-/// Orders batches of deletions and imports.
+/// Synchronizes garbage collection with tenant imports.
 pub(crate) struct Deletions {
     replica: Arc<Replica>,
     /// Held while a batch is deleted.
@@ -23,13 +23,16 @@ impl Deletions {
         Self { replica, batch: Mutex::default() }
     }
 
-    /// Returns whether no object may be deleted. The state of a restored cell may lack a tenant's newest references.
+    /// Returns whether deletions are paused, which is the case during an import and while a tenant is suspended after a
+    /// restore. A restored state may lack the references to the tenant's newest objects.
     pub(crate) fn are_paused(state: &State) -> bool {
         state.is_importing() || state.tenancies().any(|(_, tenancy)| tenancy.suspended)
     }
 
-    /// Permits one batch of the deletions that were planned on the state `planned`. Hold the guard until the batch has
-    /// ended. Fails if this node is no longer the leader, or if a tenant has begun to arrive since.
+    /// Grants permission to delete one batch of objects. Hold the guard until the batch is deleted.
+    ///
+    /// `planned` is the state from which the deletions were computed. Fails if a tenant has started moving to this cell
+    /// since then, or if this node is no longer the leader.
     pub(crate) async fn permit(&self, planned: &State) -> Result<MutexGuard<'_, ()>, Status> {
         let batch = self.batch.lock().await;
         self.replica.ensure_leader().await?;
@@ -39,13 +42,14 @@ impl Deletions {
         Ok(batch)
     }
 
-    /// Waits for a batch that was permitted before an import began. Objects that exist afterwards stay.
+    /// Waits for the running batch of deletions, which may have started before the import did. After this returns, no
+    /// objects are deleted during the import.
     pub(super) async fn wait_for_batch(&self) {
         drop(self.batch.lock().await);
     }
 }
 
-/// Returns whether an import began between two states, or a tenant that was known to be elsewhere was claimed.
+/// Returns whether, between the two states, this cell began an import or claimed a tenant from another cell.
 fn has_arrivals(before: &State, after: &State) -> bool {
     let mut elsewhere = before.tenancies().filter(|(_, tenancy)| !tenancy.phase.is_owner());
     after.imports_begun() != before.imports_begun()

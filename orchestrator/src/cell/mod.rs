@@ -80,8 +80,11 @@ impl Cell {
         Ok(v1::PrefilterMisses { json: self.prefilter_misses.merge(&request.json).await? })
     }
 
-    /// Commits a command. Outside a site, a command that would be rejected is not proposed: older releases could not
-    /// read its entry, and the state would not record that the log has it.
+    /// Commits a command.
+    ///
+    /// If this cluster is not in a site, the command is first tried on a copy of the state, and is not proposed if it
+    /// is rejected. A rejected command would leave a log entry that older releases cannot read, and the state would not
+    /// record that the log uses the newer format.
     async fn propose(&self, command: CellCommand, action: Option<AuditAction>) -> Result<(), Status> {
         let command = Command::Cell(command);
         if self.replica.view.read(|state| state.site().is_none()) {

@@ -1,4 +1,5 @@
-//! Has a worker open one stored file of each arriving corpus, and look it up in the corpus's datasets.
+//! Checks that workers can read the corpora of an arriving tenant. For each corpus, a worker opens one file and looks
+//! it up in the corpus's datasets.
 //!
 //! Without this check, a cell whose workers see an empty directory would report every file as gone. The probe is an
 //! on-demand scan with a rule that always matches, so it also works with workers of older releases.
@@ -32,8 +33,10 @@ const SCAN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of problems after which the remaining corpora are skipped.
 const MAX_PROBLEMS: usize = 20;
 
-/// The segments that are being probed, by a temporary corpus ID. A worker asks the leader for the segments of the
-/// corpus in which it looks for a file, and a staged corpus has no ID yet.
+/// The segments that are being probed, keyed by a temporary corpus ID.
+///
+/// To find a file, a worker requests the corpus's segments from the leader by corpus ID. A staged corpus has no real ID
+/// yet.
 #[derive(Default)]
 pub(crate) struct ProbedSegments(Mutex<BTreeMap<u32, (Tenant, v1::Segment)>>);
 
@@ -104,17 +107,18 @@ impl WorkerProbe<'_> {
         Ok(problems)
     }
 
-    /// Tries a file of the first, the middle and the last segment, because any file may have been deleted lately.
+    /// Probes one file each from the first, middle and last segments, until a probe succeeds. Several files are tried
+    /// because any one of them may have been deleted recently.
     async fn probe_corpus(&self, corpus: &Corpus, reference: &v1::CorpusRef, rules: Digest) -> Result<Outcome, Status> {
         let segments = corpus.segments().map(|(ordinal, _)| ordinal);
         let live: Vec<_> = segments.filter(|segment| !corpus.is_all_gone(*segment)).collect();
         let positions = BTreeSet::from([0, live.len() / 2, live.len().saturating_sub(1)]);
         let mut outcome = Outcome::Opened(Vec::new());
         for segment in positions.into_iter().filter_map(|position| live.get(position).copied()) {
-            // A missing manifest is reported as a missing object.
+            // Skip a segment whose manifest is missing. The check for missing objects reports it.
             let Some((segment, key)) = smallest_file(&self.cell.store, corpus, segment).await? else { continue };
             let temporary = self.cell.probed_segments.register(corpus.key.tenant.clone(), segment);
-            // A file that exceeds the corpus's limit would not be read.
+            // Lift the corpus's size limit, so that the worker reads the file however large it is.
             let probed = v1::CorpusRef { id: temporary.id, max_file_bytes: u64::MAX, ..reference.clone() };
             outcome = self.scan(&corpus.key.tenant, v1::CorpusRef { archives: None, ..probed }, &key, rules).await?;
             if !matches!(outcome, Outcome::Failed(_)) {
@@ -156,7 +160,7 @@ impl WorkerProbe<'_> {
             },
             Ok(Some(Report::Missing(_))) => "the location is not accessible".to_owned(),
             Ok(Some(Report::Hindered(reason))) => reason,
-            Ok(Some(_)) => "it sent the result of another kind of order".to_owned(),
+            Ok(Some(_)) => "its response does not match the request".to_owned(),
             Err(_) => format!("no result in {SCAN_TIMEOUT:?}"),
         };
         Ok(Outcome::Failed(format!("worker {worker} cannot read {}: {reason}", corpus::display_key(key))))

@@ -66,7 +66,7 @@ impl Cell {
         let (_, state) = self.current_state().await?;
         let before = state.allowed_prefixes(&tenant);
         if state.site().is_none() && before.is_none() && allowed_prefixes.is_none() {
-            // Keep the log readable for older releases.
+            // Nothing changes, so avoid writing a log entry that older releases could not read.
             return Ok(v1::TenancyResponse { tenancy: Some(to_wire(&state, &tenant)) });
         }
         let change = format!("allowed prefixes {} -> {}", describe(before), describe(allowed_prefixes.as_deref()));

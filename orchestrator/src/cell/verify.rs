@@ -48,14 +48,14 @@ impl Cell {
     }
 }
 
-/// Returns the keys of the objects whose absence the scrubber would report as damage.
+/// Returns the keys of the objects that must exist. The scrubber would report each missing one as damage.
 fn required_keys(state: &State) -> Vec<String> {
     let segments = state.corpora().flat_map(|(id, corpus)| corpus.segments().map(move |(it, _)| (id, it)));
     let of_segments = segments.flat_map(|(corpus, segment)| Object::of_segment(state, corpus, segment));
     Object::rulesets(state).into_iter().chain(of_segments).filter_map(|object| object.key(state)).collect()
 }
 
-/// Returns the first keys whose objects do not exist.
+/// Returns the keys whose objects do not exist, up to `MAX_KEYS` of them.
 async fn missing(store: &Store, keys: Vec<String>) -> Result<Vec<String>, Status> {
     let checks = stream::iter(keys).map(|key| async move {
         let size = store.size(&key).await.map_err(storage_failure)?;

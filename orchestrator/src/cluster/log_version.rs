@@ -21,7 +21,8 @@ use tonic::Status;
 use super::{Member, Replica};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Limits how long a member that is down can delay a change that has a form for older members.
+/// Timeout for checking the members' log formats when a change can fall back to an older format. It limits how long an
+/// unreachable member can delay that change.
 const OPTIONAL_FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Log format required for results that list failed rules.
 const RULE_FAILURES_FORMAT: u32 = 2;
@@ -56,11 +57,13 @@ impl NegotiatedVersion {
 /// Returns the newest format that the log may contain. `in_state` is the format recorded in the state, which is 0 for
 /// formats below 4.
 fn newest_in_log(in_state: u32, supported_by_all: u32) -> u32 {
-    // Of the formats below 4, only 1 matters: releases that read 2 and 3 also read 4, and use it for their first grant.
+    // If the state records no format, assume at most format 1. Formats 2 and 3 can be ignored: every release that reads
+    // them also reads format 4, and writes format 4 with its first grant.
     if in_state > 0 { in_state } else { supported_by_all.min(1) }
 }
 
-/// Returns the newest format that this node and the other members read. An unreachable member may run any release.
+/// Returns the newest format that this node and all other members can read. An unreachable member (`None`) counts as
+/// format 0, because it may run any release.
 fn oldest_format(others: impl IntoIterator<Item = Option<u32>>) -> u32 {
     others.into_iter().map(Option::unwrap_or_default).fold(NEWEST_FORMAT, u32::min)
 }
@@ -156,7 +159,8 @@ impl LogVersions {
         let (keeps_reasons, keeps_rule_failures) = (supports(REASONS_FORMAT), supports(RULE_FAILURES_FORMAT));
         for result in &mut settle.results {
             if let Some(v1::ruleset_result::Verdict::Done(done)) = &mut result.verdict {
-                // No corpus has an index or archives on before their formats are readable.
+                // Dropping the index and archive fields loses nothing. A corpus can enable these features only after
+                // every member can read their log formats.
                 (done.index_excluded, done.index_written, done.index_lost) = (0, 0, false);
                 done.archives = done.archives.take().filter(|_| keeps_archives);
                 done.reasons.retain(|_| keeps_reasons);
@@ -175,9 +179,11 @@ impl LogVersions {
         (status.node_id == member.id).then_some(status.log_format)
     }
 
-    /// Keeps the [`NegotiatedVersion`] up to date, and calls `on_supported` after each poll in which all members support
-    /// `format`. Members are polled until the log has an entry of the newest format, which every surviving member can
-    /// read. Never returns.
+    /// Keeps the [`NegotiatedVersion`] up to date, and calls `on_supported` after each poll in which all members
+    /// support `format`. Never returns.
+    ///
+    /// Members are no longer queried once the log has an entry of the newest format, because every member that is still
+    /// running must be able to read that format.
     pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, format: u32, on_supported: impl Fn() -> F) {
         let mut tick = interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -30,9 +30,10 @@ use crate::{leader::rejection_status, node::Node};
 const TICK: Duration = Duration::from_millis(500);
 /// Timeout for a poll, including its wait for other polls.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10 * 60);
-/// Maximum number of scheduled polls at a time, and also of requested ones. Each holds up to about 100 MiB.
+/// Maximum number of concurrent polls. The limit applies separately to scheduled and user-requested polls. Each poll
+/// uses up to about 100 MiB of memory.
 const MAX_POLLS: usize = 4;
-/// Keeps one tenant's slow sources from delaying all other feeds.
+/// Maximum number of concurrent scheduled polls for one tenant, so that its slow sources cannot delay all other feeds.
 const MAX_POLLS_PER_TENANT: usize = 2;
 
 /// The leader's state of the feeds.
@@ -96,7 +97,7 @@ pub(crate) async fn poll(
 }
 
 fn poll_once(node: &Node, key: RulesetKey, trigger: Trigger) -> BoxFuture<'_, Result<PollOutcome, Status>> {
-    let timed_out = || Status::failed_precondition("the poll timed out behind other polls; try again later");
+    let timed_out = || Status::failed_precondition("the poll timed out waiting for other polls; try again later");
     let poll = async move { timeout(POLL_TIMEOUT, poll_in_turn(node, &key, trigger)).await.map_err(|_| timed_out())? };
     poll.boxed()
 }

@@ -1,4 +1,4 @@
-//! Tracks the status of each feed in memory, and lets one poll of it run at a time.
+//! Tracks the status of each feed in memory, and allows only one poll per feed at a time.
 
 use std::{
     collections::BTreeMap,
@@ -18,7 +18,7 @@ struct Entry {
     generation: u64,
     status: PollStatus,
     cached: Option<CachedDownload>,
-    /// Each running or waiting poll holds a reference.
+    /// The lock that serializes polls of the feed. Each running or waiting poll holds a reference to it.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 

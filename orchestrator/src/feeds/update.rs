@@ -45,12 +45,14 @@ pub(super) struct Poll<'a> {
 }
 
 impl<'a> Poll<'a> {
-    /// Prepares a poll. Fails if the request accepts a revision that is not held.
+    /// Prepares a poll. Fails if the user asks to accept a revision that is not held.
     ///
-    /// A request checks a blocked revision again, and replaces a version that a user has pushed since the last update.
+    /// Unlike a scheduled poll, a user-requested poll rechecks a blocked revision. It also reapplies the current
+    /// revision if a user has pushed other rules since the last update.
     pub(super) fn new(node: &'a Node, key: &'a RulesetKey, feed: &'a Feed, trigger: Trigger) -> Result<Self, Status> {
         let current = node.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
-        // New settings may change the rules of the same revision, but must not undo a user's push.
+        // If the feed's settings changed, compile the applied revision again, because it may now yield different rules.
+        // Skip that if a user has pushed a version since, so that the push is not undone.
         let mut applied = feed
             .applied
             .as_ref()
@@ -141,7 +143,8 @@ impl<'a> Poll<'a> {
         let applied = self.feed.applied.as_ref();
         let current = self.node.replica.view.read(|state| {
             let ruleset = state.ruleset(state.ruleset_id(self.key)?)?;
-            // For a pushed version, the state has only the units. Nearly every unit is one rule.
+            // The state has no rule count for a version that a user pushed. Use its number of units, because nearly
+            // every unit is one rule.
             let own = applied.filter(|applied| applied.version == ruleset.current().number);
             let rules = own.map_or(ruleset.units().len(), |applied| applied.rules as usize);
             (ruleset.state != RulesetState::Retired || applied.is_some()).then(|| (rules, ruleset.units().to_vec()))
@@ -191,7 +194,8 @@ impl<'a> Poll<'a> {
     }
 }
 
-/// Returns the held revision that `text` names, or `None` if that is already applied, as after a retry.
+/// Returns the held revision that `text` identifies. Returns `None` if that revision is already applied, which happens
+/// when a request is retried.
 fn held_revision<'f>(feed: &'f Feed, text: &str) -> Result<Option<&'f str>, Status> {
     let is_named = |revision: &str| policy::names_revision(text, revision);
     Err(Status::failed_precondition(match &feed.blocked {
@@ -203,7 +207,7 @@ fn held_revision<'f>(feed: &'f Feed, text: &str) -> Result<Option<&'f str>, Stat
         }
         _ if feed.applied.as_ref().is_some_and(|applied| is_named(&applied.revision)) => return Ok(None),
         Some(BlockedRevision { revision, kind: BlockKind::Held, .. }) => {
-            format!("the held revision is {revision}; review it, and name at least its first 7 digits")
+            format!("the held revision is {revision}; review it, then specify at least its first 7 digits")
         }
         Some(_) | None => "no revision is held".to_owned(),
     }))

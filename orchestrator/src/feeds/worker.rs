@@ -1,4 +1,4 @@
-//! Has a worker compile an update, and test it on the known-good corpus.
+//! Uses a worker to compile a feed update and to test it on the known-good corpus.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,12 +13,12 @@ use crate::{
 };
 
 const COMPILE_TIME_LIMIT: Duration = Duration::from_secs(120);
-/// Allows the worker to finish a cancelled compilation first.
+/// Timeout for compiling an update. It includes time for the worker to finish an earlier, cancelled compilation.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(250);
 /// The time limit of the test, which also limits its sample to 150,000 files.
 const TEST_SECONDS: u32 = 30;
 
-/// Returns an order for rule files and the files that they include.
+/// Builds the worker request that compiles the given rule files and their included files.
 pub(super) fn files_order(
     rules: BTreeMap<String, Vec<u8>>,
     includes: BTreeMap<String, Vec<u8>>,

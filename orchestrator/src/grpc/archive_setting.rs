@@ -24,7 +24,7 @@ pub(super) async fn resolve(
     }
 }
 
-/// Adds the refused `change` to the error about a member that cannot read a log format.
+/// Adds the name of the rejected `change` to `status`, which reports that a member cannot read a log format.
 pub(super) fn explain(change: &str, status: Status) -> Status {
     let is_redirect = status.metadata().contains_key(protocol::LEADER_METADATA);
     if status.code() != Code::FailedPrecondition || is_redirect {

@@ -1,4 +1,5 @@
-//! The `Batch` service. Each write goes through the handler of its own call, so it is checked and audited like one.
+//! The `Batch` service. Each write is passed to the handler of the equivalent single RPC, so it gets the same checks
+//! and audit record.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,7 +23,8 @@ impl batch_server::Batch for Service {
         let caller = admission::caller(&extensions)?;
         check_batch_size(&request)?;
         self.0.replica.ensure_leader().await?;
-        // After one write finds that its tenant is not here, the tenant's later writes must not overtake its retry.
+        // If a write fails because this cell does not serve its tenant, fail that tenant's later writes too. Otherwise
+        // they could be applied before the first write is retried.
         let mut not_here: BTreeMap<String, Status> = BTreeMap::new();
         let mut results = Vec::with_capacity(request.writes.len());
         for mut write in request.writes {

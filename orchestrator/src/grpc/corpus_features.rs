@@ -47,7 +47,8 @@ pub(super) async fn resolve(
 }
 
 fn merge(requested: Requested, before: Option<&CorpusSpec>, spec: &mut CorpusSpec) -> Result<(), Status> {
-    // Older clients repeat the current interval when they change another setting.
+    // An unchanged interval must not turn adaptive listing off, because older clients resend the current interval
+    // whenever they change another setting.
     spec.adaptive_listing = requested.adaptive_listing.unwrap_or(match before {
         Some(before) if before.listing_interval_ms == spec.listing_interval_ms => before.adaptive_listing,
         Some(_) | None => !requested.has_interval,

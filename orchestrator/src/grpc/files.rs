@@ -1,4 +1,4 @@
-//! The `Files` service. Has a worker read a stored file, audits the read, and relays the result without storing it.
+//! The `Files` service. Asks a worker to read a corpus file, audits the read, and relays the result without storing it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,7 +19,8 @@ use types::{Digest, Tenant};
 use super::{gate, on_demand::transfer_timeout, orders};
 use crate::{auth::admit, leader::on_demand::DOWNLOAD_CREDITS, node::Node};
 
-/// Timeout for a worker's next message. With the wait for a free worker, it stays below a router's 120 s.
+/// Timeout for a worker's next message. This timeout plus the wait for a free worker must stay below the router's
+/// timeout of 120 s.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
 /// Timeout for the client to take one chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);

@@ -24,15 +24,17 @@ pub(super) fn check_read(state: &State, tenant: &str) -> Result<(), Status> {
     state.check_read(&tenant).map_err(|rejection| rejection_status(&rejection))
 }
 
-/// Checks that this cell accepts writes of `tenant`. The state machine checks that again; this check comes before the
-/// request is validated against a state that may lack the tenant, and keeps retries out of the log.
+/// Checks that this cell accepts writes for `tenant`.
+///
+/// The state machine repeats the check. Checking early avoids validating the request against a state that lacks the
+/// tenant, and keeps rejected retries out of the log.
 pub(super) fn check_write(state: &State, tenant: &Tenant) -> Result<(), Status> {
     state.check_write(tenant).map_err(|rejection| rejection_status(&rejection))
 }
 
 /// Like [`check_write`], on the leader's current state.
 pub(super) async fn ensure_writable(node: &Node, tenant: &Tenant) -> Result<(), Status> {
-    // Only a cell can refuse, and only the leader knows that its state is current.
+    // A standalone cluster accepts every tenant. In a cell, confirm leadership first so that the state is current.
     if node.replica.view.read(|state| state.site().is_some()) {
         node.replica.ensure_leader().await?;
         node.replica.view.read(|state| check_write(state, tenant))?;
@@ -40,7 +42,8 @@ pub(super) async fn ensure_writable(node: &Node, tenant: &Tenant) -> Result<(), 
     Ok(())
 }
 
-/// Returns whether a read of the tenant `filter`, or of every tenant if that is empty, includes the rows of `owner`.
+/// Returns whether a read should include the rows of the tenant `owner`. `filter` is the requested tenant, or empty for
+/// all tenants.
 pub(super) fn is_listed(state: &State, filter: &str, owner: &Tenant) -> bool {
     (filter.is_empty() || filter == owner.0.as_str()) && state.check_read(owner).is_ok()
 }

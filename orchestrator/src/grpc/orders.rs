@@ -1,4 +1,4 @@
-//! Sends on-demand orders other than scans to workers, and turns their failures into statuses.
+//! Sends on-demand requests (orders) other than scans to workers, and converts failures to gRPC statuses.
 
 use std::time::Duration;
 

@@ -18,7 +18,7 @@ pub(super) fn parse_key<K: TryFrom<v1::Key, Error = ConvertError>>(key: Option<v
     Ok(key.ok_or_else(ConvertError::missing("key"))?.try_into()?)
 }
 
-/// Returns whether a put by this caller also approves.
+/// Returns whether a destination or feed is approved automatically when this caller creates or updates it.
 pub(super) fn approves(caller: &Caller, request_approval: bool) -> bool {
     !request_approval && caller.role().is_none_or(|role| role == Role::Admin)
 }
@@ -36,9 +36,10 @@ pub(super) async fn writable_state(node: &Node, tenant: &Tenant) -> Result<State
     Ok(state)
 }
 
-/// Like [`writable_state`], and excludes other puts and deletions until the guard is dropped.
+/// Like [`writable_state`], but also blocks other updates and deletions until the guard is dropped.
 ///
-/// A put carries over the stored secrets. Without the lock, it could restore ones that another call has just replaced.
+/// An update copies the stored secrets into the new configuration. Without the lock, it could bring back secrets that a
+/// concurrent call has just replaced.
 pub(super) async fn lock_for_put<'a>(node: &'a Node, tenant: &Tenant) -> Result<(MutexGuard<'a, ()>, State), Status> {
     writable_state(node, tenant).await?;
     // This can wait for an unreachable member, so it must not hold the lock.

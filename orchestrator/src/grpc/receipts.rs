@@ -125,7 +125,8 @@ impl Reader {
                     let name = |file: &u32| Some((*file, manifest.files.get(*file as usize)?.key.clone()));
                     message.names = files.iter().filter_map(name).collect();
                 }
-                // A listing has replaced a segment whose manifest was lost, so its names are unrecoverable.
+                // The manifest was lost and a listing has replaced the segment. The file names cannot be recovered, so
+                // report no error.
                 Err(_) if corpus.is_all_gone(result_id.1) && self.outage.is_none() => {}
                 Err(error) => errors.extend([error]),
             }
@@ -157,7 +158,8 @@ impl Reader {
             return Err(format!("the objects in {prefix} are missing from the object storage"));
         }
         let written = listing.gaps.get(&segment.0);
-        // The state records the lease only if it had findings. Otherwise use the latest lease.
+        // The state records the committed lease only for results with findings. For other results, use the latest
+        // lease.
         let written = written.and_then(|written| match &findings {
             Some(findings) => written.get_key_value(&findings.lease),
             None => written.last_key_value(),

@@ -41,8 +41,8 @@ impl StoredVersion {
     }
 }
 
-/// Checks that saving the sources with this `digest` overwrites no version other than `base`. The sources may also be
-/// the current ones, so that a save can be retried.
+/// Checks that the ruleset is still at version `base`, so that a save cannot overwrite a concurrent change. Also
+/// succeeds if the current version already has this `digest`, so that a save can be retried.
 pub(super) fn check_base_version(state: &State, key: &RulesetKey, base: u32, digest: Digest) -> Result<(), Status> {
     let current = state.ruleset_id(key).and_then(|id| state.ruleset(id)).map(|ruleset| ruleset.current());
     let name = &key.name;

@@ -76,7 +76,7 @@ impl scan_server::Scan for Service {
                 "files of more than {MAX_FILE_BYTES_LIMIT} bytes cannot be scanned; choose a smaller limit"
             )));
         }
-        // The setting that a corpus keeps must not be read from an outdated state.
+        // Settings that the request omits are copied from the state, so make sure that the state is current.
         self.0.replica.ensure_leader().await?;
         let before = self.0.replica.view.read(|state| {
             let spec = || Some(state.corpus(state.corpus_id(&key)?)?.spec.clone());
@@ -159,7 +159,8 @@ impl scan_server::Scan for Service {
         if let Some(probed) = self.0.cell.probed_segments.list(&request) {
             return Ok(Response::new(stream::iter([Ok(probed)]).boxed()));
         }
-        // Workers belong to this cell and do not follow a tenant, so for them its corpora no longer exist.
+        // Do not redirect a worker if the tenant has moved. Workers belong to this cell, so they should see the
+        // tenant's corpora as deleted.
         let followed = if caller.role() == Some(Role::Worker) { "" } else { &request.tenant };
         let (_, state) = gate::read_snapshot(&self.0, followed).await?;
         Ok(Response::new(stream::iter(segments::list(&state, request)?.into_iter().map(Ok)).boxed()))
@@ -230,7 +231,8 @@ impl scan_server::Scan for Service {
         let scope = match (exceptions_only, answered_before_ms) {
             (true, _) => self.0.rescans.widest_exception_scope().await,
             (false, 0) => RescanScope::Everything { before: Timestamp(u64::MAX) },
-            // Allow a day of clock skew. A timestamp far in the future must not block other rescans until then.
+            // Clamp the timestamp, allowing one day of clock skew. A timestamp far in the future would block other
+            // rescans until that time.
             (false, before) => {
                 RescanScope::Everything { before: Timestamp(before).min(self.0.replica.view.time().plus_ms(DAY_MS)) }
             }

@@ -73,7 +73,8 @@ pub(super) fn add_to_status(node: &Node, state: &State, tenant: Option<&Tenant>,
         let scan_errors = active.filter_map(move |(ruleset, _)| Some(state.retries(id, ruleset)?.last_error));
         corpus.listing.last_error.clone().into_iter().chain(scan_errors)
     });
-    // Only `store::Error::MarkerMissing` and a failed read of the marker mention its key.
+    // Recognise storage errors by the marker's key. The key appears only in `store::Error::MarkerMissing` and in errors
+    // from reading the marker.
     let mentions_marker = |error: &String| node.storage.store.marker().is_some_and(|marker| error.contains(marker));
     status.worker_storage_trouble = errors.find(mentions_marker).unwrap_or_default();
     let request = v1::ListDamageRequest { tenant: tenant.clone(), ..Default::default() };

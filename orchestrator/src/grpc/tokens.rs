@@ -26,7 +26,8 @@ impl tokens_server::Tokens for Service {
         let command = TokenCommand::Create { tenant: tenant.clone(), digest, name, owner, role, lifetime_ms };
         command.check().map_err(Status::invalid_argument)?;
         gate::ensure_writable(&self.0, &tenant).await?;
-        // Tokens are limited per tenant, so a viewer of all tenants could otherwise grow the state without bound.
+        // The token limit is per tenant. Reject unknown tenants, or a viewer with access to all tenants could grow the
+        // state without bound by inventing tenant names.
         let is_known = || tenant == Tenant::default() || self.0.replica.view.read(|it| it.tenants().contains(&tenant));
         if caller.role() == Some(Role::Viewer) && caller.tenant().is_none() && !is_known() {
             return Err(Status::not_found(format!("there is no tenant {tenant}; check its name")));
@@ -35,7 +36,7 @@ impl tokens_server::Tokens for Service {
         self.0.proposer.propose(Command::Tokens(command), Some(action)).await?;
         let token = self.0.replica.view.read(|state| Some(to_wire(&tenant, &digest, state.token(&tenant, &digest)?)));
         let token =
-            token.ok_or_else(|| Status::unavailable("the token was removed while it was created; try again"))?;
+            token.ok_or_else(|| Status::unavailable("the token was removed just after its creation; try again"))?;
         Ok(Response::new(v1::CreateTokenResponse { token: Some(token) }))
     }
 
@@ -61,7 +62,7 @@ impl tokens_server::Tokens for Service {
         let tenant = parse_tenant(&tenant)?;
         gate::check_write(&state, &tenant)?;
         let digest = managed_by(&caller, &state, &tenant).map(|(digest, _)| *digest).find(|it| Token::id(it) == id);
-        // The ID is not repeated, because it may be a secret that was passed by mistake.
+        // Omit the ID from the error, because the caller may have passed the secret token by mistake.
         let unknown = || Status::not_found("you have no valid token with this ID; `dragnet token list` shows the IDs");
         let digest = digest.ok_or_else(unknown)?;
         let action = about_token(caller.audit_action("Tokens/RevokeToken"), &tenant, &digest);
@@ -96,8 +97,10 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
     Name::new(role.as_str()).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Returns the valid tokens that the caller may list and revoke. Users of different roles can share a name, so a token
-/// with a higher role than the caller's is not the caller's own.
+/// Returns the unexpired tokens that the caller may list and revoke.
+///
+/// Users with different roles can have the same name. A token whose role is higher than the caller's is therefore
+/// treated as another user's.
 fn managed_by<'a>(
     caller: &'a Caller,
     state: &'a State,

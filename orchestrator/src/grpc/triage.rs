@@ -23,9 +23,10 @@ use types::{Digest, Tenant};
 use super::{approvals::parse_tenant, gate};
 use crate::{auth::admit, maintenance::backup::first_index_since_restore, node::Node};
 
-/// The size at which a message of a stream is complete.
+/// Size at which a stream message is closed and the next one is started.
 const MESSAGE_BYTES: usize = 256 << 10;
-/// Maximum number of streams with changes. Each holds its messages, which take 16 MB for 1,000,000 findings.
+/// Maximum number of streams that send triage changes concurrently. Each keeps all its messages in memory, which takes
+/// 16 MB for 1,000,000 findings.
 const MAX_CONCURRENT_READS: usize = 16;
 static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// Time after which a stream is cut off, so that a stalled client does not keep its permit.
@@ -107,9 +108,10 @@ fn parse_command(request: v1::SetTriageRequest, user: String) -> Result<SetTriag
     Ok(command)
 }
 
-/// Identifies a sequence of decisions within which revisions can be compared.
+/// Returns an ID for the tenant's triage history. Revision numbers are comparable only within one history.
 ///
-/// A restored cluster reuses the revisions that its backup lacks, and so may a cell that the tenant has visited since.
+/// The ID changes after a restore, because the restored cluster reuses the revision numbers that were issued after its
+/// backup. It also changes after a move, because another cell may reuse those numbers too.
 fn history_id(cluster_id: &str, index: u64, state: &State, tenant: &Tenant) -> String {
     let restored_at = first_index_since_restore(index);
     let epoch = state.tenancy(tenant).map_or(0, |tenancy| tenancy.epoch);

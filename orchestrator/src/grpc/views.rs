@@ -168,7 +168,7 @@ pub(crate) fn corpus(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) 
 }
 
 fn discovery(node: &Node, state: &State, id: CorpusId, corpus: &Corpus) -> v1::DiscoveryStatus {
-    // There is no status until the driver's next tick after events were turned on.
+    // After events are enabled, the corpus has no status until the driver's next tick.
     let status = node.metrics.events.get(id);
     let watcher = status.as_ref().and_then(|status| state.session(status.watch.as_ref()?.0));
     v1::DiscoveryStatus {

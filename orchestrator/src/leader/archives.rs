@@ -3,7 +3,8 @@
 use scheduling::{AttemptResult, Command, State, Work};
 use types::Exception;
 
-/// Copies the reasons for the unreadable files that the job did not open again. Its worker does not know them.
+/// Copies the stored error reasons into a rescan's result, for the unreadable files that the rescan did not retry. The
+/// worker cannot report those reasons itself.
 pub(super) fn keep_reasons(state: &State, command: &mut Command) -> Option<()> {
     let Command::SettleAttempt { lease, results } = command else { return None };
     let Work::Scan { corpus, segment, targets } = &state.lease(*lease)?.work else { return None };

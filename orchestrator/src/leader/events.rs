@@ -16,13 +16,14 @@ use super::{
 };
 use crate::metrics::{EventStatus, EventStatuses};
 
-/// Number of a corpus's oldest keys that decide whether a look-up can start. Bounds the cost of that check.
+/// Maximum number of queued keys to examine, oldest first, when deciding whether a corpus can start a look-up. It
+/// bounds the cost of that check.
 const CHECKED_KEYS: usize = 1024;
 
 /// Returns the result of a webhook's hints to the gRPC service.
 pub(crate) type HintReply = oneshot::Sender<Result<Result<(), HintError>, Error>>;
 
-/// The sender of some hints.
+/// The source of a batch of hints.
 pub(crate) enum Sender {
     Caller(HintReply),
     Watch { stream: Attached, request: u64 },
@@ -44,7 +45,7 @@ impl Sender {
 pub(super) struct Events {
     hints: Hints<Sender>,
     pub(super) watches: Watches,
-    /// The corpora with keys that a look-up could take now.
+    /// The corpora for which a look-up job could start now.
     ready: BTreeSet<CorpusId>,
 }
 
@@ -57,7 +58,7 @@ impl Events {
         &self.ready
     }
 
-    /// Validates a worker's hints. Only the worker that has a corpus's watch may send any.
+    /// Validates a worker's hints. Only the worker that is assigned to watch a corpus may send hints for it.
     pub(super) fn parse(&self, state: &State, from: SessionId, hints: v1::Hints) -> Result<Changes, HintError> {
         let id = CorpusId(hints.corpus_id);
         let is_watching = self.watches.get(id).is_some_and(|(session, _)| session == from);
@@ -70,7 +71,8 @@ impl Events {
         self.refresh(state, corpus);
     }
 
-    /// Fills a granted look-up with keys that no running range listing covers, and with their ranges.
+    /// Adds queued keys, and the key ranges that contain them, to a newly granted look-up job. Skips keys whose range
+    /// is currently being listed.
     pub(super) fn start_look_up(&mut self, state: &State, id: CorpusId, lease: LeaseId, look_up: &mut v1::LookUpJob) {
         let Some(discovery) = state.corpus(id).map(|corpus| &corpus.discovery) else { return };
         look_up.keys = self.hints.start(id, lease, &|key| !discovery.is_being_listed(key));
@@ -80,12 +82,12 @@ impl Events {
         self.refresh(state, id);
     }
 
-    /// Returns whether the lease is that of a look-up that this leader has started.
+    /// Returns whether the lease belongs to a look-up that this leader started.
     pub(super) fn is_look_up(&self, lease: LeaseId) -> bool {
         self.hints.corpus_of(lease).is_some()
     }
 
-    /// Handles the end of a lease. Does nothing unless it is that of a running look-up.
+    /// Handles the end of a lease. Does nothing unless the lease belongs to a running look-up.
     pub(super) fn end_look_up(&mut self, state: &State, lease: LeaseId, succeeded: bool) {
         let Some(id) = self.hints.corpus_of(lease) else { return };
         let error = state.corpus(id).and_then(|corpus| corpus.discovery.look_up_error.as_deref());

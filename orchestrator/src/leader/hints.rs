@@ -1,6 +1,7 @@
-//! Queues the keys that change events report until a look-up job has committed its result.
+//! Queues the keys from change events until a look-up job has committed its result.
 //!
-//! The queues are not replicated. A sender gets its answer only after the commit, and otherwise sends the keys again.
+//! The queues are not replicated. A request is acknowledged only after the commit, so a sender can resend any keys that
+//! were not acknowledged.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -11,12 +12,13 @@ use types::{CorpusId, LeaseId};
 const MAX_CORPUS_BYTES: usize = 16 << 20;
 /// Maximum size of all queues.
 const MAX_TOTAL_BYTES: usize = 128 << 20;
-/// Memory that a key and a request need in addition to the key's bytes.
+/// Memory overhead in bytes per queued key and per request, excluding the key itself.
 const KEY_OVERHEAD: usize = 48;
 const REQUEST_OVERHEAD: usize = 256;
 /// Maximum total length of the keys in one job.
 const MAX_BATCH_BYTES: usize = 2 << 20;
-/// Number of failed look-ups after which a request fails. Some senders never retry.
+/// Number of failed look-ups after which a request fails. The leader retries look-ups because some event senders never
+/// retry.
 const MAX_ATTEMPTS: u32 = 3;
 
 /// The reason why hints were not looked up.
@@ -40,7 +42,8 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    /// Returns the hints that concern the corpus at `url`, and the number of others.
+    /// Returns the hints for the corpus at `url`, and the number of hints that were ignored because they do not apply
+    /// to it.
     pub(crate) fn parse(changes: v1::Changes, url: &str) -> Result<(Self, usize), HintError> {
         if changes.count() > MAX_CHANGES {
             return Err(HintError::TooMany);

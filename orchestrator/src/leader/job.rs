@@ -58,7 +58,7 @@ pub(super) fn key_range(RangeView { start, end, range }: RangeView<'_>) -> v1::K
     }
 }
 
-/// Like [`corpus_ref`], with the mounts below the root.
+/// Like [`corpus_ref`], but also includes the mount points below the corpus root.
 fn with_mounts(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
     let corpus = state.corpus(id)?;
     let mut reference = corpus_ref(state, id)?;
@@ -118,8 +118,9 @@ pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
         Some(Clearance::Within { url }) => Some(url.as_str()),
         Some(Clearance::Curated) | None => None,
     };
-    // Workers trust symbolic links in this location itself. A tenant's own curators choose its approved locations, so
-    // only the allowed prefix separates tenants. It comes first, because older workers enforce only one boundary.
+    // The approved location alone cannot isolate tenants: the tenant's own curators choose it, and workers trust
+    // symbolic links in its path. Only the allowed prefix isolates tenants. Send the prefix first, because older
+    // workers enforce only the first boundary.
     let mut boundaries = state.allowed_prefix_of(id).into_iter().chain(approved_url).map(str::to_owned);
     Some(v1::CorpusRef {
         approved_url: boundaries.next().unwrap_or_default(),

@@ -11,7 +11,8 @@ pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResul
     ListingResult::DoneWithMounts { skipped: skipped.into(), mounts: limit_mounts(mounts) }
 }
 
-/// Like [`done`], for a range listing. The state derives the end of each range, and all about a pending one.
+/// Like [`done`], for a range listing. The end of each range is omitted, and a pending range keeps only its start. The
+/// state machine derives the rest.
 pub(super) fn ranges(ranges: Vec<v1::KeyRange>, mounts: Vec<v1::Mount>) -> Result<ListingResult, ConvertError> {
     let new_range = |range: v1::KeyRange| {
         let skipped = range.skipped.unwrap_or_default().into();

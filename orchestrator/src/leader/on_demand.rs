@@ -21,7 +21,7 @@ const MAX_WAITING: usize = 256;
 /// Timeout for finding a free worker. Long enough for other scans to finish and for workers to reconnect after a
 /// failover.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time that an order other than a scan waits for a suitable worker to connect. Workers retry every 200 ms.
+/// Timeout for a suitable worker to connect, for orders other than scans. Workers try to reconnect every 200 ms.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Number of chunks of a download that may be on their way from a worker. They take 1 MiB.
 pub(crate) const DOWNLOAD_CREDITS: u32 = 4;
@@ -163,7 +163,8 @@ impl Dispatcher {
         self.lock().workers.values().any(|worker| worker.serves(tenant) && worker.supports(need))
     }
 
-    /// `connect_timeout` replaces [`ACQUIRE_TIMEOUT`] while no suitable worker is connected.
+    /// Waits for a suitable free worker and reserves it. Waits up to [`ACQUIRE_TIMEOUT`], or up to `connect_timeout` if
+    /// no suitable worker is connected.
     async fn acquire(
         &self,
         tenant: &Tenant,
@@ -237,7 +238,8 @@ impl Drop for WaitGuard<'_> {
 }
 
 impl Registration<'_> {
-    /// Passes on a chunk of a download. Never waits: a worker that exceeds its credits ends the download.
+    /// Forwards a chunk of a download without blocking. If the worker sends more chunks than it has credits for, the
+    /// download is aborted.
     pub(crate) fn deliver(&self, v1::ChunkReport { order, chunk }: v1::ChunkReport) {
         if let Some(current) = self.dispatcher.lock().current(self.stream, order) {
             current.chunks.take_if(|chunks| chunks.try_send(chunk.unwrap_or_default()).is_err());

@@ -36,7 +36,7 @@ impl Planning {
         self.replan = true;
     }
 
-    /// Records which jobs a session's worker can run: those of one tenant or of all, and of which kinds.
+    /// Records which tenants a session's worker serves, and which kinds of job it can run.
     pub(super) fn attach(
         &mut self,
         session: SessionId,
@@ -51,14 +51,15 @@ impl Planning {
         self.archive_rescans.attach(session, tenant, unpacker);
     }
 
-    /// Updates the formats and passwords of a session's worker.
+    /// Records which archive formats and passwords a session's worker supports.
     pub(super) fn announce(&mut self, session: SessionId, unpacker: Unpacker) {
         self.planner.set_opens_archives(session, true);
         self.archive_rescans.announce(session, unpacker);
         self.replan = true;
     }
 
-    /// Returns the rescans of archives that are due. Their format is in the log already if a corpus has archives on.
+    /// Returns the archive rescans that are due. No log format check is needed, because enabling archives for a corpus
+    /// has already written an entry of the required format.
     pub(super) fn archive_rescans(&mut self, state: &State) -> Vec<Command> {
         self.archive_rescans.take_due(state)
     }
@@ -104,7 +105,7 @@ impl Planning {
         if self.format.supports(state, precise.format()) {
             return Some(precise);
         }
-        // Older members read this form, which also covers segments whose files are confirmed gone.
+        // Fall back to a scope that older members can read. It also rescans segments whose files are confirmed gone.
         let scope = RescanScope::Exceptions { kinds: vec![Exception::Gone], automatic: true };
         Some(Command::Rescan { hunts, scope }).filter(|command| self.format.supports(state, command.format()))
     }
@@ -120,8 +121,8 @@ impl Planning {
         self.format.supports(state, SCALE_FORMAT)
     }
 
-    /// Returns whether a worker's request ends a kind of job that cannot have been granted yet. A split is the exception:
-    /// it ends an ordinary listing.
+    /// Returns whether a worker reports the result of a job that cannot have been granted yet, because some member
+    /// cannot read its log format. A split is exempt, because an ordinary listing can produce it.
     pub(super) fn is_premature(&self, state: &State, command: &Command) -> bool {
         let is_split = matches!(command, Command::SettleListing { result: ListingResult::Split { .. }, .. });
         !is_split && !self.supports_scale(state) && command.format() >= SCALE_FORMAT
@@ -129,7 +130,8 @@ impl Planning {
 
     /// Records a worker's request, and returns it in the form to write to the log.
     pub(super) fn accept(&mut self, state: &State, lease: LeaseId, mut command: Command) -> Command {
-        // The message of a failure does not say whether its job is a compaction or an index job.
+        // Workers report failed compactions and failed index jobs with the same message, so use the lease to choose the
+        // command.
         if let Command::SettleIndex { result: IndexResult::Failed { reason }, .. } = command {
             command = job::release(state, lease, reason);
         }

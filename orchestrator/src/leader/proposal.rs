@@ -24,7 +24,7 @@ pub(crate) enum Origin {
         /// The lease, if the request reports a successful look-up.
         looked_up: Option<LeaseId>,
     },
-    /// Hints that asked for a listing. Their keys are queued once that is committed.
+    /// Hints that requested a full listing. Their keys are queued once the listing request is committed.
     Relist {
         corpus: CorpusId,
         keys: Vec<Vec<u8>>,

@@ -217,7 +217,8 @@ impl LeaderState {
         let wire::Request { number, credits: _, cost_ms, command } = request;
         let applied = view.last_applied().map_or(0, |id| id.index);
         let checked = command.and_then(|(lease, command)| {
-            // Lease IDs are predictable. A future ID may belong to another worker by the time this is applied.
+            // Reject leases that do not exist yet. Lease IDs are predictable, and this ID could be granted to another
+            // worker before the command is applied.
             if lease.index > view.read(|state| state.lease_index(applied)) {
                 return Err(Rejection::LeaseNotLive.to_string());
             }
@@ -346,7 +347,8 @@ impl LeaderState {
         let grants = origins.iter().any(|origin| matches!(origin, Origin::Grants(_)));
         self.metrics.record_applied(submitted_at.elapsed(), grants);
         for (origin, events) in origins.into_iter().zip(applied.events) {
-            // This must precede the end of the lease, which counts as a failure of a look-up that is still running.
+            // Record the look-up's success before handling the events. They end the lease, which would mark a look-up
+            // that is still running as failed.
             if let Origin::WorkerRequest { looked_up: Some(lease), .. } = origin
                 && refusal(&events).is_empty()
             {
@@ -385,7 +387,8 @@ impl LeaderState {
         }
     }
 
-    /// Cancels the jobs whose leases a caller's command has ended. A worker that misses this finishes its job in vain.
+    /// Asks workers to cancel the jobs whose leases were ended by a caller's command. If a worker misses the message,
+    /// it finishes the job and its result is rejected.
     fn revoke_ended_leases(&mut self, events: &[Event]) {
         for event in events {
             if let Event::LeaseEnded { lease, session } = event {
@@ -415,7 +418,8 @@ impl LeaderState {
         }
     }
 
-    /// Returns a lease's job, completed with what only the leader knows. Returns `None` if the lease has just ended.
+    /// Builds the grant message for a lease, including data from the leader's in-memory state. Returns `None` if the
+    /// lease has just ended.
     fn grant_message(&mut self, state: &State, corpus: CorpusId, lease: LeaseId) -> Option<v1::Grant> {
         let mut message = job::grant(state, lease)?;
         match message.job.as_mut()? {

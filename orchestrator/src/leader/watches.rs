@@ -43,7 +43,7 @@ impl Watches {
         self.assigned.get(&corpus).map(|assignment| (assignment.session, assignment.error.as_str()))
     }
 
-    /// Records the health of a watch. Ignores workers that do not have it.
+    /// Records the health of a watch. Ignores reports from workers to which the watch is not assigned.
     pub(super) fn report(&mut self, from: SessionId, corpus: CorpusId, error: String, now: Timestamp) {
         let Some(assignment) = self.assigned.get_mut(&corpus).filter(|it| it.session == from) else { return };
         let delay_ms = MOVE_AFTER_MS << assignment.moves.min(MAX_DOUBLINGS);
@@ -85,7 +85,8 @@ impl Watches {
             .collect()
     }
 
-    /// Passes a failing watch to the next worker, which may have the directory or the credentials. Returns both workers.
+    /// Reassigns a failing watch to the next worker, in case only the current worker lacks the directory or the
+    /// credentials. Returns the sessions of the old and the new worker.
     fn move_if_failing(&mut self, corpus: CorpusId, tenant: &Tenant, now: Timestamp) -> Option<[SessionId; 2]> {
         let from = self.assigned.get(&corpus).filter(|it| it.move_at.is_some_and(|at| at <= now))?.session;
         let to = self.serving(tenant).filter(|it| *it != from).min_by_key(|it| (*it < from, *it))?;
@@ -117,7 +118,7 @@ pub(crate) fn needs_watch(source: &EventSource) -> bool {
 fn wanted(state: &State) -> BTreeMap<CorpusId, (&Tenant, v1::Watch)> {
     let watches = state.corpora().filter_map(|(id, corpus)| {
         let source = corpus.spec.events.as_ref().filter(|it| needs_watch(it) && state.is_corpus_active(id))?;
-        // The mounts change with listings, which must not restart the watch.
+        // Omit the mounts. Listings update them, and such an update must not restart the watch.
         let reference = v1::CorpusRef { mounts: Vec::new(), ..job::corpus_ref(state, id)? };
         Some((id, (&corpus.key.tenant, v1::Watch { corpus: Some(reference), source: Some(Some(source).into()) })))
     });

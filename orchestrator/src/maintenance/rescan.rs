@@ -77,8 +77,10 @@ impl Rescans {
         Ok(events)
     }
 
-    /// Returns the rescans that will be due after `put`. A cell needs them in advance, because a move could freeze the
-    /// tenant between two proposals. Returns `None` outside a site, or if `put` would be rejected.
+    /// Returns the rescans that will be due after `put`, or `None` if this cluster is not a cell or would reject `put`.
+    ///
+    /// A cell must propose the rescans together with `put`, because a move could freeze the tenant between two separate
+    /// proposals.
     fn plan_in_cell(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
         let (index, mut state) = self.replica.view.freeze();
         state.site()?;
@@ -99,8 +101,8 @@ impl Rescans {
         }
     }
 
-    /// Rescans the archives that reached a limit which was just raised. The driver would do so within a tick, but the
-    /// caller must not see the hunts as caught up until then.
+    /// Rescans the archives that hit a limit, after that limit is raised. The driver would do this on its next tick,
+    /// but in the meantime the caller would wrongly see the hunts as caught up.
     async fn rescan_archives(&self, corpus: CorpusId) {
         let (_, state) = self.replica.view.freeze();
         for command in ArchiveRescans::due_by_limits(&state, corpus) {

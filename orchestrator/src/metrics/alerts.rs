@@ -9,10 +9,10 @@ use types::Timestamp;
 use super::exposition::{MetricWriter, limit_names};
 use crate::node::Node;
 
-/// The values of one destination, or of all that share the labels `other`.
+/// The metric values of one destination, or the combined values of all destinations labelled `other`.
 #[derive(Default)]
 struct Sample {
-    /// Delivered, pending, held back and failed.
+    /// The numbers of delivered, pending, held-back and failed alerts.
     receipt: [u64; 4],
     uncounted_results: u64,
     delay_seconds: u64,

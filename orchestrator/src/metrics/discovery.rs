@@ -12,7 +12,7 @@ use types::{CorpusId, SessionId};
 use super::exposition::{MetricWriter, limit_names};
 use crate::{leader::watches::needs_watch, node::Node};
 
-/// The leader's knowledge of each corpus that takes events. The driver replaces it on every tick.
+/// The event status of each corpus that has an event source. The leader's driver replaces the map on every tick.
 #[derive(Debug, Default)]
 pub(crate) struct EventStatuses(Mutex<BTreeMap<CorpusId, EventStatus>>);
 
@@ -20,7 +20,7 @@ pub(crate) struct EventStatuses(Mutex<BTreeMap<CorpusId, EventStatus>>);
 pub(crate) struct EventStatus {
     /// Number of keys that are waiting or being looked up.
     pub(crate) queued_keys: u64,
-    /// The worker that has the corpus's watch, and its error. That is empty while the watch works.
+    /// The session of the worker that watches the corpus, and its last error. The error is empty while the watch works.
     pub(crate) watch: Option<(SessionId, String)>,
 }
 

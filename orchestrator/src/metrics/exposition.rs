@@ -17,7 +17,8 @@ use crate::node::Node;
 const PREFIX: &str = "dragnet_orchestrator_";
 /// Maximum number of tenants with their own series. Bounds label cardinality.
 const MAX_TENANTS: usize = 50;
-/// Maximum number of destinations, of feeds, and of corpora with events that have their own series.
+/// Maximum number of objects that get their own metric series. The limit applies separately to destinations, feeds, and
+/// corpora with an event source.
 const MAX_NAMED: usize = 500;
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
@@ -157,7 +158,8 @@ fn limit_tenants(
     sums
 }
 
-/// Returns the labels of the destination, feed or corpus at `index`. Those after the first [`MAX_NAMED`] share `other`.
+/// Returns the tenant and name labels of the destination, feed or corpus at `index`. All objects after the first
+/// [`MAX_NAMED`] are labelled `other`.
 pub(super) fn limit_names(index: usize, tenant: &types::Tenant, name: &types::Name) -> (String, String) {
     if index < MAX_NAMED { (tenant.to_string(), name.to_string()) } else { ("other".to_owned(), "other".to_owned()) }
 }

@@ -7,7 +7,7 @@ use scheduling::State;
 use super::exposition::{MetricWriter, limit_names};
 use crate::node::Node;
 
-/// The values of one feed, or the worst of all that share the labels `other`.
+/// The metric values of one feed, or the worst values among all feeds labelled `other`.
 struct Sample {
     failures: u64,
     is_blocked: bool,

@@ -11,7 +11,8 @@ use types::{SessionId, Tenant};
 
 /// Averaging window for the rate. Much longer than a segment's scan, but short enough to show changes.
 const WINDOW: Duration = Duration::from_secs(60);
-/// Minimum window for new sessions, so that the first segment does not cause a spike.
+/// Minimum time over which throughput is averaged. Without it, a new session would report a very high rate after its
+/// first segment.
 const MIN_WINDOW: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Default)]
@@ -102,7 +103,8 @@ impl Sessions {
         self.outdated().iter().any(|(_, lacked)| *lacked == feature)
     }
 
-    /// Returns whether some of `sessions` serve the tenant, and none of those has the feature.
+    /// Returns whether all sessions that serve the tenant lack the feature. Returns false if no session serves the
+    /// tenant.
     pub(crate) fn all_lack(
         &self,
         feature: WorkerFeature,

@@ -2,11 +2,11 @@
 
 use std::{fmt, ops::Deref, sync::Arc};
 
-/// An [`Arc`] for very large types.
+/// An [`Arc`] that hides a very large type behind a trait object, to reduce compile time.
 ///
 /// For every future that holds a value, the compiler proves `Send` and `Sync` by visiting all of the value's fields
-/// again. A trait object ends that search. Using one for the Raft instance, the log and the state halves the time to
-/// check this crate.
+/// again. It does not look inside a trait object. Wrapping the Raft instance, the log and the state halves the time to
+/// type-check this crate.
 pub struct Shared<T>(Arc<dyn Deref<Target = T> + Send + Sync>);
 
 impl<T: Send + Sync + 'static> Shared<T> {

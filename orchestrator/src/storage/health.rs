@@ -52,8 +52,8 @@ pub(crate) async fn probe_loop(storage: &Storage) {
     }
 }
 
-/// Probes the storage and returns the error, which is empty on success. Returns `None` if the storage may only be
-/// waiting for a leader to adopt it.
+/// Probes the storage and returns the error message, which is empty on success. Returns `None` if the result is
+/// inconclusive: the marker is missing, but a leader may still write it.
 async fn probe(storage: &Storage) -> Option<String> {
     let is_decided = storage.adoption.has_seen_marker()
         || (storage.replica.raft.is_leader() && storage.replica.ensure_leader().await.is_ok());

@@ -24,7 +24,7 @@ const MIN_ROUND: Duration = Duration::from_secs(15);
 const SUSPECTS_PER_TICK: usize = 32;
 /// Maximum number of steps per tick. Needed because missing objects are cheap and do not count against the rate.
 const MAX_STEPS_PER_TICK: usize = 1_000;
-/// For the rate limit, an object counts as one additional object for each multiple of this many bytes.
+/// Number of bytes that the rate limit counts as one extra object, so that large objects cost more.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
 
 /// Verifies and repairs objects while this node is the leader. `rate` is in objects per second. If the rate is 0, only

@@ -131,7 +131,7 @@ impl<'c> Move<'c> {
         Ok(staged.digest)
     }
 
-    /// Completes the move. Starts it again whenever the source gives up, as it does on a slow machine.
+    /// Completes the move. Restarts it if the source aborts it, which can happen on a slow machine.
     pub(crate) async fn cut_over(&mut self) {
         while let Err(status) = self.try_cut_over().await {
             assert_eq!(status.code(), Code::Aborted, "{status:?}");
@@ -176,7 +176,7 @@ impl<'c> Move<'c> {
     }
 }
 
-/// Returns a small object as its only part.
+/// Returns the upload parts of an object that is small enough to fit in one part.
 pub(crate) fn object(key: &str, content: &[u8]) -> Vec<v1::ObjectPart> {
     let sha256 = Digest::of(content).as_bytes().to_vec();
     let start = v1::ObjectStat { key: key.to_owned(), bytes: content.len() as u64, sha256 };

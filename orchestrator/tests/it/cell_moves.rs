@@ -28,7 +28,7 @@ async fn receipts(cell: &Cell) -> Vec<(Option<v1::RulesetVersion>, Option<v1::Ou
     cell.cluster.hunts().await.into_iter().map(|hunt| (hunt.version, hunt.outcomes, hunt.pending_files)).collect()
 }
 
-/// Returns the cell that a refused write names.
+/// Attempts a write, and returns the name of the cell to which it is redirected.
 async fn redirect(cell: &Cell) -> String {
     let status = cell.put_corpus(TENANT, "file:///corpora/files").await.unwrap_err();
     assert_eq!(status.code(), Code::FailedPrecondition, "{status:?}");

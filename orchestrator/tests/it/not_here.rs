@@ -110,7 +110,7 @@ macro_rules! replies {
     };
 }
 
-/// Makes every read of the tenant.
+/// Calls every read RPC for the tenant.
 async fn reads(cell: &Cluster) -> Replies {
     macro_rules! of_tenant {
         ($request:ident) => {{
@@ -153,7 +153,7 @@ async fn reads(cell: &Cluster) -> Replies {
     }
 }
 
-/// Makes every write of the tenant, in a way that leaves its findings alone if it succeeds.
+/// Calls every write RPC for the tenant, with requests that leave its findings unchanged if they succeed.
 async fn writes(cell: &Cluster) -> Replies {
     let (mut scan, mut approvals) = (ScanClient::new(channel(cell)), ApprovalsClient::new(channel(cell)));
     let (tenant, key, url) = (|| TENANT.to_owned(), || Some(key("other")), || "file:///other".to_owned());

@@ -51,7 +51,7 @@ pub(crate) struct Team {
     pub(crate) viewer: client::Cluster,
     pub(crate) analyst: client::Cluster,
     pub(crate) admin: client::Cluster,
-    /// An admin of another tenant that names the tenant `red`.
+    /// A client that is an admin of another tenant, but sends requests for the tenant `red`.
     pub(crate) stranger: client::Cluster,
     _files: (TestCa, TempDir),
 }

@@ -18,7 +18,7 @@ const VIEWER: &str = "spiffe://test.local/ns/red/viewer/viewer";
 const ADMIN: &str = "spiffe://test.local/ns/red/admin/admin";
 const DAY_MS: u64 = 24 * 3_600_000;
 
-/// A web server. Each token's name is also its text.
+/// A client that acts as the web server. In these tests, each token's secret text equals its name.
 struct WebServer(TokensClient<Channel>);
 
 impl WebServer {

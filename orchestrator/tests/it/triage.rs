@@ -109,7 +109,7 @@ async fn tenant_can_triage_a_million_findings_and_no_more() {
     let mut copy = Mirror::default();
     assert_eq!(copy.update(&cluster).await, (true, 1_000_000));
 
-    // The second change purges the reset before the client has seen it.
+    // The second change purges the record that finding 7 was reset to `New`, before the client has read that record.
     set(&cluster, [7], New).await.unwrap();
     set(&cluster, [1_000_000], InProgress).await.unwrap();
     assert_eq!(copy.update(&cluster).await, (true, 1_000_000));

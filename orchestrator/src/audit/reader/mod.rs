@@ -75,7 +75,7 @@ struct Reader {
     after: u64,
     /// The state has all records after this log index.
     archive_through: u64,
-    /// The unread objects by their first index; `None` until they are listed.
+    /// The unread archive objects, sorted by their first log index. `None` until they are listed.
     objects: Option<VecDeque<AuditObject>>,
     merging: BTreeMap<Key, AuditEntry>,
     /// The last evicted record of each tenant. These positions are checked for gaps at the end of the read, because

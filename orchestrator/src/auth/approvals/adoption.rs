@@ -1,8 +1,8 @@
-//! Infers the authors of corpora for which the state records none.
+//! Infers the author of each corpus that has no recorded author.
 //!
-//! Such corpora come from older releases, from the middle of a rolling upgrade, or from before the cluster required
-//! certificates. All of them keep working: a corpus is attributed to an analyst only if its location will be inside an
-//! approved location.
+//! Such corpora were created by older releases, during a rolling upgrade, or before the cluster required certificates.
+//! Inference never suspends a corpus, because it attributes a corpus to an analyst only if an approval will cover the
+//! corpus's location.
 
 use std::collections::BTreeMap;
 

@@ -89,8 +89,10 @@ impl Approvals {
         Ok(fallback)
     }
 
-    /// Returns whether authors are recorded. A cluster without certificates has no analysts and does not need them.
-    /// A cell does, because it cannot infer the authors of a tenant that arrives without its audit log.
+    /// Returns whether the authors of corpora are recorded.
+    ///
+    /// A standalone cluster without certificates has no analysts, so it needs no authors. A cell always records them: a
+    /// tenant moves without its audit log, so the target cell could not infer them.
     fn uses_approvals(&self) -> bool {
         self.has_certificates || self.replica.view.read(|state| state.has_approvals() || state.site().is_some())
     }

@@ -5,8 +5,8 @@ use store::keys;
 use tonic::Status;
 use types::{Digest, Tenant};
 
-/// An object that may belong to the moving tenant. Only attempts have the tenant in their key; several tenants can use
-/// the same object of another kind.
+/// An object that may belong to the moving tenant. Only the keys of `Attempt` objects contain the tenant's name. All
+/// other kinds of object can be shared by several tenants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ObjectKey {
     /// Findings or rule failures.

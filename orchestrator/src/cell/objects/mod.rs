@@ -63,8 +63,10 @@ impl Cell {
     }
 }
 
-/// Checks the keys of a request. Given the state of the `source`, leaves out the objects that the tenant does not use.
-/// That is no error, because the tenant may have removed a corpus since the caller's last export.
+/// Validates the keys in a request.
+///
+/// In the source cell, `source` is the current state, and objects that the tenant does not use are omitted. Requesting
+/// them is not an error, because the tenant may have removed a corpus since the caller's last export.
 fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result<Vec<String>, Status> {
     if keys.len() > MAX_KEYS {
         return Err(too_many_keys());
@@ -85,7 +87,7 @@ fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result
 }
 
 fn too_many_keys() -> Status {
-    Status::invalid_argument(format!("a request names at most {MAX_KEYS} objects; send it in parts"))
+    Status::invalid_argument(format!("a request can name at most {MAX_KEYS} objects; send it in parts"))
 }
 
 async fn stat(store: &Store, key: String, with_checksum: bool) -> Result<Option<v1::ObjectStat>, Status> {

@@ -15,7 +15,8 @@ pub(super) enum Outcome {
     Conflict,
 }
 
-/// Stores an object if the stored one has the checksum `expected`, or if there is none and `expected` is `None`.
+/// Stores an object with compare-and-swap. `expected` is the checksum that the existing object must have, or `None` if
+/// the object must not exist.
 pub(super) async fn swap(store: &Store, key: &str, expected: Option<Digest>, content: Bytes) -> Result<Outcome, Error> {
     if expected.is_none() && store.put_new(key, content.clone()).await? {
         return Ok(Outcome::Written);
@@ -33,8 +34,8 @@ pub(super) async fn swap(store: &Store, key: &str, expected: Option<Digest>, con
     })
 }
 
-/// Stores hashes that another tenant uses too. Adds those of files that only the arriving tenant has read, and changes
-/// no others.
+/// Merges the arriving tenant's file hashes into an object that another tenant also uses. Fills in missing hashes, and
+/// never changes existing ones.
 pub(super) async fn add_hashes(store: &Store, key: &str, arriving: Bytes) -> Result<Outcome, Error> {
     if store.put_new(key, arriving.clone()).await? {
         return Ok(Outcome::Written);

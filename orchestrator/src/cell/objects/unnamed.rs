@@ -1,7 +1,7 @@
-//! Finds the lists of rule failures whose keys the state does not have.
+//! Finds rule failure objects by listing the storage, because their keys cannot always be derived from the state.
 //!
-//! The state records an attempt's lease only if it had findings, and results of older releases do not record that a
-//! rule failed at all.
+//! The key contains the attempt's lease ID, which the state records only if the attempt had findings. In addition,
+//! results from older releases do not record whether any rule failed.
 
 use futures::{
     StreamExt as _, TryStreamExt as _,
@@ -23,7 +23,8 @@ impl Cell {
     ) -> Result<BoxStream<'static, Result<v1::StatObjectsResponse, Status>>, Status> {
         let id = MoveId::parse(request.id)?;
         let (_, state) = self.current_state().await?;
-        // Listing everything would delay the cut-over. Results that arrive during a move record failed rules.
+        // A full listing would delay the cut-over, so in these phases list only results with recorded rule failures.
+        // That is enough, because results that are committed during a move always record their failures.
         let only_recorded = matches!(id.check(&state, Phase::is_owner)?.phase, Phase::Draining | Phase::Frozen);
         let (dirs, state) = blocking(move || (directories(&state, &id.tenant, only_recorded), state)).await?;
         let listings = stream::iter(dirs).map(|dir| list(&self.store, &state, dir)).buffered(CONCURRENT_READS);
@@ -33,7 +34,8 @@ impl Cell {
     }
 }
 
-/// Returns the directories of the tenant's results, or only of those for which the state records a failed rule.
+/// Returns the storage directories of the tenant's results. With `only_recorded`, returns only the directories for
+/// which the state records a rule failure.
 fn directories(state: &State, tenant: &Tenant, only_recorded: bool) -> Vec<String> {
     let mut dirs = Vec::new();
     for (id, corpus) in state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant) {

@@ -89,7 +89,8 @@ pub(crate) async fn wait_for_bootstrap(
 }
 
 async fn process_commands(config: &Config, dialer: &Dialer, commands: &mut mpsc::Receiver<PendingCommand>) -> Identity {
-    // An error whose client had stopped waiting. The next identical request receives it instead of running again.
+    // A failed request and its error, kept if the client disconnected before receiving the error. An identical retry
+    // gets this error and is not executed again.
     let mut undelivered: Option<(BootstrapCommand, Status)> = None;
     while let Some(PendingCommand { command, reply }) = commands.recv().await {
         if let Some((_, status)) = undelivered.as_ref().filter(|(failed, _)| *failed == command) {

@@ -90,7 +90,8 @@ impl alerts_server::Alerts for Service {
         let (caller, v1::ApproveDestinationRequest { key, origin }) = admit(request)?;
         let key = parse_key(key)?;
         let stored = self.stored(&key).await?;
-        // The state machine checks this too, but a whole URL that was passed by mistake must not enter the log.
+        // The state machine checks the origin too, but only after the command is in the log. Check it here first, in
+        // case the caller passed the full, secret URL by mistake.
         if stored.spec.origin != origin {
             return Err(rejection_status(&Rejection::ApprovalMismatch { current: stored.spec.origin }));
         }
@@ -133,7 +134,8 @@ impl alerts_server::Alerts for Service {
 }
 
 impl Service {
-    /// Returns the destination that a write refers to. Checking first keeps a mistyped name from raising the log format.
+    /// Returns the stored destination, or fails if it does not exist. Call this before proposing a change, so that a
+    /// mistyped name does not add a log entry that older releases cannot read.
     async fn stored(&self, key: &DestinationKey) -> Result<Destination, Status> {
         writable_state(&self.0, &key.tenant).await?.destination(key).cloned().ok_or_else(unknown)
     }

@@ -1,4 +1,4 @@
-//! Turns a request to put a destination into the configuration to store.
+//! Builds the configuration to store from a request that creates or updates a destination.
 
 use outbound::{DestinationSecrets, Keyring, SecretsChange, UpdatedSecrets};
 use protocol::{ConvertError, v1};
@@ -29,7 +29,8 @@ pub(super) fn plan(
     let opened = stored.map(|stored| (stored, keyring.open::<DestinationSecrets>(tenant, &stored.sealed)));
     let old = match opened {
         Some((stored, Ok(secrets))) => Some((stored, secrets)),
-        // Other settings can change without the key, so that a destination can always be paused.
+        // The secrets cannot be decrypted, but this request does not change them. Allow it, so that a destination can
+        // be paused even if its key is missing.
         Some((stored, Err(_))) if url.or(secret).is_none() && change.format == stored.format => {
             let spec = settings.into_spec(stored.origin.clone(), stored.sealed.clone())?;
             return Ok(Plan { spec: validated(spec)?, generated_secret: None });
@@ -38,7 +39,8 @@ pub(super) fn plan(
         Some((_, Err(_))) | None => None,
     };
     let updated = update(old.as_ref().map(|(_, secrets)| secrets), change, default_secret, now)?;
-    // Sealing is randomized, so unchanged secrets keep their ciphertext.
+    // Reuse the ciphertext of unchanged secrets. Encryption is randomized, so encrypting them again would look like a
+    // change.
     let sealed = match old {
         Some((stored, secrets)) if secrets == updated.secrets && keyring.is_current(&stored.sealed) => {
             stored.sealed.clone()
@@ -51,9 +53,10 @@ pub(super) fn plan(
     })
 }
 
-/// Like [`DestinationSecrets::update`], but prefers the client's `default_secret` to generating one.
+/// Like [`DestinationSecrets::update`], but uses the client's `default_secret` instead of generating a secret.
 ///
-/// That secret also counts as generated if it is stored already, because the request is then a retry.
+/// If `default_secret` is already stored, the request is a retry. The secret is then reported as generated again, so
+/// that the retry gets the same response.
 fn update(
     old: Option<&DestinationSecrets>,
     change: SecretsChange<'_>,

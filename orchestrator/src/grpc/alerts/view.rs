@@ -6,7 +6,7 @@ use types::DestinationKey;
 
 use crate::grpc::outbound::approval;
 
-/// Replaces an error for viewers, because a receiver's response may quote the findings that it rejects.
+/// The text that viewers see instead of a delivery error, because a receiver's response may quote findings.
 const HIDDEN_ERROR: &str = "delivery failed; an analyst can see the reason";
 
 pub(super) fn destination(

@@ -79,7 +79,8 @@ impl feeds_server::Feeds for Service {
         let (caller, v1::ApproveFeedRequest { key, source }) = admit(request)?;
         let key = parse_key(key)?;
         let stored = self.stored(&key).await?;
-        // The state machine checks this too, but credentials that were passed by mistake must not enter the log.
+        // The state machine checks the source too, but only after the command is in the log. Check it here first, in
+        // case the caller included credentials by mistake.
         let current = stored.spec.source.to_string();
         if current != source {
             return Err(rejection_status(&Rejection::ApprovalMismatch { current }));
@@ -102,7 +103,8 @@ impl feeds_server::Feeds for Service {
 }
 
 impl Service {
-    /// Returns the feed that a write refers to. Checking first keeps a mistyped name from raising the log format.
+    /// Returns the stored feed, or fails if it does not exist. Call this before proposing a change, so that a mistyped
+    /// name does not add a log entry that older releases cannot read.
     async fn stored(&self, key: &RulesetKey) -> Result<Feed, Status> {
         writable_state(&self.0, &key.tenant).await?.feed(key).cloned().ok_or_else(unknown)
     }

@@ -1,4 +1,4 @@
-//! Turns a request to put a feed into the configuration to store.
+//! Builds the configuration to store from a request that creates or updates a feed.
 
 use outbound::{FeedCredentials, Keyring};
 use protocol::{ConvertError, v1};
@@ -32,7 +32,8 @@ fn parse_credentials(credentials: v1::FeedCredentials) -> Result<FeedCredentials
     FeedCredentials::new(Some(&credentials.username), password.expose()).map_err(invalid)
 }
 
-/// Seals the given credentials, or else the kept ones, with the current key.
+/// Encrypts credentials with the current key. Uses `given` if it is set, and otherwise the stored credentials in
+/// `kept`.
 fn seal(
     keyring: &Keyring,
     tenant: &Tenant,
@@ -40,9 +41,10 @@ fn seal(
     given: Option<FeedCredentials>,
 ) -> Result<Option<Sealed>, Status> {
     let old: Option<FeedCredentials> = kept.and_then(|sealed| keyring.open(tenant, sealed).ok());
-    // Credentials whose key is missing are kept, so that they work again once it is restored.
+    // Keep stored credentials that cannot be decrypted, so that they work again once the missing key is restored.
     let Some(new) = given.as_ref().or(old.as_ref()) else { return Ok(kept.cloned()) };
-    // Sealing is randomized, so unchanged credentials keep their ciphertext.
+    // Reuse the ciphertext of unchanged credentials. Encryption is randomized, so encrypting them again would look like
+    // a change.
     if old.as_ref() == Some(new) && kept.is_some_and(|sealed| keyring.is_current(sealed)) {
         return Ok(kept.cloned());
     }

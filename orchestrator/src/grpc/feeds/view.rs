@@ -7,7 +7,7 @@ use types::RulesetKey;
 
 use crate::grpc::outbound::approval;
 
-/// Replaces a reason for viewers, because it may quote rules and name the files that they match.
+/// The text that viewers see instead of a feed's failure reason, which may quote rules and name matching files.
 const HIDDEN_REASON: &str = "an analyst can see the reason";
 
 pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_details: bool) -> v1::Feed {

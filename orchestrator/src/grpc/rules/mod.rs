@@ -17,7 +17,7 @@ use crate::{auth::admit, leader::job, node::Node, storage::artifacts};
 const DEFAULT_SECONDS: u32 = 5;
 const MAX_SECONDS: u32 = 60;
 const MAX_CORPORA: usize = 64;
-/// The budget of a test for each second of its time limit.
+/// Limits on the size of a test's sample, per second of the test's time limit.
 const FILES_PER_SECOND: u32 = 5_000;
 const SMALL_SEGMENTS_PER_SECOND: u32 = 400;
 const BYTES_PER_SECOND: u64 = 1 << 30;
@@ -141,7 +141,7 @@ impl Selection {
         }
         if hunted.len() > MAX_CORPORA {
             return Err(Status::invalid_argument(format!(
-                "a test can sample at most {MAX_CORPORA} corpora, not {}; name those to sample",
+                "a test can sample at most {MAX_CORPORA} corpora, not {}; specify which corpora to sample",
                 hunted.len()
             )));
         }

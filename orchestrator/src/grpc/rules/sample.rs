@@ -13,9 +13,9 @@ use types::{Digest, FileOrdinal};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SampleSize {
     pub(super) files: f64,
-    /// Segments that contribute only some of their files.
+    /// Number of segments from which only some files are sampled.
     pub(super) large_segments: f64,
-    /// Segments that contribute all of their files.
+    /// Number of segments from which all files are sampled.
     pub(super) small_segments: f64,
 }
 

@@ -1,4 +1,4 @@
-//! The `Search` service: has a worker search one page of the corpora, and keeps no state between pages.
+//! The `Search` service. Each call asks a worker to search the next page of files. No state is kept between calls.
 
 mod page;
 
@@ -19,7 +19,8 @@ use crate::{auth::admit, node::Node};
 const MAX_CORPORA: usize = 64;
 /// Time after which a worker starts no more files. Other on-demand requests get their turn between two pages.
 const PAGE_TIME_MS: u64 = 2000;
-/// Timeout for a page. With the wait for a free worker, it stays below a router's 120 s.
+/// Timeout for a worker to search one page. This timeout plus the wait for a free worker must stay below the router's
+/// timeout of 120 s.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(100);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);

@@ -1,7 +1,7 @@
 //! Divides a search into pages.
 //!
-//! A search visits corpora by ID, and their segments by ordinal. Compaction only moves files to higher ordinals, so it
-//! cannot move a file behind the cursor.
+//! A search visits corpora in order of ID, and their segments in order of ordinal. Compaction only moves files to
+//! higher ordinals, so it cannot cause a search to skip a file.
 
 use std::collections::BTreeMap;
 
@@ -33,7 +33,7 @@ impl Cursor {
         }
     }
 
-    /// Returns the index of a segment's first file that is not behind the cursor, or `None` if there is none.
+    /// Returns the index of the segment's first file at or after the cursor, or `None` if there is none.
     fn first_file(self, corpus: CorpusId, ordinal: SegmentOrdinal) -> Option<u32> {
         match (corpus.0, ordinal.0).cmp(&(self.corpus, self.segment)) {
             std::cmp::Ordering::Less => None,

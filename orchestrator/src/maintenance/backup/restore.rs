@@ -58,7 +58,8 @@ pub(crate) async fn restore(
     }
     let index = first_index(header.index, &cluster_id);
     let (mut state, node_id) = reset_for_new_cluster(state, index);
-    // A backup of an older release keeps its log format.
+    // Record the restore only if the backup has an audit archive, so that a backup from an older release keeps its log
+    // format.
     if state.audit_archive().is_some() {
         let change = format!(
             "restored from a backup at log index {}; later records of the lost cluster are missing unless it had \

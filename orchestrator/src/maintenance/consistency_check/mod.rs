@@ -85,7 +85,8 @@ impl ConsistencyCheck {
         }
     }
 
-    /// Runs a check. Also returns the start for the next one, which shares its unchanged parts with the live state.
+    /// Runs a check, and returns its result and the starting point for the next check. The starting point holds a copy
+    /// of the state, which shares unchanged data with the live state.
     async fn check(
         &self,
         permit: OwnedSemaphorePermit,

@@ -1,4 +1,5 @@
-//! Replays the log in bounded memory: a window of entries at a time, and for each window a slice of the state at a time.
+//! Replays the log in bounded memory. The log is read in windows of consecutive entries. The state is divided into
+//! slices, and each window is checked against one slice at a time.
 
 use std::{
     io,
@@ -21,7 +22,7 @@ const MAX_EXAMPLES: usize = 20;
 /// Bounds on the memory of a replay, apart from its copies of the state.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
-    /// Rows of the reference model.
+    /// Maximum number of rows in the reference model.
     pub(super) rows: u64,
     /// Estimated size of the commands in a window.
     pub(super) window_bytes: usize,
@@ -84,7 +85,7 @@ struct Replay {
 #[derive(Default)]
 struct Window {
     entries: Vec<Option<LogEntry>>,
-    /// The entry after them, if the slices cannot follow it.
+    /// The entry that ended the window because it cannot be checked slice by slice, if any.
     barrier: Option<LogEntry>,
 }
 
@@ -144,7 +145,8 @@ impl Replay {
     fn check_window(&mut self, mut entries: &[Option<LogEntry>]) {
         let added: u64 = entries.iter().flatten().flat_map(|entry| &entry.commands).map(Slice::rows_added_by).sum();
         let slices = Slice::divide(Slice::rows_in(&self.state) + added, self.limits.rows);
-        // The first slice gets its share of the time, and the others replay as far as it did.
+        // Limit the first slice to an equal share of the remaining time. The other slices then replay the same number
+        // of entries as the first.
         let share = u32::try_from(slices.len()).unwrap_or(u32::MAX);
         let mut time_limit = Some(self.deadline.saturating_duration_since(Instant::now()) / share);
         let (mut totals, mut whole) = (SliceTotals::default(), State::default());

@@ -1,7 +1,8 @@
-//! Exchanges prefilter false negatives with the other cell of a move.
+//! Exchanges prefilter false negatives between the source and target cells of a move.
 //!
-//! The target must run every unit that the source does not prefilter. It must also distrust the arriving tenant's
-//! results from before the source noticed a unit, even if the target itself has known of that unit for longer.
+//! The target must bypass the prefilter for every unit for which the source bypasses it. The target must also rescan
+//! the tenant's results that predate the source's detection of a false negative, even if the target detected the same
+//! false negative earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,7 +29,7 @@ struct Misses {
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Miss {
     found_at_ms: u64,
-    /// Rulesets that a worker has had rescanned, as `TENANT/NAME`.
+    /// Rulesets for which a worker has already requested a rescan, as `TENANT/NAME`.
     #[serde(rename = "hunted_again")]
     rescanned: BTreeSet<String>,
     /// The sending cell's results from before this time may lack the unit's findings. Never stored.
@@ -77,7 +78,8 @@ impl MissTracker {
     }
 }
 
-/// Returns the latest time that applies to a tenant that is leaving this cell.
+/// Returns the detection time to send to the target cell: the latest of this cell's own time and the times recorded for
+/// departing tenants.
 fn for_departing_tenants(state: &State, detection: &Detection) -> Timestamp {
     let departing = state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_owner() && tenancy.move_epoch > 0);
     departing.map(|(tenant, _)| detection.noticed_for(tenant)).fold(detection.noticed_at, Timestamp::max)

@@ -44,7 +44,8 @@ struct Detection {
     found_at_ms: u64,
     /// Cluster time at which the leader saw the false negative. Earlier results may lack the unit's findings.
     noticed_at: Timestamp,
-    /// For tenants that came from another cell, the later time at which that cell saw it.
+    /// The time at which a tenant's previous cell saw the false negative, for each tenant where that is later than
+    /// `noticed_at`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     imported: BTreeMap<Tenant, Timestamp>,
 }
@@ -55,7 +56,7 @@ impl Detection {
         self.imported.get(tenant).copied().unwrap_or(self.noticed_at)
     }
 
-    /// Records that the cell of the arriving tenants saw the false negative at the given time.
+    /// Records, for each tenant that is being imported, when its source cell saw the false negative.
     fn record_at_source(&mut self, state: &State, noticed_at: Timestamp) {
         for (tenant, _) in state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing()) {
             if noticed_at > self.noticed_for(tenant) {
@@ -112,8 +113,8 @@ impl MissTracker {
         }
     }
 
-    /// Requests the rescans that are due. `at_source` holds the times at which the cell of an arriving tenant noticed
-    /// units.
+    /// Requests the rescans that are due. During a move, `at_source` holds the time at which the source cell saw each
+    /// unit's false negative.
     async fn poll(&self, at_source: &BTreeMap<Digest, Timestamp>) -> Result<Detections, Error> {
         let _polling = self.polling.lock().await;
         let Some(misses) = self.store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(Detections::new()) };
@@ -165,9 +166,11 @@ async fn record_detections(
     Ok(detections)
 }
 
-/// Returns the hunts that may have results from before a false negative was noticed. Hunts are grouped by the time at
-/// which their most recent false negative was noticed. Ended hunts are skipped until they resume, because their results
-/// would not be replaced. So are the hunts of tenants that this cell must not change.
+/// Returns the hunts that may have results from before a false negative was noticed, grouped by the time at which their
+/// most recent false negative was noticed.
+///
+/// Skips ended hunts until they resume, because their results would not be replaced. Also skips tenants for which this
+/// cell does not accept writes.
 fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Vec<(CorpusId, RulesetId)>> {
     let mut latest: BTreeMap<(CorpusId, RulesetId), Timestamp> = BTreeMap::new();
     for (unit, detection) in detections {

@@ -1,4 +1,4 @@
-//! Deletes replaced catalogs, also if no retention period is set.
+//! Deletes replaced catalogs, even if no retention period is set.
 //!
 //! Each listing of a changed key range writes a new catalog. The old one holds no history and no backup needs it.
 
@@ -33,7 +33,7 @@ impl Retention {
     }
 
     async fn collect_catalogs(&self) -> Result<(), SweepError> {
-        // A running collection includes the catalogs.
+        // If garbage collection is already running, it deletes the catalogs too.
         let Ok(_permit) = self.permit.try_acquire() else { return Ok(()) };
         self.replica.ensure_leader().await?;
         self.storage.await_adoption().await?;

@@ -25,7 +25,7 @@ use crate::cell::Deletions;
 
 /// Maximum number of concurrent storage requests.
 const MAX_CONCURRENT_REQUESTS: usize = 16;
-/// Number of objects that are deleted per confirmation that the plan is still valid.
+/// Number of objects per batch of deletions. Before each batch, the collector confirms that its plan is still valid.
 const BATCH_SIZE: usize = 256;
 /// Minimum retention of unreferenced manifests and sources, regardless of the storage's clock. A newly written manifest
 /// or source is referenced by the state within minutes.
@@ -214,7 +214,8 @@ impl GarbageCollector<'_> {
     /// Returns whether the state references an object that a scan or a merge wrote, or may reference it later.
     fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
         let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = attempt;
-        // A tenant that is elsewhere gets no leases here, and its arrival stops the sweep.
+        // If another cell owns the tenant, no future lease here can reference the object. Should the tenant start
+        // moving to this cell, garbage collection is aborted.
         let is_elsewhere = self.state.tenancy(&corpus.tenant).is_some_and(|tenancy| !tenancy.phase.is_owner());
         let is_future = !is_elsewhere && lease.index > self.state.lease_index(self.index);
         if is_future || self.state.lease(*lease).is_some() {

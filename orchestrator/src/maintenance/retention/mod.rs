@@ -96,7 +96,7 @@ impl Retention {
         let (mut index, mut copy) = self.replica.view.freeze();
         let already_ended: BTreeSet<_> = copy.ended().map(|(hunt, _)| hunt).collect();
         let mut now = time();
-        // A worker of an older release could not list a corpus that has lost a segment.
+        // Expiring files can drop segments, and workers of older releases cannot list a corpus with dropped segments.
         let mut expires_files = !self.metrics.sessions.any_lacks(WorkerFeature::IncrementalListing);
         for _ in 0..MAX_COMMANDS {
             // Files come first, because their results may be the last references to a version.
@@ -110,7 +110,8 @@ impl Retention {
                 copy.apply(Stamp { index, at: now, first_slot: 0 }, command)
             } else {
                 let events = match self.proposer.propose(command, Some(action.clone())).await {
-                    // A member cannot read the command yet, which must not hold up the rest.
+                    // Some member cannot read the expiry command yet. Skip it, and continue with the rest of the
+                    // collection.
                     Err(status) if is_expiry && status.code() == Code::FailedPrecondition => {
                         tracing::info!(reason = status.message(), "skipping the retention of gone files");
                         expires_files = false;

@@ -59,8 +59,8 @@ fn env_number(name: &str) -> Option<u64> {
     env::var(name).ok()?.parse().ok()
 }
 
-/// Returns the seeds of a test. `cargo xtask sim` sets their number for the single cluster, and other tests scale with
-/// it.
+/// Returns the seeds that a test should run. `cargo xtask sim` sets the number of seeds for the single-cluster test,
+/// and `default_count` is scaled by the same factor.
 fn seeds(default_count: u64) -> Range<u64> {
     let first = env_number("DRAGNET_SIM_SEED").unwrap_or(1);
     first..first + (env_number("DRAGNET_SIM_SEEDS").unwrap_or(SEEDS) * default_count).div_ceil(SEEDS)

@@ -50,7 +50,7 @@ impl Mounts {
         };
     }
 
-    /// Ends all outages except one, so that the other workers must take over that worker's jobs.
+    /// Remounts the volumes of all workers except one, so that the other workers must take over that worker's jobs.
     pub(super) fn stabilize(&mut self) {
         self.is_stable = true;
         self.outages = self.outages.pop_first().into_iter().collect();

@@ -67,7 +67,8 @@ impl WorkStealing {
                 tally::count(RESULT_RECEIVED);
                 None
             }
-            // Respond anyway, because the leader must handle a result that is already in flight.
+            // Ignore the cancellation and still send the result, because the leader must handle results that are
+            // already in flight.
             LeaderMessage::DropPiece(_) => None,
             LeaderMessage::Welcome(_)
             | LeaderMessage::Grant(_)

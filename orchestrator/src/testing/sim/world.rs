@@ -40,7 +40,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// Returns the default settings of the other corpora, whose jobs cannot merge segments.
+    /// Returns the settings for all corpora except the incremental one. Their simulated jobs cannot merge segments.
     pub(super) fn plain_spec(&self) -> CorpusSpec {
         CorpusSpec { no_compaction: self.bucket.is_some(), ..CorpusSpec::default() }
     }

@@ -154,8 +154,8 @@ impl Cell {
 
 /// Collects garbage at zero retention while the member is the leader.
 ///
-/// The collector's clock gains more than an hour between passes, which voids the minimum retention of manifests and
-/// sources.
+/// The collector's clock advances by more than an hour between passes, so that the minimum retention of manifests and
+/// sources has no effect.
 async fn collect_garbage(services: Arc<Services>, store: Store) {
     let started = wall_clock();
     loop {

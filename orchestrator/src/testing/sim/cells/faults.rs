@@ -1,4 +1,4 @@
-//! Injects faults into the site. Each one ends by itself, except those of the network.
+//! Injects faults into the site. All faults except network faults end automatically.
 
 use std::{sync::Arc, time::Duration};
 
@@ -47,8 +47,8 @@ impl World {
         }
     }
 
-    /// Injects a trap's fault into a move from the cell `source`. Returns false if it is aimed at a leader and there
-    /// is none.
+    /// Injects a trap's fault during a move from the cell `source`. Returns false if the fault targets a leader and the
+    /// cell has no leader.
     pub(super) fn strike(self: &Arc<Self>, fault: Fault, controller: u64, source: usize, rng: &mut Rng) -> bool {
         let mut crash_leader = |cell: &Arc<Cell>| cell.leader().map(|leader| crash_member(cell, leader, rng)).is_some();
         match fault {

@@ -22,7 +22,7 @@ pub(super) const EVENTS: &[&str] =
 
 pub(super) struct History {
     tenants: BTreeMap<Tenant, TenantHistory>,
-    /// The results that count, for each hunt.
+    /// The committed results that are currently valid, for each hunt.
     results: BTreeMap<(CorpusKey, RulesetKey), BTreeSet<(RulesetVersion, SegmentOrdinal)>>,
 }
 

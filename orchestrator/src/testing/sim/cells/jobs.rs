@@ -56,7 +56,7 @@ impl Jobs {
         Self { cell, cluster, objects, outputs: Mutex::default(), slow_tenant: Mutex::default() }
     }
 
-    /// Makes a tenant's new scans outlast a drain.
+    /// Slows down a tenant's new scans, so that they are still running when a move's drain phase ends.
     pub(super) fn slow_down(&self, tenant: Option<Tenant>) {
         *lock(&self.slow_tenant) = tenant;
     }
@@ -107,7 +107,8 @@ impl Jobs {
             let verdict = Some(Verdict::Done(v1::ScanDone { matched, findings: matched, gaps, ..Default::default() }));
             results.push(v1::RulesetResult { ruleset_id: target.ruleset_id, to, verdict });
         }
-        // A real scan rewrites the hashes only if it can read more files than before, so its result differs too.
+        // Rewrite committed hashes only if the scan also writes findings. This models a real scan, which rewrites the
+        // hashes only if it can read more files than before, and so has a different result.
         let hashes = keys::hashes(&segment.manifest().unwrap());
         if output.iter().any(|key| key.ends_with(".parquet")) || !lock(&self.objects).is_committed(&hashes) {
             output.push(hashes);

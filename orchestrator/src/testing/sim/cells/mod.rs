@@ -36,7 +36,8 @@ use world::World;
 
 /// Default number of seeds per test run. Together they set every trap at least once.
 const SEEDS: u64 = 20;
-/// Maximum number of further seeds, which set every trap 10 more times.
+/// Maximum number of extra seeds to run if some expected events have not occurred. It is enough to set every trap 10
+/// more times.
 const MAX_EXTRA_SEEDS: u64 = 130;
 
 /// Runs one simulation and returns a hash of its trace.
@@ -58,13 +59,13 @@ fn faults_never_lose_or_duplicate_a_moving_tenant() {
     }
     tally::reset();
     for_each_seed(seeds.clone(), simulate);
-    // A move can end before it reaches its trap, so run further seeds that can supply what is missing.
+    // A move can end before it triggers its trap. Run extra seeds until every trap and expected event has occurred.
     let is_useful = |seed: &u64| !missing_events(&Trap::for_seed(*seed)).is_empty();
     for_each_seed((seeds.end..seeds.end + MAX_EXTRA_SEEDS).filter(is_useful), simulate);
     assert_eq!(missing_events(&Trap::all()), [""; 0], "some events never occurred");
 }
 
-/// Returns those of the traps and of the expected events that have not occurred.
+/// Returns the names of the traps and expected events that have not occurred yet.
 fn missing_events(traps: &[Trap]) -> Vec<String> {
     let traps: Vec<_> = traps.iter().map(Trap::to_string).collect();
     let mut expected = [history::EVENTS, router::EVENTS, cell::EVENTS].concat();

@@ -49,7 +49,8 @@ impl Objects {
             return;
         }
         match step.command {
-            // Sources appear with their command, because the minimum retention that covers the gap is voided here.
+            // Write the sources when their command is committed. A real cluster writes them earlier and relies on the
+            // minimum retention to protect them, but this simulation disables that retention.
             Command::PutRuleset { digest, .. } => {
                 self.put(cell, &keys::ruleset(digest));
             }
@@ -62,7 +63,8 @@ impl Objects {
     }
 
     fn commit(&mut self, cell: usize, lease: LeaseId, state: &State) {
-        // A move may leave behind change times that were updated during it, which only causes files to be hashed again.
+        // A move may not copy change times that are updated while it runs. The only effect is that files are hashed
+        // again.
         let corpus = state.corpus(state.lease(lease).unwrap().work.corpus()).unwrap();
         let is_moving = phase(state, &corpus.key.tenant) != Phase::Serving;
         for (key, generation) in self.uncommitted.remove(&(cell, lease)).unwrap_or_default() {

@@ -1,4 +1,4 @@
-//! Aims faults at the steps of a move, which are too short for random faults to hit reliably.
+//! Injects faults at specific steps of a move. The steps are too short for random faults to hit them reliably.
 
 use std::{fmt, sync::Mutex, time::Duration};
 
@@ -36,14 +36,14 @@ pub(super) struct Trap {
 }
 
 impl Trap {
-    /// Returns the traps of a seed's moves. Consecutive seeds take turns through all traps.
+    /// Returns the traps to use for a seed's moves. Consecutive seeds cycle through all traps.
     pub(super) fn for_seed(seed: u64) -> Vec<Self> {
         let all = Self::all();
         let first = usize::try_from(seed % all.len() as u64).unwrap() * TRAPS_PER_SEED;
         all.into_iter().cycle().skip(first).take(TRAPS_PER_SEED).collect()
     }
 
-    /// Returns every fault at every call.
+    /// Returns every combination of fault and call.
     pub(super) fn all() -> Vec<Self> {
         use {Fault::*, MoveStep::*};
         let steps = [BeginImport, BeginExport, Drain, Revoke, Freeze, Prepare, Handoff, Activate, Abort, Discard];
@@ -74,15 +74,15 @@ impl Traps {
         Self(Mutex::new(Inner { armed: None, delays_calls: true, rng }))
     }
 
-    /// Returns a receiver for the controller that next makes `call`.
+    /// Sets a trap for `call`. The returned channel receives the ID of the next controller that makes this call.
     pub(super) fn arm(&self, call: Call) -> oneshot::Receiver<u64> {
         let (sender, receiver) = oneshot::channel();
         lock(&self.0).armed = Some((call, sender));
         receiver
     }
 
-    /// Springs the trap if it is set for `call`, and returns the request's extra delay. Some requests arrive long
-    /// after they timed out.
+    /// Triggers the trap if it is set for `call`, and returns an extra delay for the request. Some delays are long
+    /// enough that the request arrives well after the caller has timed out.
     pub(super) fn on_call(&self, call: Call, controller: u64) -> Duration {
         let mut inner = lock(&self.0);
         if let Some((_, sprung)) = inner.armed.take_if(|(armed, _)| *armed == call) {

@@ -125,7 +125,8 @@ impl World {
             WORKERS[index].into_iter().for_each(|worker| self.start_worker(index, worker, rng.fork()));
         }
         for (cell, tenant) in self.cells.iter().zip(tenants()) {
-            // With an older format in the log, the leader would query the members' formats by gRPC.
+            // Commit a command of the newest log format first. Otherwise the leader would query the members' formats
+            // over gRPC, which is not simulated.
             let (newest, destination) = (Command::EnableScale, put_destination(&tenant.to_string()));
             assert_eq!(newest.format(), scheduling::NEWEST_FORMAT, "use a command of the newest format here");
             let allowed_prefixes = Some(vec![format!("file:///{tenant}")]);
@@ -153,7 +154,8 @@ impl World {
         spawn_for(worker, Worker::new(worker, self.cells[cell].cluster.clone(), self.jobs[cell].clone(), rng).run());
     }
 
-    /// Starts or restarts a controller. Some take over a move at once, so that two drive it together.
+    /// Starts or restarts a controller. Some controllers take over a move immediately, so that two controllers run the
+    /// same move concurrently.
     pub(super) fn start_controller(&self, id: u64, mut rng: Rng) {
         abort_tasks(id);
         let mut settings = Settings { revoke_after: Duration::from_millis(1_500), ..Settings::default() };

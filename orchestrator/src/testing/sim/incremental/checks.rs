@@ -114,7 +114,7 @@ impl Contents {
     }
 }
 
-/// Names the cases of an event that the simulation must reach.
+/// Returns the names of the rare cases that this event represents. The simulation must cover each of them.
 fn rare_cases(step: &Step<'_>, id: CorpusId, corpus: &Corpus, event: &Event) -> Vec<&'static str> {
     let (discovery, range_jobs) = (&corpus.discovery, corpus.discovery.range_leases().len());
     let cases = match *event {

@@ -58,7 +58,7 @@ struct Stored {
     index: u32,
 }
 
-/// Returns whether the run with this seed has the corpus. The other runs begin with an older log format.
+/// Returns whether the run with this seed includes the incremental corpus. Other runs begin with an older log format.
 pub(super) fn is_enabled(seed: u64) -> bool {
     seed % 4 == 3
 }

@@ -12,10 +12,10 @@ const MAX_REUSED_BYTES: usize = 8 << 20;
 
 /// The bytes of a member, as far as they could be read.
 pub(crate) struct Content {
-    /// Longer than `length`, so that a reused buffer need not be zeroed again.
+    /// Storage for the bytes. It may be longer than `length`, so that a reused buffer need not be zeroed again.
     buffer: Vec<u8>,
     length: usize,
-    /// The total length of all buffers for the stored file.
+    /// The total length of all buffers allocated for unpacking the stored file, including this buffer.
     memory: Rc<Cell<usize>>,
     /// The reason why the member is incomplete.
     pub(crate) fault: Option<Fault>,
@@ -35,7 +35,7 @@ impl Content {
         if self.length == self.buffer.len() {
             let step = self.length.clamp(MIN_STEP_BYTES, STEP_BYTES);
             if self.buffer.capacity() - self.length < step {
-                // Reserved memory counts against the scanner's limit, so growth is slower than doubling.
+                // Grow by 25% instead of doubling, because unused capacity counts against the scanner's memory limit.
                 let growth = step.max(self.length / 4);
                 self.buffer.try_reserve_exact(growth).map_err(|_| Fault::out_of_memory())?;
             }

@@ -18,9 +18,9 @@ pub(crate) enum Error {
     Fault(Fault),
 }
 
-/// A problem with an explanation for people.
+/// A problem with a human-readable explanation.
 ///
-/// A reader returns one inside an [`io::Error`] to report something other than damage.
+/// Most I/O errors count as damage. To report another kind of problem, a reader wraps a `Fault` in an [`io::Error`].
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) problem: ArchiveProblem,

@@ -29,7 +29,7 @@ pub(crate) enum Format {
     Ole,
     Iso,
     Mail,
-    /// A format with this name that cannot be unpacked.
+    /// A format that is recognized but cannot be unpacked. Holds the format's name.
     Unsupported(&'static str),
 }
 
@@ -48,7 +48,7 @@ impl Format {
         let appended =
             overlay::find(file).and_then(|start| Some((Self::from_head(file.read(start, HEAD_BYTES))?, start)));
         match appended {
-            // The offsets in a ZIP file may count from the start of the program.
+            // In a self-extracting ZIP file, offsets may be relative to the start of the executable.
             Some((Self::Zip, _)) => Some((Self::Zip, 0)),
             Some(found) => Some(found),
             None => zip::has_directory(file).then_some((Self::Zip, 0)),
@@ -93,7 +93,8 @@ impl Format {
             Err(Error::Fault(fault)) => walker.problem(fault),
             result => result?,
         }
-        // The other modules know where their archive ends. Malware appends JAR files to signed MSI files, for example.
+        // Look for an appended ZIP file: malware appends JAR files to signed MSI files, for example. The formats that
+        // are not listed here know where their archive ends and handle trailing data themselves.
         let has_open_end = matches!(self, Self::Rar | Self::Ole | Self::Iso | Self::Mail | Self::Unsupported(_));
         if has_open_end && let Some(appended) = zip::appended(bytes) {
             walker.trailing(appended)?;

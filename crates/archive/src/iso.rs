@@ -1,6 +1,7 @@
 //! Reads ISO 9660 images, with Joliet and Rock Ridge names.
 //!
-//! An image has one directory tree for each kind of name. All are read, because a file can be in only one of them.
+//! An image has one directory tree for each kind of name. All trees are read, because a file may be listed in one tree
+//! and missing from the others.
 
 use std::collections::HashSet;
 
@@ -94,7 +95,8 @@ impl<'a> Tree<'a> {
     /// Calls `visit` with the path and the extent of each file.
     fn walk(&self, walker: &mut Walker<'_>, visit: &mut dyn FnMut(&str, Extent, &mut Walker<'_>) -> Result) -> Result {
         let mut pending = vec![(String::new(), self.root)];
-        // Directories that loop or overlap add up to more than the image.
+        // Limit the total size of the directories to the image size. Only directories that loop or overlap can exceed
+        // it.
         let mut unclaimed = self.image.len() as u64;
         while let Some((parent, (offset, size))) = pending.pop() {
             let directory = clamp(self.image, offset, size);

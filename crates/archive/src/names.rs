@@ -26,7 +26,7 @@ pub(crate) fn dos(name: &[u8]) -> String {
 fn decode(name: &[u8], legacy: impl Fn(u8) -> char) -> String {
     match str::from_utf8(name) {
         Ok(name) => name.to_owned(),
-        // The rest would be cut anyway.
+        // Decode only the end of a long name, because `normalize` discards the start.
         Err(_) => name[name.len().saturating_sub(MAX_NAME_BYTES + 1)..].iter().copied().map(legacy).collect(),
     }
 }

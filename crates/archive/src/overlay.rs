@@ -4,7 +4,7 @@ use memchr::memmem;
 
 use crate::source::{Source, array, le16, le32};
 
-/// The number of bytes after a program in which padding and configuration are skipped.
+/// Maximum length of the padding and self-extractor configuration to skip between a program and its archive.
 const PREAMBLE_BYTES: usize = 32 << 10;
 /// Program headers beyond this size are ignored.
 const MAX_TABLE_BYTES: u64 = 16 << 10;

@@ -2,7 +2,8 @@
 
 /// The number of times that the whole list may fail for one stored file.
 const MAX_FAILED_SEARCHES: usize = 8;
-/// The number of wrong passwords that are allowed in addition, so that a short list is practically never exhausted.
+/// Number of password attempts allowed on top of `MAX_FAILED_SEARCHES` passes over the list. With a short list, the
+/// attempt limit is therefore practically never reached.
 const EXTRA_ATTEMPTS: usize = 2_000;
 /// The number of times that the whole list may fail in one 7z or RAR archive, where each attempt takes about 20 ms.
 pub(crate) const MAX_SLOW_SEARCHES: usize = 4;

@@ -1,7 +1,8 @@
 //! Reads RAR archives of versions 1.5 to 7.
 //!
-//! The decoder passes over all members and writes each to a sink that cannot borrow the walker. A member is therefore
-//! scanned when the next one starts, and a pass that fails is resumed by a new one that skips the earlier members.
+//! The decoder extracts all members in one pass and writes each to a sink. The sink cannot borrow the walker, so a
+//! member is buffered and then scanned when the next member starts. If a member fails, a new pass starts and skips the
+//! members that were already handled.
 
 use std::{
     cell::RefCell,
@@ -24,11 +25,12 @@ use crate::{
 
 const SIGNATURE_V4: &[u8] = b"Rar!\x1a\x07\0";
 const SIGNATURE_V5: &[u8] = b"Rar!\x1a\x07\x01\0";
-/// The limit for the list of members, which takes about 100 bytes for each.
+/// Size limit for the member list. Each member takes about 100 bytes.
 const MAX_HEADER_BYTES: u64 = 16 << 20;
 /// The decoder holds smaller members in memory, and streams larger ones.
 const MAX_BUFFERED_BYTES: u64 = 16 << 20;
-/// Bounds the time spent on skipping members again. The archive has been reported long before it is reached.
+/// Maximum number of passes over an archive. Each failure starts a new pass, which takes time to skip the earlier
+/// members. An archive that reaches this limit has already been reported for its earlier failures.
 const MAX_PASSES: usize = 1_000;
 
 struct Reader {
@@ -45,14 +47,14 @@ struct Failure {
     start: Vec<u8>,
 }
 
-/// The first bytes of a copy of the archive. The decoder needs to own its input.
+/// The first `length` bytes of the archive. The bytes are a copy, because the decoder needs to own its input.
 #[derive(Clone)]
 struct Prefix {
     bytes: Arc<Vec<u8>>,
     length: usize,
 }
 
-/// Receives one member, and fails if that exceeds its declared size.
+/// A writer that receives one member. Writing fails if the member exceeds its declared size.
 struct Sink {
     /// The bytes are discarded if this is `None`.
     buffer: Option<Rc<RefCell<Vec<u8>>>>,
@@ -61,7 +63,7 @@ struct Sink {
 
 enum Selection {
     Scan,
-    /// Later members of a solid archive depend on this one.
+    /// Decode the member without scanning it, because later members of a solid archive depend on it.
     Discard,
     Skip,
     Stop,
@@ -103,7 +105,7 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     failure.map_or(Ok(()), |failure| Err(failure.fault.into()))
 }
 
-/// Returns the list of members, and its password if it is encrypted.
+/// Returns the member list. If the list is encrypted, also returns the password that decrypted it.
 fn read_headers<'a>(bytes: &[u8], walker: &mut Walker<'a>) -> Result<(Archive, Option<&'a [u8]>)> {
     let mut copy = Vec::new();
     copy.try_reserve_exact(bytes.len()).map_err(|_| Fault::out_of_memory())?;
@@ -156,7 +158,7 @@ impl Reader {
         Self { archive, is_solid }
     }
 
-    /// Scans the members from the one at index `first` to the first that fails, which it returns.
+    /// Scans the members, starting at index `first`. Stops when a member fails, and returns that failure.
     fn pass(&self, first: usize, password: Option<&[u8]>, walker: &mut Walker<'_>) -> Result<Option<Failure>> {
         let options = ArchiveReadOptions::with_optional_password(password)
             .with_rar50_buffered_decode_limit(MAX_BUFFERED_BYTES)
@@ -263,7 +265,8 @@ fn name_of(member: &ArchiveMember) -> String {
     names::dos(&member.meta.name)
 }
 
-/// Before version 5, RAR stores nothing to check a password against, so a wrong one looks like damage.
+/// Returns whether `error` may indicate a wrong password. Before version 5, RAR stores no password check value, so a
+/// wrong password looks like damage.
 fn is_wrong_password(error: &rars::Error, is_before_v5: bool) -> bool {
     match error.kind() {
         ErrorKind::PasswordRequired | ErrorKind::BadPassword => true,

@@ -39,7 +39,8 @@ fn payload(bytes: &[u8]) -> Option<&[u8]> {
     (!payload.is_empty()).then_some(payload)
 }
 
-/// Returns the offset after the header at `start`, which has 16 bytes, 16 more for each tag, and the tags' values.
+/// Returns the end offset of the header at `start`. A header consists of 16 fixed bytes, 16 bytes per tag, and the
+/// tags' values.
 fn header_end(bytes: &[u8], start: usize) -> Option<usize> {
     let field = |offset| array(bytes, start + offset).map(u32::from_be_bytes).map(u64::from);
     let end = to_usize(start as u64 + 16 + 16 * field(8)? + field(12)?);

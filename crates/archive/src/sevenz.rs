@@ -16,7 +16,7 @@ use crate::{
 
 const SIGNATURE: &[u8] = b"7z\xbc\xaf\x27\x1c";
 const START_HEADER_BYTES: u64 = 32;
-/// The limit for the list of members, which takes about 200 bytes for each.
+/// Size limit for the member list. Each member takes about 200 bytes.
 const MAX_HEADER_KIB: usize = 64 << 10;
 /// A decoder needs this much memory in addition to its dictionary.
 const DECODER_STATE_KIB: usize = 8 << 10;
@@ -47,7 +47,7 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     }
     let rest = clamp(bytes, end, u64::MAX);
     if size == 0 {
-        // 7-Zip writes the position of the header last.
+        // 7-Zip writes the header's position last, so the position is missing if 7-Zip was interrupted.
         return if is_zero(rest) { Ok(()) } else { Err(Fault::damaged("the archive was not finished").into()) };
     }
     let (archive, password) = read_header(bytes, walker)?;
@@ -55,7 +55,7 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     walker.trailing(rest)
 }
 
-/// Returns the list of members, and its password if it is encrypted.
+/// Returns the member list. If the list is encrypted, also returns the password that decrypted it.
 fn read_header(bytes: &[u8], walker: &mut Walker<'_>) -> Result<(Archive, Option<Password>)> {
     let read = |password: &Password| {
         Archive::read_with_memory_limit(&mut Cursor::new(bytes), password, MAX_HEADER_KIB).map_err(to_fault)
@@ -159,7 +159,8 @@ fn unpack_entry(
     walker.emit(name, content)?;
     match decoder_fault {
         Some(fault) => Err(fault.into()),
-        // The decoder would skip the rest of a member that is too large without counting it.
+        // Read the rest of an oversized member here. If the decoder skipped those bytes, they would not count towards
+        // the limits.
         None => walker.skip(reader).map(drop),
     }
 }
@@ -170,7 +171,8 @@ fn verify(content: &mut Content, checksum: Option<u64>) {
     }
 }
 
-/// 7z stores nothing to check a password against, so a wrong one looks like damage.
+/// Returns whether `fault` may indicate a wrong password. 7z stores no password check value, so a wrong password looks
+/// like damage.
 fn may_be_wrong_password(fault: &Fault) -> bool {
     matches!(fault.problem, ArchiveProblem::Damaged | ArchiveProblem::Encrypted)
 }

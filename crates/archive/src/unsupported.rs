@@ -2,9 +2,9 @@
 
 use crate::source::{le16, le32};
 
-/// The offset and the bytes of a signature, and the name of its format.
+/// The offset, signature and name of each format.
 ///
-/// Each signature has a byte that is not text, or is long enough never to start an ordinary file.
+/// To avoid matching ordinary files, each signature is long or contains a non-text byte.
 const SIGNATURES: &[(usize, &[u8], &str)] = &[
     (7, b"**ACE**", "ACE"),
     (0, b"ALZ\x01", "ALZip"),
@@ -44,7 +44,7 @@ pub(crate) fn detect(head: &[u8]) -> Option<&'static str> {
     }
 }
 
-/// Verifies the checksum of the main header, because the signature has only 2 bytes.
+/// Detects an ARJ archive. Also verifies the checksum of the main header, because the signature has only 2 bytes.
 fn is_arj(head: &[u8]) -> bool {
     let end = 4 + le16(head, 2).map_or(0, usize::from);
     end > 4 && le32(head, end).is_some_and(|checksum| checksum == crc32fast::hash(&head[4..end]))

@@ -21,7 +21,7 @@ use crate::{
 };
 
 const MAX_DETAIL_BYTES: usize = 200;
-/// The memory for buffers in addition to two members of the maximum size.
+/// The memory limit for buffers is twice the maximum member size plus this amount.
 const EXTRA_BUFFER_BYTES: u64 = 64 << 20;
 
 /// The state of unpacking one stored file.
@@ -116,7 +116,7 @@ impl<'a> Walker<'a> {
 
     /// Marks a member as incomplete.
     pub(crate) fn fail(&mut self, content: &mut Content, fault: Fault) {
-        // The start of a damaged member is all that exists of it, so only that is worth scanning.
+        // Keep partial content for scanning only if the member is damaged, because then no more of it exists.
         if fault.problem != ArchiveProblem::Damaged {
             content.clear();
         }
@@ -144,7 +144,8 @@ impl<'a> Walker<'a> {
         self.unused.push(content);
     }
 
-    /// Reads to the end and counts the bytes, which it returns. Fails with a fault if the reader does.
+    /// Discards the rest of `reader`, counts the bytes towards the limits, and returns their number. A read error
+    /// becomes a fault.
     pub(crate) fn skip(&mut self, reader: &mut dyn Read) -> Result<u64> {
         let mut scratch = self.buffer();
         let mut total = 0;
@@ -192,7 +193,8 @@ impl<'a> Walker<'a> {
         self.check_deadline()
     }
 
-    /// Returns the test for the deadline, for decoders that can work for long without output.
+    /// Returns a function that reports whether the deadline has passed. Used by decoders that can run for a long time
+    /// without producing output.
     pub(crate) fn deadline(&self) -> &'a dyn Fn() -> bool {
         self.options.is_expired
     }
@@ -222,7 +224,7 @@ impl<'a> Walker<'a> {
 
     fn fill(&mut self, content: &mut Content, reader: &mut dyn Read) -> Result {
         loop {
-            // One more byte than the limit shows that it is exceeded.
+            // Read 1 byte past the limit to detect a member that is too large.
             let allowed = (self.options.max_member_bytes - content.bytes().len() as u64).saturating_add(1);
             let space = content.spare()?;
             let length = space.len().min(to_usize(allowed));
@@ -273,7 +275,8 @@ impl<'a> Walker<'a> {
     /// Visits the member at the current path, and opens it if it is an archive.
     fn scan(&mut self, bytes: &[u8]) -> Result {
         if let Err(fault) = self.check_size(bytes) {
-            // It is in memory already, so its own members can still be scanned.
+            // The member is too large to scan. It is already in memory, so it is still opened below if it is an
+            // archive.
             self.problem(fault);
         } else {
             self.is_visiting = true;
@@ -298,7 +301,7 @@ impl<'a> Walker<'a> {
         match result {
             Ok(Err(Error::Fault(fault))) => self.problem(fault),
             Ok(result) => return result,
-            // A panic in the caller's code says nothing about the archive.
+            // Propagate a panic from the `visit` callback, because it does not mean that the archive is damaged.
             Err(payload) if self.is_visiting => panic::resume_unwind(payload),
             Err(_) => self.problem(Fault::panicked()),
         }

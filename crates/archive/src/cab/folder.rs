@@ -17,7 +17,7 @@ const MSZIP_WINDOW_BITS: u8 = 15;
 
 #[derive(Clone, Copy)]
 pub(super) struct Folder<'a> {
-    /// The cabinet from the folder's next block on.
+    /// The rest of the cabinet, starting at the folder's next block.
     bytes: &'a [u8],
     blocks: u16,
     method: u16,
@@ -115,7 +115,7 @@ impl Decoder {
         }
     }
 
-    /// Fills `block`, or returns `None` if `data` is invalid or has another size.
+    /// Decompresses `data` into `block`. Returns `None` if `data` is invalid or does not expand to the size of `block`.
     fn decode(&mut self, data: &[u8], block: &mut [u8]) -> Option<()> {
         let decoded = match self {
             Self::Stored => data,

@@ -64,7 +64,7 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
 /// Scans `files`, which are sorted by their position in `folder`.
 fn unpack_folder(folder: &Folder<'_>, files: &[File<'_>], walker: &mut Walker<'_>) -> Result {
     let mut reader = FolderReader::new(folder)?;
-    // Installers store identical files once.
+    // Installers store identical files once, so several files can share one range.
     for copies in files.chunk_by(|a, b| (a.offset, a.size) == (b.offset, b.size)) {
         let File { offset, size, name, .. } = copies[0];
         if size > 0 {
@@ -99,7 +99,7 @@ impl<'a> Cabinet<'a> {
             [folder_reserved, block_reserved] = array(bytes, at + 2)?.map(usize::from);
             at += 4 + usize::from(le16(bytes, at)?);
         }
-        // Each neighbour in a set has a file name and a disk name.
+        // Skip the file name and disk name of the previous and next cabinets in the set.
         for _ in 0..2 * (flags & (HAS_PREVIOUS_CABINET | HAS_NEXT_CABINET)).count_ones() {
             at += string(bytes, at)?.len() + 1;
         }

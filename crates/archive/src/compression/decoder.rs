@@ -9,7 +9,8 @@ use crate::error::Fault;
 
 /// Maximum input for one step, which bounds the time between two checks of the deadline.
 const STEP_BYTES: usize = 1 << 20;
-/// Starting a bzip2 stream takes about 70 µs, so beyond this many, streams must have [`MIN_BZIP2_BYTES`] on average.
+/// Number of concatenated bzip2 streams that are always allowed. One more is allowed per [`MIN_BZIP2_BYTES`] of output.
+/// The limit exists because starting a stream takes about 70 µs.
 const FREE_BZIP2_STREAMS: usize = 1_000;
 const MIN_BZIP2_BYTES: usize = 4 << 10;
 
@@ -45,7 +46,8 @@ impl<R: BufRead> Read for Decoder<'_, R> {
             self.input.consume(step.consumed);
             match step.has_ended {
                 Err(fault) => self.state = State::Failed(fault),
-                // Input can be long without producing anything, so the walker's checks are not enough.
+                // The walker checks the deadline only between reads. Check it here too, because one read can consume a
+                // lot of input without producing output.
                 Ok(_) if step.produced == 0 && (self.is_expired)() => {
                     self.state = State::Failed(Fault::new(ArchiveProblem::TimeLimit, ""));
                 }
@@ -74,7 +76,7 @@ impl<'a> MultiDecoder<'a> {
         Self { codec, current: Decoder::new(codec.engine(), input, is_expired), streams: 1, produced: 0 }
     }
 
-    /// Returns the input that follows the last stream, or nothing if that has not been reached.
+    /// Returns the input that follows the last stream. Returns an empty slice until that stream has ended.
     pub(crate) fn trailing(&self) -> &'a [u8] {
         if matches!(self.current.state, State::Ended) { self.current.input } else { &[] }
     }

@@ -10,7 +10,7 @@ use crate::{error::Fault, source::to_usize};
 
 /// The largest dictionary or window that a stream may ask for. `xz -9` uses 64 MiB, and `zstd --ultra -22` 128 MiB.
 pub(crate) const MAX_WINDOW_BYTES: u32 = 256 << 20;
-/// The window and the decoder's own state.
+/// Memory limit of an LZMA decoder: the maximum window plus the decoder's own state.
 const MAX_LZMA_KIB: u32 = MAX_WINDOW_BYTES / 1024 + 8192;
 
 /// A decompressor for one stream.
@@ -21,7 +21,7 @@ pub(crate) trait Engine {
 
 pub(crate) struct Step {
     pub(super) consumed: usize,
-    /// These bytes are valid even if the step failed afterwards.
+    /// Number of bytes written to the output. They are valid even if the step then failed.
     pub(super) produced: usize,
     pub(super) has_ended: Result<bool, Fault>,
 }
@@ -56,7 +56,8 @@ pub(crate) fn xz() -> Box<dyn Engine> {
 
 /// Creates an engine for a raw LZMA stream. Without a size, the stream must have an end marker.
 pub(crate) fn lzma(properties: u8, dictionary_bytes: u32, size: Option<u64>) -> Result<Box<dyn Engine>, Fault> {
-    // A dictionary grows with the output, so a smaller one fails only if the stream really needs more.
+    // Cap the dictionary instead of rejecting the stream. Decoding then fails only if the stream really uses more than
+    // the cap.
     let dictionary_bytes = dictionary_bytes.min(MAX_WINDOW_BYTES);
     Ok(Box::new(LzmaStream::new_with_props(size.unwrap_or(u64::MAX), properties, dictionary_bytes, None)?))
 }
@@ -130,7 +131,10 @@ fn lzma_has_ended(result: std::io::Result<lzma_rust2::StreamResult>) -> Result<b
     Ok(result?.status == lzma_rust2::Status::StreamEnd)
 }
 
-/// A call to libzstd that fails does not report its output, so no call may produce one block and start the next.
+/// A zstd decompressor that passes one block at a time to libzstd.
+///
+/// A failed libzstd call does not report how much output it wrote. If one call covered two blocks, an error in the
+/// second would lose the output of the first.
 struct Zstd {
     decoder: raw::Decoder<'static>,
     /// The size of the next block.

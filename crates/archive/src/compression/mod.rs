@@ -19,7 +19,8 @@ use crate::{
     walker::Walker,
 };
 
-/// Large enough for efficient decompression, and for most members of a tar file to be scanned without a copy.
+/// Buffer size for a compressed tar file. It is large enough to decompress efficiently and to scan most members without
+/// copying them.
 const TAR_BUFFER_BYTES: usize = 256 << 10;
 const SUFFIXES: [&str; 7] = ["gz", "gzip", "bz2", "bzip2", "xz", "zst", "zstd"];
 
@@ -33,7 +34,7 @@ pub(crate) enum Codec {
 
 impl Codec {
     pub(crate) fn detect(head: &[u8]) -> Option<Self> {
-        // Other formats use skippable frames too, so the frame after one decides.
+        // Skippable frames are not unique to zstd, so detect the codec from the next frame.
         let head = skippable_frame_bytes(head).map_or(head, |length| clamp(head, length, u64::MAX));
         Self::from_signature(head)
     }
@@ -46,7 +47,7 @@ impl Codec {
     fn from_signature(bytes: &[u8]) -> Option<Self> {
         match bytes {
             [0x1f, 0x8b, 8, 0..0x20, ..] => Some(Self::Gzip),
-            // The signature is followed by that of a block or of the end.
+            // In bzip2, the file signature is followed by a block signature or an end-of-stream signature.
             [b'B', b'Z', b'h', b'1'..=b'9', rest @ ..] => {
                 (rest.starts_with(b"1AY&SY") || rest.starts_with(b"\x17\x72\x45\x38\x50\x90")).then_some(Self::Bzip2)
             }
@@ -79,7 +80,7 @@ fn skippable_frame_bytes(bytes: &[u8]) -> Option<u64> {
 pub(crate) fn unpack(codec: Codec, bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     let mut decoder = codec.decoder(bytes, walker.deadline());
     let mut head = Vec::with_capacity(tar::BLOCK_BYTES);
-    // After an error, the decoder returns it again below.
+    // An error can be ignored here, because the decoder returns it again on the next read.
     _ = decoder.by_ref().take(tar::BLOCK_BYTES as u64).read_to_end(&mut head);
     if tar::detect(&head) {
         match tar::unpack(head.chain(BufReader::with_capacity(TAR_BUFFER_BYTES, &mut decoder)), walker) {

@@ -7,13 +7,15 @@ use super::{
     transfer::Encoding,
 };
 
-/// Fields that show that a file is e-mail if they have an address or an ID.
+/// Header fields that identify a file as e-mail if their value contains an address or a message ID.
 const ADDRESS_FIELDS: [&str; 6] = ["from", "to", "sender", "message-id", "return-path", "delivered-to"];
-/// Fields that show it whatever their value.
+/// Header fields that identify a file as e-mail regardless of their value.
 const MAIL_FIELDS: [&str; 2] = ["mime-version", "received"];
-/// Real messages have a few lines that are not fields, such as values that were folded without an indent.
+/// Maximum number of header lines that are not valid fields. Real messages have a few, such as values that were folded
+/// without an indent.
 const MAX_INVALID_FIELDS: usize = 8;
-/// Headers that reach this length without ending may describe the body later.
+/// A message with headers of at least this length is always unpacked. Detection sees only the start of a file, so it
+/// could miss the fields that describe the body.
 const LONG_HEADERS_BYTES: usize = 32 << 10;
 /// `git format-patch` starts each patch like an mbox file, with this date.
 const GIT_SEPARATOR_END: &[u8] = b" Mon Sep 17 00:00:00 2001";

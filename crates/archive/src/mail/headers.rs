@@ -10,7 +10,7 @@ const MAX_FIELD_BYTES: usize = 64 << 10;
 
 /// The headers that describe a body.
 pub(super) struct Headers {
-    /// In lower case.
+    /// The MIME type, in lower case.
     pub(super) mime_type: String,
     pub(super) boundary: Option<String>,
     pub(super) file_name: Option<String>,
@@ -106,7 +106,8 @@ pub(super) fn field_name(bytes: &[u8]) -> Option<&[u8]> {
     (!name.is_empty() && matches!(rest, [b':', ..] | [b' ' | b'\t', b':', ..])).then_some(name)
 }
 
-/// Removes a parameter. One in an unknown character set is still in the form `name*=charset'language'value`.
+/// Removes a parameter and returns its value. Falls back to `name*=charset'language'value`, the form that remains if
+/// the parameter's character set is unknown.
 fn take(parameters: &mut BTreeMap<String, String>, name: &str) -> Option<String> {
     parameters.remove(name).or_else(|| Some(parameters.get(&format!("{name}*"))?.splitn(3, '\'').last()?.to_owned()))
 }

@@ -17,15 +17,15 @@ use crate::{
     walker::Walker,
 };
 
-/// Bounds the recursion. Mail programs nest about 4 levels.
+/// Maximum nesting depth of MIME parts. Mail programs produce about 4 levels.
 const MAX_NESTING: usize = 32;
 const MBOX_SEPARATOR: &[u8] = b"From ";
 
-/// The position in one message.
+/// The state of unpacking one message.
 struct Message {
-    /// Starts the name of each member.
+    /// The prefix of each member's name.
     prefix: String,
-    /// The number of parts so far, which names those without a file name.
+    /// The number of parts so far. Used to name parts that have no file name.
     parts: u64,
 }
 
@@ -44,7 +44,8 @@ pub(crate) fn unpack(bytes: &[u8], walker: &mut Walker<'_>) -> Result {
     Ok(())
 }
 
-/// Splits before the next separator line. Not all programs escape `From ` in text, so a header must follow it.
+/// Splits an mbox file before the next separator line. A `From ` line counts as a separator only if a header field
+/// follows it, because not all programs escape such lines in message bodies.
 fn split_mbox(bytes: &[u8]) -> (&[u8], &[u8]) {
     let mut starts = memmem::find_iter(bytes, b"\nFrom ").map(|newline| newline + 1);
     let end = starts.find(|&start| headers::field_name(split_line(&bytes[start..]).1).is_some());
@@ -119,7 +120,7 @@ impl Message {
             Encoding::Uuencode => Some(decode(transfer::uuencode, body, walker)?),
         };
         let content = decoded.as_ref().map_or(body, Content::bytes);
-        // The walker opens an attached message only if it has the headers of one that was sent.
+        // The walker opens an attached message only if `detect` recognizes it. Unpack other attached messages here.
         if headers.is_message() && !detect(content) {
             Self { prefix: format!("{name}/"), parts: 0 }.unpack(content, "text/plain", nesting + 1, walker)?;
         }

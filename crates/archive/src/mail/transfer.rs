@@ -36,7 +36,7 @@ impl Encoding {
 pub(super) fn base64(body: &[u8], write: &mut dyn FnMut(&[u8]) -> Result) -> Result {
     let (mut symbols, mut decoded) = (Vec::new(), Vec::new());
     let mut flush = |symbols: &mut Vec<u8>| {
-        // A single symbol is less than a byte.
+        // Drop a single leftover symbol, because its 6 bits do not make a byte.
         let length = symbols.len() - usize::from(symbols.len() % 4 == 1);
         decoded.clear();
         BASE64.decode_vec(&symbols[..length], &mut decoded).map_err(|_| Fault::damaged("invalid Base64"))?;
@@ -47,7 +47,7 @@ pub(super) fn base64(body: &[u8], write: &mut dyn FnMut(&[u8]) -> Result) -> Res
         if byte.is_ascii_alphanumeric() || byte == b'+' || byte == b'/' {
             symbols.push(byte);
         }
-        // Some programs pad every line.
+        // Padding can occur before the end of the body, because some programs pad every line.
         if symbols.len() == CHUNK_BYTES || (byte == b'=' && symbols.len() % 4 >= 2) {
             flush(&mut symbols)?;
         }

@@ -5,7 +5,7 @@ use crate::source::{le16, le32};
 const WORD_IS_ENCRYPTED: u16 = 0x0100;
 const POWERPOINT_IS_ENCRYPTED: u32 = 0xf3d1_c4df;
 const EXCEL_FILE_PASS: u16 = 0x002f;
-/// `FilePass` is among the first records of a workbook.
+/// Number of records at the start of a workbook that are searched for `FilePass`, which marks encryption.
 const EXCEL_FIRST_RECORDS: usize = 8;
 
 /// Returns true if a stream shows that its document is encrypted. `name` is in lower case.

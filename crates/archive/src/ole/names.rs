@@ -1,11 +1,11 @@
-//! Turns the names of streams and storages into names for people.
+//! Converts stream and storage names to readable member names.
 
 use std::{io::Read, path::Path};
 
 use super::File;
 use crate::names::{self, MAX_NAME_BYTES};
 
-/// Installers pack two of these characters, or one, into each UTF-16 code unit of a name.
+/// The alphabet of MSI stream names. Each UTF-16 code unit of a name encodes one or two of these characters.
 const MSI_ALPHABET: &[u8; 64] = b"0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz._";
 const MSI_PAIRS: usize = 0x3800;
 const MSI_SINGLES: usize = 0x4800;
@@ -31,12 +31,12 @@ pub(super) fn decode(name: &str) -> String {
     decoded
 }
 
-/// Returns the start of the names of a storage's members, which is empty or ends with a slash.
+/// Returns the name prefix for the members of a storage. The prefix is empty or ends with a slash.
 pub(super) fn prefix(storage: &Path) -> String {
     storage.iter().skip(1).map(|name| decode(&name.to_string_lossy()) + "/").collect()
 }
 
-/// Returns the file name of an attachment, if `stream` holds one of an Outlook message.
+/// Returns the attachment's file name if `stream` holds the data of an Outlook attachment.
 pub(super) fn attachment(file: &mut File<'_>, storage: &Path, stream: &str) -> Option<String> {
     if !stream.eq_ignore_ascii_case(MSG_ATTACHMENT_DATA) {
         return None;

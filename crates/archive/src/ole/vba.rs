@@ -17,7 +17,7 @@ const MODULE_OFFSET: u16 = 0x31;
 const MODULE_STREAM_NAME_UNICODE: u16 = 0x32;
 const RECORD_HEADER_BYTES: usize = 6;
 
-/// Scans the modules that `dir`, a compressed stream in `storage`, lists.
+/// Scans the modules listed in `dir`, the compressed directory stream of the VBA project in `storage`.
 pub(super) fn unpack(file: &mut File<'_>, storage: &Path, dir: &[u8], walker: &mut Walker<'_>) -> Result {
     let decompressor = Decompressor::new()?;
     let dir = decompressor.decompress(dir, walker)?;

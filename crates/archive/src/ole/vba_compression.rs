@@ -1,8 +1,10 @@
 //! Decompresses VBA streams with `calamine`, one chunk at a time.
 //!
-//! `calamine` only decompresses whole projects: without a limit on the output, not at the path that Word uses, and
-//! losing its position if a chunk ends with a full group of tokens. Chunks are independent and expand to about 4 KiB,
-//! so each one is passed to it as the only module of a minimal project.
+//! `calamine` can only decompress whole projects, and has 3 problems: it does not limit its output, it does not support
+//! the project path that Word uses, and it loses its position if a chunk ends with a full group of tokens.
+//!
+//! This module avoids them by wrapping each chunk in a minimal project with one module. That works because chunks are
+//! independent and expand to about 4 KiB.
 
 use std::io::{self, Cursor, Write};
 

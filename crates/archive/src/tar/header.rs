@@ -7,7 +7,7 @@ use crate::{error::Fault, names};
 pub(crate) const BLOCK_BYTES: usize = 512;
 pub(super) type Block = [u8; BLOCK_BYTES];
 
-/// A block with a correct checksum.
+/// A tar header block whose checksum has been verified.
 pub(super) struct Header<'a> {
     pub(super) block: &'a Block,
     pub(super) size: u64,
@@ -82,7 +82,7 @@ pub(super) struct Extensions {
     pub(super) sparse_size: Option<u64>,
     /// Alternating offsets and lengths of a sparse file's data.
     pub(super) sparse_map: Vec<u64>,
-    /// Whether the sparse map precedes the data instead.
+    /// Whether the sparse map is stored before the file's data instead of in the extended header.
     pub(super) has_inline_map: bool,
 }
 

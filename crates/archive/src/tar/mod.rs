@@ -41,7 +41,8 @@ struct Reader<'w, 'a, R> {
 enum Otherwise {
     Damage,
     TrailingData,
-    /// The content of a directory, link or device. Programs disagree on whether their size field counts.
+    /// Data that follows a directory, link or device entry with a nonzero size. Tar programs disagree on whether such
+    /// entries have data.
     Content {
         name: String,
         size: u64,
@@ -151,7 +152,7 @@ impl<R: BufRead> Reader<'_, '_, R> {
 
 /// Scans the next `size` bytes as a member.
 fn file(name: &str, input: &mut impl BufRead, size: u64, walker: &mut Walker<'_>) -> Result {
-    // An error is returned again when the member is streamed.
+    // A read error can be ignored here, because the streaming path below gets the same error.
     if let Ok(Some(bytes)) = input.fill_buf().map(|buffered| buffered.get(..to_usize(size))) {
         walker.member(name, bytes)?;
         input.consume(to_usize(size));

@@ -14,7 +14,8 @@ pub(super) const END_SIGNATURE: &[u8] = b"PK\x05\x06";
 const END_BYTES: usize = 22;
 const LOCATOR_BYTES: usize = 20;
 const END64_BYTES: usize = 56;
-/// An end record with the longest comment. ZIP programs search the same range.
+/// Number of bytes at the end of a file that are searched for the end record. This fits a record with the longest
+/// possible comment. Other ZIP programs search the same range.
 const TAIL_BYTES: usize = END_BYTES + 0xffff;
 
 /// Returns true if an end record near the end of the file points to a central directory.
@@ -26,7 +27,8 @@ pub(crate) fn has_directory(file: &mut impl Source) -> bool {
     candidates.into_iter().any(|offset| Directory::parse(file, tail + offset as u64).is_some())
 }
 
-/// Returns the ZIP file whose end record and comment are the last bytes of another file.
+/// Returns the ZIP file that is appended to `bytes`, if any. Its end record and comment must be at the very end of
+/// `bytes`.
 pub(crate) fn appended(mut bytes: &[u8]) -> Option<&[u8]> {
     let directory = if has_directory(&mut bytes) { Directory::find(bytes)? } else { return None };
     let end = clamp(bytes, directory.end_record, u64::MAX);
@@ -46,7 +48,8 @@ pub(super) struct Directory {
     start: u64,
     size: u64,
     entries: u64,
-    /// Added to offsets, with wrapping. It is the length of a prefix that the offsets do not include.
+    /// The correction to add to each declared offset, with wrapping. It accounts for data that was prepended to the ZIP
+    /// file without updating the offsets.
     shift: u64,
     /// Whether the file is the last part of a split archive.
     pub(super) is_split: bool,
@@ -76,9 +79,9 @@ impl Directory {
         (size > 0).then_some(Self { end_record, start, size, entries, shift, is_split: disk != 0 })
     }
 
-    /// Returns the positions of each entry's local header and central record, in the order of the file.
+    /// Returns the positions of each entry's local header and central record, in file order.
     ///
-    /// The fault tells why the list is incomplete.
+    /// Also returns a fault if the list is incomplete.
     pub(super) fn list(&self, bytes: &[u8]) -> (Vec<(u64, u64)>, Option<Fault>) {
         let (mut positions, mut record) = (Vec::new(), self.start);
         while record < self.start + self.size
@@ -113,7 +116,8 @@ impl End {
     fn parse_zip64(file: &mut impl Source, end_record: u64) -> Option<Self> {
         let locator = end_record.checked_sub(LOCATOR_BYTES as u64)?;
         let declared = le64(file.read(locator, LOCATOR_BYTES).strip_prefix(b"PK\x06\x07")?, 4)?;
-        // A prefix makes the declared position wrong, but the record nearly always precedes the locator directly.
+        // First look directly before the locator, where the record nearly always is. The declared position is wrong if
+        // data was prepended to the file.
         [locator.checked_sub(END64_BYTES as u64)?, declared].into_iter().find_map(|position| {
             let record = Some(file.read(position, END64_BYTES)).filter(|record| record.starts_with(b"PK\x06\x06"))?;
             let (disk, entries) = (le32(record, 16)?, le64(record, 32)?);

@@ -89,7 +89,8 @@ impl<'a> Entry<'a> {
     }
 
     pub(super) fn name(&self) -> String {
-        // The checksum reveals a name that was changed by a program that does not know the field.
+        // The Unicode name field holds a checksum of the plain name. A mismatch means that a program renamed the entry
+        // without updating the field.
         let unicode =
             self.field(UNICODE_PATH_FIELD).filter(|data| le32(data, 1) == Some(crc32fast::hash(self.raw_name)));
         // Many programs write UTF-8 without setting its flag, so it is tried regardless.
@@ -112,13 +113,14 @@ impl<'a> Entry<'a> {
         content.is_empty() && matches!(self.raw_name.last(), Some(b'/' | b'\\'))
     }
 
-    /// Returns true if this local header yields content that its central record does not.
+    /// Returns true if extracting with this local header would yield content that extracting with `central` would miss.
     pub(super) fn contradicts(&self, central: &Self) -> bool {
         let is_decoded_alike = self.method == central.method && self.is_encrypted() == central.is_encrypted();
         self.compressed_size > central.compressed_size || (self.compressed_size > 0 && !is_decoded_alike)
     }
 
-    /// Returns true if a local header that the directory does not list is unlikely to be a chance match.
+    /// Returns true if this local header looks real, rather than like a signature that occurs by chance. Used for
+    /// headers that the central directory does not list.
     pub(super) fn is_plausible(&self) -> bool {
         self.version_needed <= 63
             && matches!(self.method, 0..=20 | 93..=99)
@@ -134,9 +136,11 @@ impl<'a> Entry<'a> {
         rest.is_empty() || (le32(fields, 0) == Some(self.crc) && has_size)
     }
 
-    /// Takes the checksum and the compressed size from the descriptor in `data`, which follows the local header.
+    /// Sets the checksum and the compressed size from the entry's data descriptor. `data` starts after the local
+    /// header.
     ///
-    /// The descriptor is recognized by stating its own distance from the header. Without one, the data has no end.
+    /// The descriptor is recognized by its size field, which must equal its offset in `data`. If there is no
+    /// descriptor, the size is set to `u64::MAX`.
     pub(super) fn apply_descriptor(&mut self, data: &[u8]) {
         let end = memmem::find_iter(data, b"PK").find_map(|at| {
             let states = |end: usize, fields: usize| {

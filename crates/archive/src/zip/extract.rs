@@ -17,7 +17,8 @@ use crate::{
 };
 
 const STORED: u16 = 0;
-/// A wrong password practically never lets a decompressor produce this many bytes.
+/// A password counts as correct once this many bytes have been decompressed. With a wrong password, decompression
+/// practically always fails earlier.
 const CONVINCING_BYTES: usize = 1024;
 
 /// Extracts entries, reusing one decompressor for the most common method.

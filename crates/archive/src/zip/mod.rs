@@ -57,12 +57,14 @@ struct Reader<'w, 'a> {
     extractor: Extractor,
     /// The end of the entries that have been read.
     position: u64,
-    /// The number of bytes that may still be read a second time. It keeps the work linear in the file's size.
+    /// Remaining budget, in bytes, for reading entries that overlap earlier ones. It keeps the work linear in the
+    /// file's size.
     overlap_left: u64,
 }
 
 impl Reader<'_, '_> {
-    /// Reads the directory's entries and the gaps before them. Returns false if the directory is that of a member.
+    /// Reads the directory's entries and the gaps before them. Returns false if the directory turns out to belong to a
+    /// nested ZIP file.
     fn read_listed(&mut self, directory: &Directory) -> Result<bool> {
         let (positions, fault) = directory.list(self.bytes);
         if let Some(fault) = fault {
@@ -86,7 +88,7 @@ impl Reader<'_, '_> {
         let Some((mut local, header_bytes)) = Entry::local(clamp(self.bytes, space.start, u64::MAX)) else {
             return self.walker.unreadable(&entry.name(), Fault::damaged("no local header"));
         };
-        // Decryption depends on the time as it was when the entry was written.
+        // Decryption needs the entry's original timestamp, which is in the local header.
         entry.time = local.time;
         let start = space.start + header_bytes as u64;
         self.read_bounded(&entry, space.start, start)?;
@@ -106,7 +108,7 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    /// Reads an entry whose header is at `offset`, unless too much has already been read twice.
+    /// Reads the entry whose header is at `offset`. Skips an overlapping entry that exceeds the `overlap_left` budget.
     fn read_bounded(&mut self, entry: &Entry<'_>, offset: u64, start: u64) -> Result {
         let end = start + clamp(self.bytes, start, entry.compressed_size).len() as u64;
         if self.may_read(offset..end) { self.read(entry, start) } else { Ok(()) }
@@ -134,7 +136,8 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    /// Reports an entry that overlaps earlier ones, and returns false if there have been too many of those.
+    /// Returns whether the entry at `range` may be read. An entry that overlaps earlier ones is reported as damage, and
+    /// may be read only if it fits in the `overlap_left` budget.
     fn may_read(&mut self, range: Range<u64>) -> bool {
         if range.start >= self.position {
             return true;

@@ -1,4 +1,4 @@
-//! Which files are archives.
+//! Archive format detection.
 
 use crate::support::{Settings, build, may_be_archive, members, noise, try_unpack, unpack};
 

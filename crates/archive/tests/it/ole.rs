@@ -4,7 +4,8 @@ use types::ArchiveProblem::{Damaged, Encrypted, MemberSizeLimit};
 
 use crate::support::{Sample, Settings, members, python, unpack, unpack_with};
 
-/// `write` adds a stream, and `project` a VBA project. `chunk` encodes bytes as literals, with copy tokens as integers.
+/// Python helpers. `write` adds a stream, and `project` adds a VBA project. `chunk` builds a compressed chunk from
+/// literal bytes followed by integer copy tokens.
 const PRELUDE: &str = r"
 import os, pathlib, subprocess
 def write(name, data):

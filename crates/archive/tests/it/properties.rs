@@ -1,4 +1,5 @@
-//! Seeded property tests. `try_unpack` checks the limits and the agreement of both entry points on every input.
+//! Seeded property tests. For every input, `try_unpack` checks that the limits hold and that `may_be_archive` agrees
+//! with `unpack`.
 
 use std::sync::LazyLock;
 

@@ -75,7 +75,7 @@ fn encrypted_members_need_the_right_password() {
 
 #[test]
 fn wrong_passwords_that_pass_the_check_byte_are_skipped() {
-    // About 20 of these pass it.
+    // About 20 of these wrong passwords match the check byte by chance.
     let wrong = || (0..5000).map(|number| format!("wrong{number}"));
     for level in [0, 6] {
         let zip = build(&format!("seq 100 > a; zip -q -{level} -P secret x.zip a; cat x.zip"));

@@ -1,6 +1,6 @@
 //! Bit strings stored in bytes, least significant bit first.
 
-/// Number of bits that a `u64` holds at any bit offset.
+/// Number of bits copied per step. This many fit in a `u64` even if they start in the middle of a byte.
 const STEP_BITS: usize = 56;
 
 pub(crate) fn get(bytes: &[u8], bit: usize) -> bool {
@@ -13,7 +13,7 @@ pub(crate) fn pack(flags: [u8; 8]) -> u8 {
     u64::from_le_bytes(flags).wrapping_mul(0x0102_0408_1020_4080).to_be_bytes()[0]
 }
 
-/// Copies `count` bits from `source` at bit `from` to `target` at bit `to`, where all bits must be 0.
+/// Copies `count` bits from `source` at bit `from` to `target` at bit `to`. The target bits must be 0 beforehand.
 pub(crate) fn copy(source: &[u8], from: usize, target: &mut [u8], to: usize, count: usize) {
     for done in (0..count).step_by(STEP_BITS) {
         let (from, to) = (from + done, to + done);

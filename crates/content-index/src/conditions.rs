@@ -6,7 +6,7 @@ use types::FileKind;
 
 use crate::facts::{Facts, POINTER_OFFSET};
 
-/// A file, of which only the facts are known, or a string variable.
+/// The data that a precondition is evaluated against: a file's stored facts, or the value of a string variable.
 #[derive(Clone, Copy)]
 pub(crate) enum Subject<'s> {
     File { facts: &'s Facts, size: u64 },
@@ -41,7 +41,7 @@ impl<'s> Subject<'s> {
             (Precondition::Contains(literal), Self::Text(text)) => {
                 (0..=text.len()).any(|at| literals[*literal as usize].matches_at(text, at))
             }
-            // The zeros that pad a short file complete neither magic number.
+            // The zero padding of a short file cannot be mistaken for part of the PE or ELF magic number.
             (Precondition::FileType(types), Self::File { facts, .. }) => types.allows(FileKind::detect(&facts.head)),
             (Precondition::Imphash(imphash), Self::File { facts, .. }) => facts.may_have_imphash(imphash),
             (Precondition::Text(variable, inner), Self::File { .. }) => texts
@@ -92,7 +92,7 @@ impl<'s> Subject<'s> {
         }
     }
 
-    /// Evaluates the offset of `len` bytes. It is undefined unless they lie within the subject.
+    /// Evaluates `at` as the offset of a read of `len` bytes. The result is undefined if the read is out of bounds.
     fn offset(self, at: &Value, len: usize) -> Result<u64, NoValue> {
         let at = u64::try_from(self.value(at)?).ok();
         at.filter(|at| at.saturating_add(len as u64) <= self.size()).ok_or(NoValue::Undefined)
@@ -126,7 +126,7 @@ impl<'s> Subject<'s> {
     }
 }
 
-/// Returns the value of a variable, unless it can change while the file stays the same.
+/// Returns the value of a string variable. Returns `None` for `owner`, which can change without the file changing.
 fn text_of<'t>(variable: TextVariable, texts: &TextVariables<'t>) -> Option<&'t [u8]> {
     match variable {
         TextVariable::FileName => Some(texts.file_name),

@@ -6,7 +6,7 @@
 use crate::bits;
 
 const WINDOW_BYTES: usize = 64;
-/// Number of positions at which a window has grams. A UTF-16 gram is 8 bytes long.
+/// Number of bytes from the start of one window to the next. Windows overlap by 8 bytes, the length of a UTF-16 gram.
 pub(crate) const STRIDE: usize = 56;
 const POSITIONS: u64 = (1 << STRIDE) - 1;
 /// Fills a window past the end of the input. It is neither printable nor 0, so it is never part of a text gram.
@@ -19,7 +19,7 @@ pub(crate) struct Window {
     len: usize,
     /// A bit for each position at which 4 printable characters start.
     narrow: u64,
-    /// The same for printable characters in UTF-16LE.
+    /// A bit for each position at which 4 printable UTF-16LE characters start.
     wide: u64,
 }
 
@@ -42,7 +42,8 @@ impl Window {
         }
     }
 
-    /// Returns whether the window at the start of `rest` has the same grams as the next one, as in padding.
+    /// Returns whether the window at the start of `rest` has the same grams as the next window. This happens in runs of
+    /// padding.
     #[inline]
     pub(crate) fn repeats(rest: &[u8]) -> bool {
         rest.first_chunk::<{ STRIDE + WINDOW_BYTES }>()

@@ -13,12 +13,13 @@ use crate::{
 /// The tier of text grams, which every file keeps.
 pub(crate) const TEXT_TIER: u8 = 0;
 pub(crate) const LAST_TIER: u8 = 7;
-/// The tier of a binary gram, by 5 bits of its hash. The low tiers are small, because packed files keep only those.
+/// Maps 5 bits of a binary gram's hash to its tier. The low tiers get few grams, because packed files keep only those
+/// tiers.
 const TIERS: [u8; 32] =
     [1, 1, 2, 2, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 7, 7, 7, 7, 7, 7, 7, 7];
 /// The bits of a position that do not select its row.
 const COLUMN_MASK: u32 = u32::MAX >> ROWS.ilog2();
-/// Maximum number of keys per literal. Each costs a row, and further ones rarely exclude another file.
+/// Maximum number of keys per literal. Each key needs an index row to be read, and more keys rarely exclude more files.
 const MAX_KEYS: usize = 32;
 /// Number of bytes of a literal from which keys are chosen.
 const MAX_LITERAL_BYTES: usize = 512;
@@ -27,7 +28,8 @@ const MAX_LITERAL_BYTES: usize = 512;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Key {
     pub(crate) tier: u8,
-    /// Two positions in the same row, as fractions of 2^32 of the bitmap. They are equal for a binary gram.
+    /// Two bit positions in the same row, scaled so that 2^32 is the length of the bitmap. They are equal for a binary
+    /// gram.
     pub(crate) positions: [u32; 2],
 }
 
@@ -63,7 +65,8 @@ fn hash(gram: u32) -> (u32, u32) {
     ((hash >> 32) as u32, hash as u32)
 }
 
-/// Returns keys that every file with this literal has, unless it omits their tier. Lower tiers come first.
+/// Returns keys for the literal's grams, lowest tier first. A file that contains the literal has all of these keys,
+/// except for those in tiers that its bitmap omits.
 pub(crate) fn of_literal(literal: &Literal) -> Vec<Key> {
     let folded = literal.bytes.iter().zip(&literal.mask).map(|(byte, mask)| fold(*byte, *mask));
     let folded: Vec<_> = folded.take(MAX_LITERAL_BYTES).collect();
@@ -82,7 +85,7 @@ pub(crate) fn of_literal(literal: &Literal) -> Vec<Key> {
     keys
 }
 
-/// Returns the lower-case form that all bytes which match a masked byte share, if there is one.
+/// Returns the lower-case form of a masked byte, or `None` if the mask leaves more than the letter case unknown.
 fn fold(byte: u8, mask: u8) -> Option<u8> {
     let is_known = mask == 0xff || (mask == 0xdf && byte.is_ascii_alphabetic());
     is_known.then_some(byte.to_ascii_lowercase())

@@ -35,7 +35,7 @@ const _: () = assert!(
     "an index records which files are archives; increase FORMAT together with ARCHIVE_FORMATS_VERSION"
 );
 
-/// Number of rows in an index. Each holds an equal slice of every file's bitmap.
+/// Number of rows in an index. Every file's bitmap is split into this many equal slices, one per row.
 pub const ROWS: usize = 1024;
 
 #[cfg(test)]

@@ -44,7 +44,7 @@ pub enum Error {
 /// The header of an index, and the rows that have been loaded.
 #[derive(Clone, Debug)]
 pub struct Index {
-    /// By file. `None` if the file has no signature.
+    /// One record per file, or `None` for a file without a signature.
     pub(crate) files: Vec<Option<Record>>,
     pub(crate) rows: Vec<Option<Box<[u8]>>>,
     /// Length of a row, including its checksum.
@@ -54,7 +54,7 @@ pub struct Index {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Record {
-    /// The bit of each row at which the file's slice starts.
+    /// The bit offset of the file's slice within each row.
     pub(crate) start: usize,
     pub(crate) width: usize,
     pub(crate) last_tier: u8,
@@ -158,8 +158,8 @@ impl Index {
         self.facts(file).is_some_and(|facts| facts.has_content(sha256))
     }
 
-    /// Returns a file's signature, for the index of another segment. Returns `None` if the file has none, or if a row is
-    /// not loaded.
+    /// Extracts a file's signature so that another segment's index can reuse it. Returns `None` if the file has no
+    /// signature or a row is not loaded.
     pub fn signature(&self, file: usize) -> Option<Signature> {
         let &Record { start, width, last_tier, facts, size: _ } = self.files.get(file)?.as_ref()?;
         let mut bitmap = vec![0; width * ROWS / 8];

@@ -1,4 +1,4 @@
-//! The questions that an index answers.
+//! Content index queries.
 
 use std::{ops::Range, sync::Arc};
 
@@ -42,7 +42,7 @@ impl Query {
         self.alternatives().contains(&&Precondition::Always)
     }
 
-    /// Returns the preconditions, of which a matching file satisfies at least one.
+    /// Returns the query's preconditions. A matching file satisfies at least one of them.
     pub(crate) fn alternatives(&self) -> Vec<&Precondition> {
         match &self.0 {
             Source::Units(units, positions) => {

@@ -12,12 +12,12 @@ use crate::{
     object::Record,
 };
 
-/// A query may take one step, which tests one file, per this many bytes of the segment. Beyond that, scanning the
-/// remaining files is faster than excluding them.
+/// Sets a query's work budget: one step per this many bytes in the segment. A step is one test of one file. Once the
+/// budget is spent, scanning the remaining files is faster than trying to exclude them.
 const BYTES_PER_STEP: u64 = 8;
 /// The fixed cost of scanning a file, as a number of bytes.
 const FILE_BYTES: u64 = 16 << 10;
-/// Steps that every query may take, which is about 20 ms.
+/// Number of steps that a query may take however small the segment is. They take about 20 ms.
 const MIN_STEPS: u64 = 4 << 20;
 /// Number of rows that [`Fetch::Few`] asks for per literal.
 const FEW_ROWS: usize = 4;
@@ -34,7 +34,7 @@ pub enum Fetch {
 /// The result of a query.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Selection {
-    /// The files that may match, in ascending order. No other file matches, even if rows are missing.
+    /// The files that may match, in ascending order. Includes every matching file, even if some rows are not loaded.
     pub candidates: Vec<usize>,
     /// Rows to load before selecting again, which may remove candidates.
     pub missing_rows: BTreeSet<usize>,
@@ -121,7 +121,7 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Counts the steps for testing this many files. Returns `false` if there are none, or if the budget is spent.
+    /// Charges one step per file to the budget. Returns `false` if `files` is 0 or the budget is spent.
     fn spend(&mut self, files: usize) -> bool {
         self.steps_left = self.steps_left.saturating_sub(files as u64);
         files > 0 && self.steps_left > 0
@@ -138,7 +138,7 @@ impl Evaluation<'_> {
         let (may_request, requests) = (self.may_request, self.requests);
         for operand in facts.into_iter().chain(others) {
             self.narrow(operand, files);
-            // The rows of one operand may exclude every file.
+            // With `Fetch::Few`, request rows for only one operand, because those rows may already exclude every file.
             self.may_request &= self.fetch == Fetch::All || self.requests == requests;
         }
         self.may_request = may_request;

@@ -31,7 +31,7 @@ pub struct Signature {
 }
 
 impl Signature {
-    /// Encodes the signature for the way from a scanner to its worker.
+    /// Encodes the signature so that a scanner can send it to its worker.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![self.last_tier];
         self.facts.encode(&mut bytes);
@@ -62,8 +62,8 @@ pub(crate) fn width(size: u64, percent: u8) -> usize {
 /// Builds signatures, and reuses its scratch space between files.
 #[derive(Debug, Default)]
 pub struct Builder {
-    /// A byte for each bit of the bitmap, with a flag for each tier that sets the bit. The tiers to keep can then be
-    /// chosen after a single pass over the file.
+    /// One byte per bit of the bitmap, with a flag for each tier that sets that bit. This lets the builder read the
+    /// file once and decide afterwards which tiers to keep.
     tiers: Vec<u8>,
 }
 
@@ -119,7 +119,7 @@ fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool
     true
 }
 
-/// Returns the highest tier with which the bitmap is not too full.
+/// Returns the highest tier that can be included without exceeding `MAX_FILL_PERCENT`.
 fn last_tier_that_fits(tiers: &[u8]) -> u8 {
     let set_bits = |last_tier: u8| -> usize {
         let kept = flags_up_to(last_tier);

@@ -14,7 +14,8 @@ fn open_fully(object: &[u8], sizes: &[u64]) -> Result<Index, Error> {
     Ok(index)
 }
 
-/// Stored indexes would hide findings if the same files gave other bits. Increase `FORMAT` before updating the digest.
+/// If the encoding changed, existing indexes would cause false negatives. Increase `FORMAT` before updating the
+/// expected digest.
 #[test]
 fn format_1_is_stable() {
     assert_eq!((crate::FORMAT, Digest::of(&object_of(&files(), 4)).short().as_str()), (1, "e2209b5f3619"));

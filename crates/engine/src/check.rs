@@ -26,8 +26,8 @@ use crate::{
 /// The built-in modules, listed in the hint for an unknown module.
 const MODULES: &str = "pe, elf, macho, dex, dotnet, hash, math, time, string, console, magic, cuckoo";
 
-/// Number of lines to search backwards for a name, because the line that libyara reports is often later than the line
-/// with the error.
+/// Number of lines to search backwards for the identifier in an error message. libyara often reports a later line than
+/// the one with the error.
 const MAX_LOOKBACK_LINES: usize = 200;
 /// Stack size of compiler threads, equal to that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
@@ -412,7 +412,7 @@ fn rewrite_message(
         return rewrite(format!("unknown module {name:?}"), "unknown", Some(help));
     }
     if text.contains("matches previously used wildcard rule set") {
-        let message = format!("the rule {name:?} would join a set that an earlier rule has already used");
+        let message = format!("the rule name {name:?} matches a wildcard rule set used by an earlier rule");
         return rewrite(message, "defined too late", hint("move it above the rule that uses the set, or rename it"));
     }
     rewrite(text.to_owned(), "", None)
@@ -437,7 +437,7 @@ fn undefined_hint(source: &LoadedSource, name: &str, span: &Range<usize>) -> Opt
 mod tests {
     use super::*;
 
-    /// If the message changed, every check would fall back to the slow path.
+    /// If libyara changed this error message, every ruleset check would fall back to the slow path.
     #[test]
     fn injected_error_message_is_unchanged() {
         let text = "rule r { condition: true }".to_owned();

@@ -29,7 +29,7 @@ pub fn add_include_hints(sources: &[LoadedSource], problems: &mut [Vec<Problem>]
         let Some((file, defining_sources)) = unknown_name(problem).and_then(|name| definitions.get(name)) else {
             continue;
         };
-        // A rule in the same source is defined too late, which already has its own hint.
+        // If the same source defines the rule, the definition comes after its use. That error has its own hint.
         if !defining_sources.iter().any(|source| source.files().any(|file| file == problem.file)) {
             let include = relative_path(&problem.file, file);
             problem.hint = Some(format!(

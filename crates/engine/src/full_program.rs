@@ -12,7 +12,8 @@ use crate::Compiled;
 
 /// Typical time to compile 1 KiB of rule text.
 const COMPILE_TIME_PER_KIB: Duration = Duration::from_micros(150);
-/// Factor by which compiling may exceed the estimate, on a slow or busy machine, and still end within a timeout.
+/// Safety margin for slow or busy machines. The estimated compile time is multiplied by this factor before it is
+/// compared with a timeout.
 const SAFETY_FACTOR: u32 = 4;
 
 #[derive(Debug)]
@@ -55,7 +56,8 @@ impl FullProgram {
         self.missed.set(self.missed.get() + time);
     }
 
-    /// Returns whether the program is uncompiled and doing without it has cost more than compiling it would.
+    /// Returns whether the program should be compiled now. That is the case once the time recorded by `record_miss`
+    /// exceeds the estimated compile time.
     pub(crate) fn pays_off(&self) -> bool {
         self.compiled.get().is_none() && self.missed.get() > self.estimated_compile_time
     }

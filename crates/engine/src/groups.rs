@@ -1,8 +1,8 @@
-//! Groups units so that they share one program. Units form a group if the prefilter selects each of them for the first
-//! time on the same file.
+//! Groups units so that they share one program. When the prefilter selects several units for a file, those that have no
+//! group yet form a new group.
 //!
-//! Compiling a group takes little longer than compiling one unit, and units that are candidates for the same file once
-//! are often candidates together for later files.
+//! Compiling a group takes little longer than compiling one unit. Units that were selected together once are also often
+//! selected together again.
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 

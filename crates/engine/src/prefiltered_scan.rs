@@ -130,7 +130,8 @@ impl<'p> ProgramScanner<'p> {
         program.self_check.record_scan(scan_time);
         let mut found = found?;
         let self_check = self_check && self.rule_failures.is_empty();
-        // Compiling uses only time that this file has left over, so it cannot cause a timeout or look like a hang.
+        // Compile only if it fits in this file's remaining time, so that compiling cannot cause a timeout or look like
+        // a hang.
         if (self_check || program.full.pays_off())
             && deadline.remaining().is_ok_and(|remaining| program.full.compiles_within(remaining))
         {
@@ -279,7 +280,8 @@ impl<'p> ProgramScanner<'p> {
         let started = Costs::start();
         let scanned = scanner.scan_into(bytes, vars, deadline, hits, owns);
         self.costs.add(wanted, started);
-        // A disabled pattern does not matter if the group has only one rule and it matched.
+        // libyara disables a pattern that has too many matches. That is not a failure if the group has only one rule
+        // and the rule matched anyway.
         let matches = (hits.len() > before) != self.reporting.unmatched;
         let has_disabled_pattern = hits.take_disabled_pattern() && !(matches && self.program.is_one_rule(units));
         // A single unit cannot be split further, so keep its hits.

@@ -110,7 +110,8 @@ impl Program {
             }
             PrefilterMode::Off => None,
         };
-        // Unless the prefilter shares the units, it has its own copy of the preconditions.
+        // Free the preconditions, because the prefilter has its own copy. If it shares the units instead,
+        // `Arc::get_mut` skips them.
         parts.iter_mut().filter_map(|part| Arc::get_mut(&mut part.units)).for_each(Units::clear_preconditions);
         let numbered = parts.iter().enumerate();
         let unit_indexes =

@@ -97,7 +97,8 @@ unsafe extern "C" fn collect(
     text: *const c_char,
     messages: *mut c_void,
 ) {
-    // SAFETY: `messages` is the vector of `add`. libyara passes C strings, and either a rule or null.
+    // SAFETY: `messages` points to the vector that `add` registered with this callback. libyara passes C strings, and
+    // either a rule or null.
     unsafe {
         let string = |pointer| CStr::from_ptr(pointer).to_string_lossy().trim().to_owned();
         let rule = rule.as_ref().map(YR_RULE::get_identifier).filter(|name| !name.is_null());

@@ -4,14 +4,15 @@ use std::{cell::Cell, time::Duration};
 
 use crate::PrefilterMode;
 
-/// Self-checks take 1 in N of the scan time, where N is this value.
+/// Self-checks are limited to 1/N of the scan time, where N is this value.
 const TIME_RATIO: u32 = 100;
-/// A single check may take 1 in N of the scan time so far, where N is this value. Large files therefore qualify only in
-/// long runs.
+/// A single check may take at most 1/N of the scan time so far, where N is this value. Large files are therefore
+/// checked only in long runs.
 const SINGLE_CHECK_RATIO: u32 = 20;
-/// Scan time before checks are paced by time.
+/// Scan time that must accumulate before regular self-checks start.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
-/// The file with this number is checked regardless of the scan time, if that takes at most [`EARLY_CHECK_TIME`].
+/// Sequence number of the only file that is checked during `INITIAL_DELAY`. The check is skipped if it would take
+/// longer than [`EARLY_CHECK_TIME`].
 const EARLY_CHECK_FILE: u32 = 2048;
 const EARLY_CHECK_TIME: Duration = Duration::from_millis(10);
 /// Typical time to scan 1 KiB with thousands of rules and no prefilter.

@@ -96,7 +96,7 @@ impl<'a> Selection<'a> {
     fn run(mut self) -> Vec<Dropped> {
         let (source, statements) = (self.source, self.statements);
         let mut decisions: Vec<_> = (0..statements.len()).map(|index| self.decide(index)).collect();
-        // Without a global rule, the others would match more files.
+        // If a global rule is dropped, drop all other rules too, because they would match more files without it.
         let lost = statements.iter().zip(&decisions).find_map(|(statement, dropped)| match statement.kind {
             StatementKind::Rule { name, is_global: true } if dropped.is_some() && !self.is_kept(statement) => {
                 Some(format!("it depends on the global rule {name:?}, which is skipped"))
@@ -212,8 +212,8 @@ impl<'a> Selection<'a> {
         let index_at = |starts: &[usize], at: usize| start + starts.partition_point(|it| *it <= at).saturating_sub(1);
         let (excerpt, starts) = loop {
             let (excerpt, starts) = self.excerpt(start..end);
-            // Unsafe text is not compiled at all, and an open comment is noticed only at the end. Either would make
-            // the rules before the error look valid, so the batch ends before it.
+            // End the batch before any unsafe text or unclosed comment. Either would hide errors in earlier rules: a
+            // batch with unsafe text is not compiled at all, and an unclosed comment is detected only at the end.
             let rejected = rules::unsafe_syntax(&excerpt.text).into_iter().map(|problem| problem.span.start);
             let Some(at) = rejected.chain(rules::unclosed(&excerpt.text).map(|open| open.start)).min() else {
                 break (excerpt, starts);
@@ -229,7 +229,8 @@ impl<'a> Selection<'a> {
             None => (self.valid_until, self.batch) = (end, (self.batch * 2).min(MAX_BATCH)),
             Some(line) => {
                 let blamed = index_at(&starts, excerpt.line_start(line));
-                // A missing brace is noticed only in the next rule.
+                // The previous rule is also suspect, because libyara reports a missing brace only in the rule that
+                // follows.
                 (self.valid_until, self.suspect_until) = (blamed.saturating_sub(1), blamed + 1);
                 self.batch = MIN_BATCH;
             }

@@ -9,7 +9,7 @@ use yara::{CallbackMsg, CallbackReturn, YrObject, YrObjectValue};
 
 use crate::{Compiled, FileVars, Reporting, ScanError, bytes, deadline::Deadline};
 
-/// A loop can log without end, so the output for one file is limited.
+/// Maximum trace output per file. A loop in a condition can log an unlimited amount.
 const MAX_OUTPUT_BYTES: usize = 256 << 20;
 
 /// Selects the output of a trace.
@@ -104,11 +104,11 @@ fn write_value(object: &YrObject<'_>, depth: usize, out: &mut Vec<u8>) {
             }
         }
         YrObjectValue::Dictionary(entries) => {
-            // The bindings lose libyara's order.
+            // Sort by key, because the bindings do not preserve libyara's order.
             let mut entries: Vec<_> = entries.into_iter().collect();
             entries.sort_unstable_by_key(|(key, _)| *key);
             for (key, value) in &entries {
-                // Keys come from the scanned file.
+                // Escape the keys, because they come from the untrusted file.
                 child(key.escape_ascii().to_string().as_bytes(), value, out);
             }
         }

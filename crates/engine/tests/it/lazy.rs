@@ -64,7 +64,7 @@ fn a_short_timeout_compiles_all_units_in_advance() {
     let mut written = serde_json::to_value(&units).unwrap();
     written["units"][0]["precondition"] = "Never".into();
     let program = lazy(serde_json::from_value(written).unwrap(), PrefilterMode::On { check_every: 1 }).unwrap();
-    // Only the program of all units finds the rule, and the timeout leaves no time to compile that.
+    // Only the full program finds the match. The timeout is too short to compile that program during the scan.
     let timeout = Duration::from_secs(2);
     program.prepare_for(timeout);
     assert_eq!(program.scanner().scan_mem(b"needle", &FileVars::new(b"file", 0), timeout).unwrap().len(), 1);

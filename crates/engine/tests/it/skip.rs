@@ -113,7 +113,7 @@ fn keeps_the_first_of_duplicate_rules() {
         format!("rule h {{ condition: true }} rule a {{ condition: h }} rule h {second} rule b {{ condition: h }}")
     };
     assert_skips(&twice(": tag { meta: n = 2 condition: /* same */ true }"), "h a b", "h");
-    // `b` was probably written for the second one.
+    // `b` is skipped too, because it probably refers to the second definition of `h`.
     assert_skips(&twice("{ condition: false }"), "h a", "h b");
     assert_skips("rule h { condition: nope } rule h { condition: true } rule b { condition: h }", "h b", "h");
 }

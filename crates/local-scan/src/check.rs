@@ -53,7 +53,7 @@ pub fn skip_invalid(
     complete(sources, known, |rest| compiler::skip_invalid(&rest, definitions))
 }
 
-/// Fills in the results that are not known, by calling `compile` with the sources that lack one.
+/// Fills in missing results by calling `compile` with the sources that have no result yet.
 fn complete<S: Clone, R>(
     sources: &[S],
     known: Vec<Option<R>>,
@@ -86,7 +86,7 @@ fn warnings(analyzer: &Analyzer<'_>, texts: &[&str], options: &Options<'_>) -> V
     };
     let warning = |Message { is_error, line, rule, text }| (!is_error).then_some(Warning { line, rule: rule?, text });
     analyzer.check(texts, &settings, |excerpts| {
-        // If the compiler fails, checking the whole sources reports why.
+        // Ignore a compiler failure here. The caller then checks the whole sources, which reports the error.
         let messages = compiler::messages(&options.input(excerpts), *strict_escape).unwrap_or_default();
         messages.into_iter().map(|messages| messages.into_iter().map(warning).collect()).collect()
     })

@@ -80,7 +80,7 @@ pub enum Error {
     Start(#[from] ProcessError),
     #[error("failed to send a request to a scanner")]
     Send(#[from] wire::Error),
-    #[error("scanners exit before they start a file: {status}")]
+    #[error("scanners keep exiting before scanning a file: {status}")]
     CrashLoop { status: String },
 }
 

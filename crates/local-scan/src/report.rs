@@ -41,7 +41,7 @@ pub enum Outcome {
         rule_failures: Vec<RuleFailure>,
         /// The trace output that [`scanner::wire::Settings::trace`] requests.
         output: Vec<u8>,
-        /// `None` unless archives are opened and the file is one.
+        /// The unpacking report. `None` if unpacking is disabled or the file is not an archive.
         archive: Option<ArchiveReport>,
     },
     Failed(ScanFailure),

@@ -16,7 +16,8 @@ pub(super) const MAX_BYTES: u64 = 256 << 20;
 pub(super) const MAX_PACKS: usize = 32;
 
 const PACK_SUFFIX: &str = ".pack";
-/// The suffix of a pack that is being written. One that a crash leaves behind is evicted like a pack.
+/// The file suffix of a pack that is still being written. If a crash leaves such a file behind, it is evicted like any
+/// other pack.
 const UNFINISHED_SUFFIX: &str = ".unfinished";
 
 #[derive(Debug)]
@@ -40,14 +41,15 @@ impl Directory {
         self.files(&[PACK_SUFFIX]).into_iter().take(MAX_PACKS).filter_map(open).collect()
     }
 
-    /// Adds a pack. Removes those of the `old` packs that it makes obsolete, and then the least recently used ones.
+    /// Writes a new pack and deletes the `old` packs that it supersedes. Then evicts the least recently used packs
+    /// until the cache is within its limits.
     pub(super) fn write(&self, pack: &[u8], old: &[Pack]) -> io::Result<()> {
         if pack.len() as u64 > MAX_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
         let mut file = tempfile::Builder::new().prefix("rules-").suffix(UNFINISHED_SUFFIX).tempfile_in(&self.0)?;
         file.write_all(pack)?;
-        // Entries have checksums, so there is no need to wait for the disk.
+        // No `fsync` is needed, because checksums detect damaged entries.
         let path = file.path().with_extension(&PACK_SUFFIX[1..]);
         file.persist(&path)?;
 

@@ -27,7 +27,7 @@ const MAGIC: &[u8; 8] = b"dnrules1";
 const HEADER_BYTES: usize = MAGIC.len() + 4;
 const KEY_BYTES: usize = 32;
 const RECORD_BYTES: usize = KEY_BYTES + 3 * 4;
-/// Number of values that are read one at a time.
+/// Number of values that are read individually before the pack switches to reading all values at once.
 const SINGLE_READS: usize = 16;
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(super) struct Pack {
 
 #[derive(Debug)]
 enum Storage {
-    /// The file is kept open, so another process may replace or delete it.
+    /// A pack on disk. The file is kept open, so it stays readable if another process replaces or deletes it.
     File {
         file: File,
         path: PathBuf,
@@ -108,8 +108,10 @@ impl Pack {
         self.used().filter_map(|record| Some((record.key, self.value(record)?)))
     }
 
-    /// Returns the file's path if a new pack with the used entries makes it obsolete. That is the case for the previous
-    /// version of an edited ruleset, and for a pack without readable entries.
+    /// Returns the pack's path if this run used at least 90% of its entries. The new pack includes those entries, so
+    /// this pack can be deleted.
+    ///
+    /// This applies to the previous version of an edited ruleset, and to a pack without readable entries.
     pub(super) fn path_if_obsolete(&self) -> Option<&Path> {
         let Storage::File { path, .. } = &self.storage else { return None };
         (self.used().count() * 10 >= self.records().len() * 9).then_some(path)

@@ -41,8 +41,8 @@ impl Evaluation<'_> {
         self.without_searching(precondition).unwrap_or_else(|| self.by_searching(precondition))
     }
 
-    /// Evaluates a precondition that [`Self::without_searching`] leaves open. Each search is a pass over the file, so
-    /// only operands that can still change the result are searched for.
+    /// Evaluates a precondition that [`Self::without_searching`] could not decide. Each search is a pass over the file,
+    /// so operands that cannot change the result are skipped.
     fn by_searching(&mut self, precondition: &Precondition) -> bool {
         match precondition {
             Precondition::Contains(literal) => self.contains(*literal),
@@ -192,7 +192,7 @@ impl Evaluation<'_> {
     /// Evaluates `value`. `None` is YARA's `undefined`.
     #[inline]
     fn value(&self, value: &Value, file: &[u8]) -> Option<i64> {
-        // Most values are constants or the file size, which are not worth a call.
+        // Handle the most common values inline to avoid a function call.
         if let Value::Number(number) = value {
             Some(*number)
         } else if let Value::FileSize = value {

@@ -325,7 +325,8 @@ impl SimdTask for Search<'_> {
             let chunk = Chunk { file, literals, start, length: rest.len().min(CHUNK_BYTES), folded };
             *chunks = chunks.wrapping_add(1);
             let is_sampled = *chunks % SAMPLE_INTERVAL == 0;
-            // Each step prefetches what the next one reads, so the steps of the two tables alternate.
+            // Interleave the work on the two tables. Each step prefetches data for its table's next step, and
+            // interleaving gives that data time to arrive.
             let [for_long, for_short] = candidates;
             let for_long = long.mark::<{ window::LONG }, L>(lanes, &chunk, for_long);
             let for_short = short.mark::<{ window::SHORT }, L>(lanes, &chunk, for_short);

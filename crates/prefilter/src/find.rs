@@ -207,7 +207,8 @@ impl<F: FnMut(usize) -> bool> SimdTask for Search<'_, F> {
     }
 }
 
-/// Returns the length of the leading whole batches, among the first `positions`, in which the probes never both match.
+/// Skips whole batches until both probes match at the same position, and returns the number of bytes skipped. Examines
+/// at most `positions` positions.
 #[inline(always)]
 fn skip_batches<L: Lanes>(lanes: L, [one, other]: [Probe; 2], file: &[u8], positions: usize) -> usize {
     let batches = |probe: Probe| file[probe.at..][..positions].chunks_exact(BATCH * L::BYTES);

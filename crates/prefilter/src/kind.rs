@@ -1,4 +1,4 @@
-//! Simplifies preconditions for a class of files, which fixes their first bytes and their minimum size.
+//! Simplifies preconditions for a class of files, using what is known about their first bytes and minimum size.
 
 use rules::{Comparison, Literal, Precondition, Test, Value};
 use types::FileKind;
@@ -82,7 +82,7 @@ fn evaluate_for_kind(test: &Test, kind: FileKind) -> Option<bool> {
     }
     match (comparison, starts_with(kind, wanted)) {
         (Comparison::Equal, starts) => starts,
-        // The opposite case is undecided, because the value is undefined in a file that is too short.
+        // `!=` can be proven false but never true, because the read is undefined in a file that is too short.
         (Comparison::NotEqual, Some(true)) => Some(false),
         _ => None,
     }

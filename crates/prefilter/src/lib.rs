@@ -52,7 +52,8 @@ pub use weak::weak_kinds;
 
 /// Minimum file sizes of the classes within a kind. Many rules limit the file size, so large files need fewer literals.
 const SIZE_CLASSES: [u32; 4] = [0, 1 << 20, 4 << 20, 16 << 20];
-/// Bytes of large files, per literal, after which a plan for their size class pays off.
+/// A size class gets its own plan once its files total this many bytes per literal. Below that, building the plan does
+/// not pay off.
 const CLASS_BYTES_PER_LITERAL: usize = 512;
 
 /// Internals exported for `examples/learn.rs`.
@@ -113,7 +114,8 @@ impl Prefilter {
         })
     }
 
-    /// Counts a file, and returns the state of its narrowest class that is worth a plan.
+    /// Records the file's size and returns the state to prefilter it with. Of the size classes that include the file,
+    /// chooses the highest that has seen enough bytes to justify its own plan.
     fn state_for(&self, file: &[u8]) -> &ClassState {
         let kind = FileKind::detect(file);
         let is_worth_a_plan = |size_class: &usize| {

@@ -28,7 +28,7 @@ impl Rarity {
             return Self::TYPICAL;
         }
         let mut counts = [1_u64; 256];
-        // An odd distance avoids sampling the same field of every record.
+        // Use an odd stride, so that a file of fixed-size records is not sampled at the same field every time.
         for run in file.chunks_exact((file.len() / RUNS) | 1) {
             run[..RUN_BYTES].iter().for_each(|byte| counts[usize::from(*byte)] += 1);
         }

@@ -29,7 +29,7 @@ fn is_common(precondition: &Precondition, literals: &[Literal]) -> bool {
         Precondition::AtLeast(count, all) => {
             all.iter().filter(|precondition| is_common(precondition, literals)).count() >= *count
         }
-        // The kind has already been resolved, and the others are selective.
+        // File type tests have already been simplified away. The other preconditions listed here are selective.
         Precondition::Never
         | Precondition::FileType(_)
         | Precondition::At(..)

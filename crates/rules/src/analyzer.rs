@@ -19,10 +19,10 @@ pub trait Cache: Sync {
     fn insert(&self, key: Digest, value: Vec<u8>);
 }
 
-/// Analyses rules on all cores. Each source is indexed once, however many methods are called with it.
+/// Analyses rules on all cores. Each source is indexed only once, and all methods share that index.
 ///
-/// With a cache, each method first looks for its whole result, and otherwise for the results of single rules. The
-/// default analyzer has no cache.
+/// With a cache, each method first looks up the result for its whole input. On a miss, it looks up the result for each
+/// rule. The default analyzer has no cache.
 #[derive(Default)]
 pub struct Analyzer<'c> {
     pub(crate) memo: Memo<'c>,

@@ -1,9 +1,10 @@
 //! Checks sources rule by rule, so that the compiler can run on all cores and skip the rules that it has seen before.
 //!
-//! Whether a rule compiles, and with which warnings, depends only on its text and on the imports and rule names before
-//! it. Rules are therefore compiled in short excerpts, with stubs for the rules that they reference. Only success is
-//! established this way. Errors are left to a compilation of the whole source, which reports them exactly as libyara's
-//! users expect.
+//! A rule's errors and warnings depend only on its text and on the imports and rule names before it. Rules are
+//! therefore compiled in short excerpts, with stubs for the rules that they reference.
+//!
+//! Excerpts are used only to confirm that a source compiles. If one fails, the caller compiles the whole source, so
+//! that errors appear exactly as libyara normally reports them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +17,7 @@ use crate::{
     index::{IndexedRule, SourceIndex},
 };
 
-/// Size at which an excerpt is closed. Starting a compiler costs about as much as compiling 2 KB.
+/// Target size of an excerpt. Starting a compiler for each excerpt costs about as much as compiling 2 KB of rules.
 const EXCERPT_BYTES: usize = 128 << 10;
 
 const ALL_WARNINGS: &[u8] = b"all warnings";
@@ -59,7 +60,7 @@ impl Analyzer<'_> {
         let key = Digest::of_parts(digests.collect::<Vec<_>>().iter().map(|digest| &digest.as_bytes()[..]));
         self.memo.get(ALL_WARNINGS, &key).filter(|all: &Vec<_>| all.len() == texts.len()).unwrap_or_else(|| {
             let checked = self.check_rules(&texts, settings, compile);
-            // The compiler may have failed for a temporary reason.
+            // Cache only successes, because a compiler failure may be transient.
             if checked.iter().all(Option::is_some) {
                 self.memo.insert(ALL_WARNINGS, &key, &checked);
             }
@@ -110,7 +111,7 @@ fn are_rules_independent(index: &SourceIndex, settings: &CompilerSettings<'_>) -
     for (position, rule) in index.rules.iter().enumerate() {
         for member in rule.summary.wildcards.iter().flat_map(|prefix| index.members(prefix)) {
             members += 1;
-            // libyara rejects a rule that would join a set that is already in use.
+            // libyara rejects a rule whose name matches a wildcard set in an earlier rule.
             if member > position || members > MAX_SET_MEMBERS {
                 return false;
             }
@@ -132,7 +133,7 @@ struct Statement {
     /// Position among the rules, or `None` for an import.
     rule: Option<usize>,
     key: Digest,
-    /// Line 1 is the statement's first line.
+    /// The statement's warnings. Line numbers are relative to the statement and start at 1.
     warnings: Checked,
 }
 

@@ -100,7 +100,7 @@ impl Definition {
         match &self.value {
             // Escape `import`, because `unsafe_syntax` applies extra checks to quotes that follow it.
             DefinedValue::Text(text) => quoted(text).replace("import", "\\x69mport"),
-            // The absolute value would overflow.
+            // `i64::MIN` cannot be written as a negated literal, because its absolute value overflows.
             DefinedValue::Integer(i64::MIN) => format!("({} - 1)", i64::MIN + 1),
             DefinedValue::Integer(number) if *number < 0 => format!("({number})"),
             DefinedValue::Integer(number) => number.to_string(),

@@ -77,7 +77,7 @@ impl Problem {
     }
 
     pub(crate) fn to_skipped_part(&self, file: &str, rule: Option<&str>, whole_file: bool) -> SkippedSource {
-        // The name of an invalid rule can be any text.
+        // Truncate and sanitize the name, because the name of an invalid rule can be any text.
         const MAX_NAME_CHARS: usize = 128;
         let single_line = |text: &str| text.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
         let printable = |c: char| if c.is_ascii_graphic() && c != '"' { c } else { '?' };

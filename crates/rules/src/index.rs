@@ -52,7 +52,8 @@ pub(crate) struct Summary {
     pub(crate) mentions: Vec<String>,
     /// The prefixes in the condition's wildcard rule sets.
     pub(crate) wildcards: Vec<String>,
-    /// The file type constraint if no name is a rule and every module is imported.
+    /// The file type constraint, assuming that the condition references no other rule and that its modules are
+    /// imported.
     constraint: FileTypeConstraint,
 }
 
@@ -129,7 +130,8 @@ impl SourceIndex {
         self.modules.get(module).copied().filter(|import| *import < rule.statement)
     }
 
-    /// Returns the rules so far that the next rule references. A self-reference is legal and always false.
+    /// Returns the positions of the earlier rules that `rule` references, or `None` if the step limit is exceeded. A
+    /// self-reference is legal but always false, so it is not a dependency.
     fn dependencies_of(&self, rule: &Summary, steps: &mut usize) -> Option<Vec<usize>> {
         let mut dependencies: BTreeSet<usize> = rule.mentions.iter().filter_map(|name| self.position(name)).collect();
         for prefix in &rule.wildcards {
@@ -153,7 +155,7 @@ impl SourceIndex {
         rule.mentions.iter().all(|name| !file_type::is_module(name) || self.modules.contains_key(name))
     }
 
-    /// Returns the file type constraint of the next rule, given the statements so far.
+    /// Returns the file type constraint of the rule that is being added, based on the statements indexed before it.
     fn constraint(&self, rule: &str) -> Option<FileTypeConstraint> {
         let constraint = |position: usize| self.rules[position].constraint;
         let scope = file_type::Scope {
@@ -169,7 +171,7 @@ impl SourceIndex {
 impl Statement {
     fn parse(text: &str) -> Option<Self> {
         Some(match syntax::parse(text)? {
-            // With an escape, the name would not be recognized in conditions.
+            // Give up on a module name with an escape sequence, because it would not match the name used in conditions.
             Item::Import { module } if module.contains('\\') => return None,
             Item::Import { module } => Self::Import(module.to_owned()),
             Item::Rule(rule) => Self::Rule(Summary::new(&rule)),

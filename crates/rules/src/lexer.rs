@@ -87,8 +87,8 @@ impl<'a> Lexer<'a> {
         };
     }
 
-    /// Moves forward to `target` without producing lexemes, which is 10 times as fast. Returns `false` if `target` is
-    /// inside a comment, string or regular expression; the lexer is then behind that construct.
+    /// Skips to `target`, 10 times as fast as reading lexemes. Returns `false` if `target` is inside a comment, string
+    /// or regular expression. The lexer then stops at the end of that construct.
     pub(crate) fn advance_to(&mut self, target: usize) -> bool {
         while let Some(before) = self.bytes.get(self.at..target) {
             let Some(offset) = memchr2(b'"', b'/', before) else {
@@ -131,8 +131,8 @@ pub(crate) fn end_of_block_comment(bytes: &[u8], start: usize) -> Option<usize> 
     memmem::find(&bytes[start + 2..], b"*/").map(|offset| start + offset + 4)
 }
 
-/// Returns the end of the string or regular expression that opens at `start`. If it is not closed, the error is the end
-/// of its line.
+/// Returns the end offset of the string or regular expression that opens at `start`. If it is not closed, returns `Err`
+/// with the offset of the end of the line.
 pub(crate) fn end_of_quoted(bytes: &[u8], start: usize) -> Result<usize, usize> {
     let mut at = start + 1;
     loop {
@@ -310,7 +310,8 @@ pub fn unsafe_syntax(text: &str) -> Vec<SyntaxProblem> {
     problems
 }
 
-/// Returns whether a text has one of the problems of [`unsafe_syntax`] that can also lie between statements.
+/// Returns whether a text contains a NUL byte or an unsafe module name. Unlike the other problems that
+/// [`unsafe_syntax`] finds, these can also occur between statements.
 pub(crate) fn has_unsafe_bytes(text: &str) -> bool {
     memchr(0, text.as_bytes()).is_some() || !invalid_imports(text).is_empty()
 }

@@ -135,7 +135,8 @@ struct PartialStatement<'a> {
 
 impl<'a> Splitter<'a> {
     fn start_rule(&mut self, header: Range<usize>) {
-        // Without its misspelled or misplaced modifier, the rule would compile and mean something else.
+        // Keep a misspelled or misplaced modifier with its rule. If only the modifier were dropped, the rule would
+        // compile with a different meaning.
         let modifier = self.open.take_if(|open| open.has_modifier && !open.has_body);
         self.close();
         let start = modifier.map_or(header.start, |open| open.range.start);
@@ -160,7 +161,7 @@ impl<'a> Splitter<'a> {
     fn close(&mut self) {
         let Some(open) = self.open.take() else { return };
         match self.ranges.last_mut() {
-            // An extra `}` has cut the previous rule's condition short.
+            // A stray `}` ended the previous rule too early, so append this remainder to that rule.
             Some(last) if open.has_closing_brace && !open.has_body && self.text[last.clone()].ends_with('}') => {
                 last.end = open.range.end;
             }

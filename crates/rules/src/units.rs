@@ -47,7 +47,8 @@ pub struct Unit {
 impl Unit {
     /// Returns whether `rule` is in [`Self::rules`]. The argument must name a rule in the unit's source.
     pub fn owns(&self, rule: &str) -> bool {
-        // A whole source has thousands of rules, and owns all of them.
+        // A unit without ranges covers a whole source and owns all its rules, so there is no need to search thousands
+        // of names.
         self.ranges.is_empty() || self.rules.iter().any(|own| own == rule)
     }
 }
@@ -86,7 +87,8 @@ impl Units {
         by_source: &BTreeMap<u32, Vec<&UnitSource>>,
         budget: &StepBudget,
     ) -> (Vec<Unit>, Vec<Literal>) {
-        // The units of a source that cannot be analysed find none of their rules, and so run on every file.
+        // A source that cannot be analysed gets an empty index. Its units then have no preconditions and run on every
+        // file.
         let indexes: Vec<_> = analyzer.index(texts).into_iter().map(Option::unwrap_or_default).collect();
         let requests: Vec<_> = (texts.iter().zip(&indexes).zip(by_source.values()))
             .map(|((text, index), units)| {

@@ -18,7 +18,8 @@ pub(crate) struct Derived {
     pub(crate) precondition: Precondition,
     /// The literal table that `precondition` indexes into.
     pub(crate) literals: Vec<Literal>,
-    /// The steps that the analysis took. A cached result is charged for them too, because they bound its size.
+    /// Number of steps that the analysis took. They are also charged on a cache hit, because the step budget limits the
+    /// size of the results.
     steps: usize,
 }
 
@@ -59,7 +60,8 @@ impl<'a> Request<'a> {
         let steps = analysis.steps_spent();
         let literals = analysis.into_literals(&mut precondition);
         let derived = Derived { precondition, literals, steps };
-        // A result that other rules left too few steps for would be weaker than it has to be.
+        // Do not cache the result if the shared budget ran short, because a full budget might give a stronger
+        // precondition.
         if !budget.has_run_short() {
             memo.insert(KIND, key, &derived);
         }

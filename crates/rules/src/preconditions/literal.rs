@@ -55,7 +55,8 @@ const EXACT: u8 = 0;
 /// The last byte of a serialized literal whose bytes are followed by its mask.
 const MASKED: u8 = 1;
 
-/// Writes one byte string, because rulesets have about 100,000 literals and decoding them is part of every start.
+/// Serializes the literal as a single byte string for speed. A ruleset has about 100,000 literals, which are decoded at
+/// every startup.
 impl Serialize for Literal {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let is_exact = self.mask.iter().fold(0xff, |all, mask| all & mask) == 0xff;

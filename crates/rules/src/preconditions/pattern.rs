@@ -177,7 +177,8 @@ fn xor_variants(
     let (narrow, widened) = (bytes, &widened(bytes)[..]);
     let length = bytes.len().min(4);
     let starts = || 0..=bytes.len() - length;
-    // One width can match at an atom of the other if their XOR is constant where they overlap.
+    // An atom from the wide form can trigger a match of the narrow form, or vice versa. This happens if the two forms
+    // differ by the same XOR key at every byte of the atom.
     let overlaps = |found: &[u8], at: usize, other: &[u8]| {
         let mut keys = found.iter().zip(other).skip(at).take(4).map(|(found, other)| found ^ other);
         let first = keys.next();
@@ -423,8 +424,8 @@ fn hex(words: &[Word<'_>], depth: usize, analysis: &Analysis<'_>) -> Option<(Pre
 
 /// Parses the bounds of a jump: `[4]`, `[4-6]`, `[4-]` or `[-]`, without the brackets.
 fn jump(words: &[Word<'_>]) -> Option<(usize, usize)> {
-    // libyara truncates a bound to 32 bits, and to 16 where it does not split the pattern at the jump. A larger bound
-    // can therefore stand for any length.
+    // libyara truncates a jump's bounds to 32 bits if it splits the pattern at the jump, and to 16 bits otherwise. A
+    // bound that exceeds 16 bits is therefore treated as unknown.
     let exact = |word: &Word<'_>| u16::try_from(super::number(word.text)?).ok().map(usize::from);
     let min = |word| exact(word).unwrap_or(0);
     let max = |word| exact(word).unwrap_or(usize::MAX);

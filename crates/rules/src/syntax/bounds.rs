@@ -40,8 +40,8 @@ fn end_of_rule(lexer: &mut Lexer<'_>) -> Option<usize> {
     }
 }
 
-/// Returns whether whitespace and comments contain a form feed or vertical tab outside the comments. The lexer skips
-/// those characters, but `yara-x-parser` rejects them.
+/// Returns whether `gap`, which consists of whitespace and comments, has a form feed or vertical tab outside its
+/// comments. The lexer skips those characters, but `yara-x-parser` rejects them.
 fn has_page_breaks(gap: &str) -> bool {
     let mut lexer = Lexer::new(gap);
     gap.bytes().enumerate().any(|(at, byte)| matches!(byte, 0x0b | 0x0c) && lexer.advance_to(at))

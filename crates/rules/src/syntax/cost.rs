@@ -5,11 +5,11 @@
 
 use crate::lexer::{Kind, Lexeme, Lexer};
 
-/// Estimated number of times that the parser reads a token for each call around it.
+/// Each enclosing function call multiplies the number of times that the parser reads a token by about this factor.
 const READS_PER_CALL: u64 = 4;
 /// Maximum average number of reads of a token. This allows 6 nested calls in a rule that has nothing else.
 const MAX_AVERAGE_READS: u64 = 512;
-/// Keywords that may precede a parenthesis without being called.
+/// Keywords that can precede `(` but are not function names.
 const NOT_FUNCTIONS: [&str; 7] = ["and", "or", "not", "defined", "of", "in", "at"];
 
 /// Returns whether `yara-x-parser` parses `text` in time proportional to its length.

@@ -27,9 +27,10 @@ pub struct SyntaxProblem {
 
 /// Returns the syntax errors in a text, in order and with exact locations.
 ///
-/// The YARA-X parser rejects a few things that libyara accepts. Use the result to locate an error that libyara reports,
-/// not to reject a ruleset. A ruleset must be rejected only for the problems that [`unsafe_syntax`] finds.
-/// Only those are returned for a text whose calls are nested too deeply to parse in reasonable time.
+/// The YARA-X parser rejects a few things that libyara accepts. Use the result only to locate an error that libyara
+/// reports. Only the problems that [`unsafe_syntax`] finds are a reason to reject a ruleset.
+///
+/// If calls are nested too deeply to parse in reasonable time, returns only the `unsafe_syntax` problems.
 pub fn syntax_problems(text: &str) -> Vec<SyntaxProblem> {
     let unsafe_problems = unsafe_syntax(text);
     if !unsafe_problems.is_empty() || !is_affordable(text) {

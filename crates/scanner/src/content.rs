@@ -33,7 +33,8 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
                 format!("the file reports a wrong size, and its content exceeds {} MiB", MAX_UNSIZED_BYTES >> 20);
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, message));
         }
-        // A short read that stops at the reported size confirms it, unless the file is served in whole pages.
+        // If a short read ends at the reported size, assume end of file and save a system call. This does not apply at
+        // a page boundary, because some files return whole pages per read.
         if read == 0 || (filled == size && !size.is_multiple_of(PAGE_BYTES)) {
             return Ok(&buffer[..filled]);
         }

@@ -31,8 +31,8 @@ pub enum PasswordsError {
 impl Passwords {
     /// Reads a file with one password per line, in UTF-8 or in UTF-16 with a byte order mark.
     ///
-    /// Empty lines are ignored. All other characters are part of a password, including spaces and `#`. A password
-    /// with whitespace around it is also tried without, because that is usually a typing mistake.
+    /// Empty lines are ignored. All other characters are part of a password, including spaces and `#`. Leading or
+    /// trailing whitespace is usually a typo, so the trimmed password is tried too.
     pub fn read(path: &Path) -> Result<Self, PasswordsError> {
         let mut bytes = Vec::new();
         let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));

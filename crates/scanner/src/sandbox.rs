@@ -63,7 +63,8 @@ impl Sandbox {
             ("the core dump limit", Resource::Core, 0),
             ("the file size limit", Resource::Fsize, 0),
             ("the open files limit", Resource::Nofile, MAX_OPEN_FILES),
-            // Not the address space limit: large files are mapped, and the kernel can reclaim their pages.
+            // Limit data instead of address space, so that large mapped files do not count. The kernel can reclaim
+            // their pages.
             ("the memory limit", Resource::Data, self.memory_limit_bytes),
         ] {
             // An inherited limit can be lowered but not raised.

@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, path::PathBuf};
 use rules::{Definition, LoadError, LoadedSource, Problem, RuleLoader, Severity};
 use serde::{Deserialize, Serialize};
 
-/// Number of compile errors that a reason lists.
+/// Maximum number of compile errors listed in a failure message.
 const LISTED_ERRORS: usize = 3;
 const NO_RULES: &str = "there are no rules; rule files must end in .yar or .yara";
 

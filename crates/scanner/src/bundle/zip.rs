@@ -56,9 +56,11 @@ fn members(bytes: &[u8]) -> Result<BTreeMap<String, Vec<u8>>, String> {
     }
 }
 
-/// Returns the top-level directory that contains all of the paths, with its slash, or else an empty string.
+/// Returns the top-level directory that contains all of the paths, with a trailing slash. Returns an empty string if
+/// there is none.
 ///
-/// Its name often has a version or a commit ID, which would change the namespace of every rule with each update.
+/// The caller strips this directory, because its name often includes a version or commit ID. Keeping it would change
+/// every rule's namespace with each update.
 fn common_directory<'a>(mut paths: impl Iterator<Item = &'a str>) -> &'a str {
     let first = paths.next().unwrap_or_default();
     let directory = first.find('/').map_or("", |at| &first[..=at]);

@@ -14,7 +14,7 @@ use super::{Details, Outcome, Report, Request};
 
 /// Maximum number of listed members.
 const MAX_MEMBERS: usize = 1_000;
-/// Total size of the listed members' names at which the list ends.
+/// Maximum total size of the member names in a listing.
 const MAX_NAMES_BYTES: usize = 1 << 20;
 
 pub(super) fn examine(bytes: &[u8], request: &Request) -> Outcome {
@@ -43,7 +43,7 @@ impl Examiner<'_> {
             }
             let name = path.last().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
             found = Some(self.describe(content, name));
-            // Only a problem ends unpacking. The report that records it is discarded.
+            // Stopping early requires a problem. Any problem will do, because the report is discarded.
             Break(ArchiveProblem::MemberLimit)
         });
         found.unwrap_or_else(|| Outcome::NoSuchMember(report.unwrap_or_default()))
@@ -69,7 +69,7 @@ impl Examiner<'_> {
         Details { md5: Md5::digest(content).into(), sha1: Sha1::digest(content).into(), archive, members }
     }
 
-    /// Returns `None` if archives are not opened or `bytes` is not one.
+    /// Unpacks `bytes`. Returns `None` if unpacking is disabled or `bytes` is not an archive.
     fn unpack(&self, bytes: &[u8], name: &str, visit: &mut archive::Visit<'_>) -> Option<ArchiveReport> {
         let options = archive::Options {
             limits: self.request.archives?,

@@ -50,7 +50,7 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 pub struct Request {
     /// The SHA-256 that the file must have. Nothing is unpacked or reported otherwise.
     pub sha256: Digest,
-    /// The last component of the file's path, which names the member of a compressed file.
+    /// The last component of the file's path. The single member of a compressed file is named after it.
     pub name: String,
     /// The SHA-256 of the archive member to inspect instead of the file itself.
     pub member: Option<Digest>,
@@ -88,7 +88,7 @@ pub struct Report {
 pub struct Details {
     pub md5: [u8; 16],
     pub sha1: [u8; 20],
-    /// `None` unless archives are opened and the content is one.
+    /// The unpacking report. `None` if unpacking is disabled or the content is not an archive.
     pub archive: Option<ArchiveReport>,
     /// The first members of the archive.
     pub members: Vec<Member>,

@@ -32,7 +32,7 @@ pub(super) struct FileScan<'a> {
 }
 
 impl FileScan<'_> {
-    /// `buffer` is reusable scratch space.
+    /// Scans the file and returns its outcome. `buffer` is reusable scratch space.
     pub(super) fn run(
         &self,
         scanner: &mut ProgramScanner<'_>,
@@ -97,7 +97,8 @@ impl FileScan<'_> {
         }
     }
 
-    /// Returns `None` if archives are not opened. Starts the timeout.
+    /// Prepares to scan the file's archive members, with a timeout that starts now. Returns `None` if unpacking is
+    /// disabled.
     fn container(&self) -> Option<Container<'_>> {
         let Self { request, owner, passwords, timeout, file: _ } = self;
         let unpack = request.unpack.as_ref()?;

@@ -15,7 +15,7 @@ use crate::{
     wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
 };
 
-/// Size of the hits in one stored file above which each further hit keeps only its first match.
+/// Once the hits in one stored file exceed this size, each further hit keeps only its first match.
 const DETAILED_HIT_BYTES: usize = 8 << 20;
 /// Size of the hits in one stored file at which unpacking stops. This is enough for about 50,000 findings, and leaves
 /// room in a reply for the other files of the batch and for member hashes.
@@ -101,7 +101,7 @@ impl MemberScan<'_> {
             hits.into_iter().try_for_each(|hit| self.add_hit(Hit { member: Some(Box::new(member.clone())), ..hit }))?;
         }
         let failures = scanner.take_rule_failures();
-        // The rules that were due when the time ran out are not the cause.
+        // The archive as a whole ran out of time, so do not blame the rules that happened to be running.
         if !failures.is_empty() && Instant::now() >= *deadline {
             return Break(ArchiveProblem::TimeLimit);
         }

@@ -30,7 +30,7 @@ impl Tracer {
         let traced = if rustix::fs::fstat(file).is_ok_and(|stat| stat.st_size.cast_unsigned() == *size) {
             engine::trace_file(&self.rules, self.options, reporting, file, timeout)
         } else {
-            // Kernel files report a size that is not that of their content.
+            // Kernel files, such as those in `/proc`, report a wrong size.
             match content::read_to_end(file, 0, &mut Vec::new()) {
                 Ok(bytes) => engine::trace(&self.rules, self.options, reporting, bytes, timeout),
                 Err(_) => Err(ScanError::Unreadable),

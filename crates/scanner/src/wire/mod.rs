@@ -110,7 +110,7 @@ pub struct FileToScan {
     pub hash: HashPolicy,
     /// Enrichment data from datasets, if any.
     pub enrichment: Option<EnrichmentVars>,
-    /// `None` if the file is scanned only as it is.
+    /// The settings for unpacking the file if it is an archive. `None` disables unpacking.
     pub unpack: Option<Unpack>,
     /// Requests a signature for the content index, with a bitmap of this percentage of the file's size.
     pub index_percent: Option<u8>,
@@ -220,7 +220,7 @@ pub enum ScanOutcome {
         sha256: Option<[u8; 32]>,
         /// The hits in the file itself, followed by those in its members.
         hits: Vec<Hit>,
-        /// At most one for each unit, even if it failed on several members.
+        /// The rules that failed. Each unit appears at most once, even if it failed on several members.
         rule_failures: Vec<RuleFailure>,
         /// `None` unless unpacking was requested and the file is an archive.
         unpacked: Option<Box<Unpacked>>,

@@ -17,7 +17,8 @@ pub struct Unpack {
     pub limits: ArchiveLimits,
     /// Size limit for each member, in bytes.
     pub max_member_bytes: u64,
-    /// Sent separately, and only when they differ from those of the previous file.
+    /// The passwords to try. They are sent in a separate request, and only when they differ from those of the previous
+    /// file.
     #[serde(skip)]
     pub passwords: Arc<Passwords>,
     /// Whether to return [`Unpacked::member_hashes`].

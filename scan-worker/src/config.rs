@@ -160,7 +160,7 @@ impl Args {
 }
 
 fn parse_drain_timeout(text: &str) -> Result<Duration, parse::Error> {
-    // The limit of 136 years keeps the deadline from overflowing.
+    // Cap the value at 136 years, so that computing a deadline cannot overflow.
     Ok(parse::duration_or_secs(text)?.min(Duration::from_secs(u32::MAX.into())))
 }
 
@@ -209,7 +209,7 @@ pub struct Config {
     pub range_files: u64,
     pub datasets: Vec<Source>,
     pub candidates: Vec<Source>,
-    /// The file with the percentages of `candidates`.
+    /// The file that sets the percentages of lookups that each of the `candidates` is compared on and answers.
     pub dark_reads: Option<PathBuf>,
     pub metrics_listen: Option<SocketAddr>,
     /// Access control for the metrics endpoint.

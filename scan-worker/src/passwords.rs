@@ -1,4 +1,5 @@
-//! The worker's archive passwords: reloads their file, and identifies a list without revealing it.
+//! Reloads the worker's archive password file, and derives an ID that identifies the password list without revealing
+//! it.
 
 use std::{
     convert::Infallible,
@@ -17,9 +18,10 @@ use tokio::{
 use tracing::{info, warn};
 use types::{ARCHIVE_FORMATS_VERSION, Digest, Unpacker};
 
-/// Interval between reads of the file. A change takes effect after 2 equal reads.
+/// Interval between reads of the password file. A change takes effect once 2 consecutive reads agree.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of SHA-256 rounds for a list's ID, which take about 0.1 s. Testing a guess against the ID costs as much.
+/// Number of SHA-256 rounds used to derive a password list's ID. They take about 0.1 s, which slows down guessing the
+/// passwords from the ID.
 const ID_ROUNDS: u32 = 600_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -80,7 +82,7 @@ impl PasswordList {
     }
 }
 
-/// Describes this worker's ability to open archives with the list that has this ID.
+/// Returns this worker's archive capabilities, given the ID of its password list.
 pub fn unpacker(passwords_id: u32) -> Unpacker {
     Unpacker { formats_version: ARCHIVE_FORMATS_VERSION, passwords_id }
 }

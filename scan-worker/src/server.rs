@@ -209,7 +209,7 @@ struct Worker {
     scans: CancellationToken,
     /// Cancels all other jobs when the session ends or the worker drains.
     background: CancellationToken,
-    /// Cancels single jobs. The token of a job that has ended is cancelled too.
+    /// A token for cancelling each job. It is also cancelled when the job ends, which marks the entry for removal.
     leases: BTreeMap<LeaseId, CancellationToken>,
     /// Cancels the scan of files stolen from another worker.
     stolen: CancellationToken,
@@ -548,7 +548,7 @@ fn log_summary(job: &v1::ScanJob, results: &[v1::RulesetResult], elapsed: Durati
                 scanned_bytes = scanned_bytes.max(done.scanned_bytes);
             }
             Some(v1::ruleset_result::Verdict::Failed(reason)) => warn!(ruleset_id, to, reason, "scan failed"),
-            // Logged where it happened.
+            // Transient failures have already been logged.
             Some(v1::ruleset_result::Verdict::Hindered(_)) | None => {}
         }
     }

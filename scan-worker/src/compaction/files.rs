@@ -15,7 +15,8 @@ struct Records {
     manifest: Manifest,
     /// `None` if no file has been read yet.
     hashes: Option<Hashes>,
-    /// `None` for a bucket, and for segments of releases that did not record change times.
+    /// The files' change times (ctime). `None` for a bucket, and for segments written by releases that did not record
+    /// them.
     ctimes: Option<Ctimes>,
 }
 
@@ -46,7 +47,8 @@ async fn read(store: &Store, source: &Source) -> Result<Records, Error> {
     }
     let hashes = hashes.map(|bytes| Hashes::decode(&bytes)).transpose();
     let hashes = hashes.map_err(|error| Error::damaged(&hashes_key, &error))?;
-    // Nothing repairs change times. A listing compares contents where they are unknown.
+    // Treat damaged change times as unknown, because they cannot be repaired. A listing then compares the files'
+    // contents instead.
     let ctimes = ctimes.and_then(|bytes| Ctimes::decode(&bytes).ok());
     Ok(Records { manifest, hashes, ctimes })
 }
@@ -68,7 +70,8 @@ fn concatenate(layout: &Layout, sources: &[Records]) -> Records {
     Records { manifest: Manifest { files, discriminator: discriminator(layout) }, hashes, ctimes }
 }
 
-/// Distinguishes the merged manifest from others with equal entries, whose files may have had other contents.
+/// Returns a value that gives the merged manifest a distinct digest. Another manifest could have the same entries even
+/// though its files had different contents.
 fn discriminator(layout: &Layout) -> u32 {
     let ordinal = layout.ordinal.0.to_le_bytes();
     let manifests = layout.sources.iter().map(|source| &source.manifest.as_bytes()[..]);

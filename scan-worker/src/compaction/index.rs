@@ -1,4 +1,4 @@
-//! Builds the merged segment's content index from those of its sources, so that no file is read again.
+//! Builds the merged segment's content index from the indexes of the source segments, so that no file is read again.
 
 use content_index::{FORMAT, Index, Signature};
 use corpus::Manifest;

@@ -1,4 +1,4 @@
-//! The position of each source's files in the merged segment.
+//! Maps the files of each source segment to their positions in the merged segment.
 
 use protocol::{ConvertError, v1};
 use types::{Digest, FileOrdinal, MAX_SEGMENT_FILES, SegmentOrdinal};
@@ -46,7 +46,7 @@ impl Layout {
 
     pub(super) fn source(&self, ordinal: SegmentOrdinal) -> Result<&Source, Error> {
         let source = self.sources.iter().find(|source| source.ordinal == ordinal);
-        source.ok_or(Error::Invalid("a result belongs to no source"))
+        source.ok_or(Error::Invalid("a result refers to a segment that is not being merged"))
     }
 }
 

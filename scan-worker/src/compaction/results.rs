@@ -1,6 +1,6 @@
 //! Rewrites one ruleset's findings and rule failures for the merged segment.
 //!
-//! Only the positions change. A finding's ID does not depend on them, so triage and alerts still refer to it.
+//! Only the files' positions change. Finding IDs do not depend on positions, so triage decisions and alerts stay valid.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,7 +59,8 @@ pub(super) async fn merge(
     Ok(result)
 }
 
-/// Returns the failures that receipts count. Release 0.1 stored its failures without counting them.
+/// Returns the rule failures that count towards receipts. This excludes failures from release 0.1, which stored them
+/// but did not count them.
 fn counted<'f>(failures: &'f [RuleFailureRecord], inputs: &[Input<'_>]) -> Vec<&'f RuleFailureRecord> {
     let sources = inputs.iter().filter(|input| input.has_rule_failures).map(|input| input.source);
     let files: BTreeSet<_> = sources.flat_map(Source::moves).map(|(_, new)| new.0).collect();
@@ -77,8 +78,10 @@ fn summarize(ruleset_id: u32, rows: &[Finding], failures: &[&RuleFailureRecord])
 }
 
 impl Objects<'_> {
-    /// Determines the name of each input. The state has no lease for a result without findings, so the latest attempt
-    /// in storage applies, as in receipts.
+    /// Determines the version and lease under which each input is stored.
+    ///
+    /// The leader records no lease for a result without findings. For such an input, this uses the latest attempt found
+    /// in storage, as receipts do.
     async fn locate<'l>(
         &self,
         layout: &'l Layout,

@@ -1,7 +1,8 @@
 //! Looks up files and archive members before a scan, for rules that use the enrichment variables.
 //!
-//! A segment can have millions of members, so it is then scanned in rounds. Each round hashes files until it has enough
-//! member hashes, looks those up, and scans these files. Only the lookups of members with hits outlive their round.
+//! A segment can have millions of members, so the work is done in rounds. Each round hashes files until it reaches a
+//! limit on member hashes, looks up those hashes, and scans the files. After a round, lookup results are discarded for
+//! the members that matched no rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,8 +23,10 @@ use crate::pool::{FileOutcome, FileResult, FindingsBudget, SegmentFiles, Task, T
 type MemberHashes = BTreeMap<FileOrdinal, Vec<Digest>>;
 
 impl Runner {
-    /// Sets the hashes and enrichment variables in `files` for some of the `pending` files, and returns those files.
-    /// Returns at least one unless none is pending.
+    /// Hashes and looks up one round of the `pending` files, and stores their hashes and enrichment variables in
+    /// `files`.
+    ///
+    /// Returns the files in the round. There is at least one, unless `pending` is empty.
     pub(super) async fn enrich_round(
         &self,
         owner: &TaskOwner,
@@ -69,7 +72,8 @@ impl Runner {
         if wanted.is_empty() {
             return Ok(without_members());
         }
-        // Thieves do not return member hashes.
+        // Omit the lease to disable work stealing if member hashes are needed, because other workers do not return
+        // them.
         let owner = TaskOwner { lease: owner.lease.filter(|_| !has_members), ..owner.clone() };
         let to_hash = SegmentFiles { hashes: Some(hashes.clone()), unpack, index_percent: None, ..files.clone() };
         let pass = Pass { pass_targets: Vec::new(), files: wanted };

@@ -97,7 +97,8 @@ pub async fn sync(store: &Store, leader: &LeaderClient, parts: &[(&RulesetKey, A
     }
     for (ruleset, units) in pending {
         let Some(last_found_ms) = units.iter().map(|unit| stored[unit].found_at_ms).max() else { continue };
-        // The first reporter rescans unconditionally: if its clock is behind, no result would be old enough.
+        // The worker that first reports a false negative rescans all results instead of using a cutoff time. If its
+        // clock were behind, the cutoff would miss the affected results.
         let is_first =
             units.iter().any(|unit| detected_locally.contains(unit) && stored[unit].found_at_ms == found_at_ms);
         let answered_before_ms = if is_first { RESCAN_ALL } else { last_found_ms };

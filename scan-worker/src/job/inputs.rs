@@ -22,9 +22,7 @@ use crate::pool::{Part, TargetParts};
 pub enum Error {
     #[error(transparent)]
     Store(#[from] store::Error),
-    #[error(
-        "the object storage has neither segment {digest} nor its rulesets: is it the right one, and is it mounted?"
-    )]
+    #[error("the object storage has neither segment {digest} nor its rulesets: is its URL correct, and is it mounted?")]
     StorageEmpty { digest: Digest },
     #[error("failed to decode the manifest of segment {digest}")]
     Manifest { digest: Digest, source: corpus::Error },
@@ -154,8 +152,9 @@ impl Inputs {
 
     /// Loads a target's rules.
     ///
-    /// Analyzing the full version of a large ruleset takes longer than scanning many segments with its new units, so
-    /// it is built only if a file needs it. A cached one is still returned, for its compile error and false negatives.
+    /// For an incremental scan, the full ruleset is analyzed only if a file needs it, because that can take longer than
+    /// scanning many segments with the new units. If the full ruleset is already cached, it is returned anyway, so that
+    /// the caller sees its compile error and false negatives.
     pub async fn parts(&self, target: &Target) -> Result<TargetParts, Error> {
         let delta = self.part(target, target.from.map(|version| version.digest)).await?;
         let full = match target.from {

@@ -24,8 +24,8 @@ use super::variables::{from_lookups, other_key_encodings};
 
 /// Number of members per lookup. It equals the maximum number of files in a segment.
 const MEMBERS_PER_LOOKUP: usize = 4096;
-/// Maximum size of the values that one round keeps for members that may get findings. If a member's values were not
-/// kept, it is looked up again for its findings.
+/// Maximum total size of the dataset values that one round keeps for archive members. If a member's values did not fit
+/// and the member gets a finding, it is looked up again.
 const MAX_ROUND_VALUE_BYTES: usize = 32 << 20;
 
 /// Lookup results for each file and member, in the corpus's dataset order.

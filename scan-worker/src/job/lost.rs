@@ -21,11 +21,12 @@ impl Runner {
     /// Returns the verdict for a job whose manifest could not be loaded. If the manifest is missing or corrupt, also
     /// reports the loss to the leader.
     pub(super) async fn handle_missing_manifest(&self, job: &ScanJob, error: &InputError) -> Verdict {
-        // A leader without a storage marker does not support repairs either.
+        // A leader that sends no storage marker runs an older release, which cannot repair manifests.
         if !error.is_lost_manifest() || self.inputs.store().marker().is_none() {
             return input_failure(job, "failed to load the segment", error);
         }
-        // A listing has stored the files that still exist in another segment.
+        // Every file is marked as gone, so the manifest is not needed. A listing has already moved any surviving files
+        // to another segment.
         if job.gone.len() >= job.segment.files as usize {
             let excepted = (0..job.segment.files).map(|file| (FileOrdinal(file), Exception::Gone).into());
             let archives = job.corpus.archives.map(|_| v1::SegmentArchives::default());
@@ -50,7 +51,8 @@ impl Runner {
         target: &mut Target,
         has_hashes: bool,
     ) -> Result<(TargetParts, Prior), Verdict> {
-        // Hashes identify the content that was scanned, so they are never recomputed without a scan.
+        // If the hashes are missing, run a full scan. Recomputing only the hashes would be wrong, because they must
+        // identify the content that was scanned.
         if !has_hashes && self.inputs.store().marker().is_some() {
             scan_in_full(target);
         }
@@ -73,7 +75,8 @@ impl Runner {
     async fn try_load_target(&self, job: &ScanJob, target: &mut Target) -> Result<(TargetParts, Prior), InputError> {
         let prior = self.inputs.prior(job, target).await?;
         match &prior {
-            // A rescan. The leader lists the files without any result; add those on which only some rules failed.
+            // This is a rescan with the same version. The leader lists only the files with no result, so add the files
+            // on which some rules failed.
             Some(prior) if target.from == Some(target.to) => {
                 target.excepted.extend(prior.rule_failures.iter().map(|failure| FileOrdinal(failure.file)));
             }

@@ -116,7 +116,8 @@ impl Runner {
         let unread = index.restrict(&mut passes, job.lease);
         files.index_percent = index.percent_to_build();
 
-        // Thieves do not return signatures.
+        // Omit the lease to disable work stealing while building an index, because other workers do not return
+        // signatures.
         let lease = files.index_percent.is_none().then_some(job.lease);
         let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease };
         let mut scanned = match self.scan_passes(owner, files, passes, prepared, &job.corpus.datasets, cancel).await {

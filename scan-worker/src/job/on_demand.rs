@@ -120,7 +120,8 @@ fn completed(
     rule_failures: &[RuleFailureRecord],
     archive: Option<&ArchiveReport>,
 ) -> v1::FileAnswer {
-    // Clients of older releases do not read the archive's report, but they show this reason.
+    // Repeat the archive's first problem in `reason`, because older clients show that field but ignore the archive
+    // report.
     let unopened = archive.and_then(|report| report.problems.first()).filter(|_| !done.excepted.is_empty());
     let reason = done.reasons.first().map(|first| first.reason.clone());
     v1::FileAnswer {

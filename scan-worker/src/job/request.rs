@@ -28,7 +28,8 @@ pub struct Corpus {
     pub id: types::CorpusId,
     pub key: CorpusKey,
     pub url: String,
-    /// The locations that the corpus is confined to: its allowed prefix, and the approval of an analyst's corpus.
+    /// The locations that the corpus must stay within: its allowed prefix and, if an analyst added it, the location
+    /// approved for analysts.
     pub approved_urls: Vec<String>,
     pub max_file_bytes: u64,
     /// `None` if archives are not opened.
@@ -54,11 +55,11 @@ pub struct Target {
     pub prior: Option<(RulesetVersion, LeaseId)>,
     /// Whether the lease in `prior` also wrote a list of failed rules.
     pub prior_has_rule_failures: bool,
-    /// Files without a complete result at `from`. They are scanned with all units.
+    /// Files without a complete result from the previous version. They are scanned with all units.
     pub excepted: BTreeSet<FileOrdinal>,
-    /// Exceptions at `from` that stay in the result unless their files are scanned again.
+    /// Exceptions from the previous version. They stay in the result unless their files are scanned again.
     pub kept: BTreeMap<FileOrdinal, Exception>,
-    /// The segment's archives at `from`.
+    /// The segment's archive statistics from the previous version.
     pub archives: SegmentArchives,
 }
 

@@ -226,7 +226,7 @@ fn merge_target(
     })
 }
 
-/// Returns the stored files that have a hit of their own.
+/// Returns the files that matched a rule directly, rather than only in an archive member.
 fn files_with_hits(scanned: &TaskResult) -> BTreeSet<FileOrdinal> {
     scanned.hits().filter(|(_, hit)| hit.member.is_none()).map(|(file, _)| file).collect()
 }

@@ -38,10 +38,10 @@ impl Runner {
         if ordinals.last().is_none_or(|last| last.0 >= job.segment.files) || parts.len() > job.targets.len() {
             return Err("the stolen files or rules are not part of the job".to_owned());
         }
-        // The job describes the corpus as it is now, and its limits may have changed since the owner started.
+        // The leader sent the corpus's current limits, which may differ from those that the job's owner started with.
         let owner_limits = archives.as_ref().map(|archives| (archives.limits, archives.max_member_bytes));
         if owner_limits != job.corpus.archives.map(|limits| (limits, job.corpus.max_file_bytes)) {
-            return Err("the stolen work has other archive limits than the job".to_owned());
+            return Err("the stolen work and the job have different archive limits".to_owned());
         }
         let (manifest, source) = self.open_segment(job).await.map_err(|verdict| match verdict {
             Verdict::Failed(reason) | Verdict::Hindered(reason) => reason,
@@ -103,9 +103,10 @@ impl Runner {
     }
 }
 
-/// Converts a file's result for the job's owner, so that each hit refers to its part by the index in the stolen work.
-/// Returns `None` unless the file was scanned with all parts at once, every rule completed, and the owner could not
-/// have opened more of it.
+/// Converts a file's result for the job's owner. Each hit's `part` becomes an index into the parts of the stolen work.
+///
+/// Returns `None` if the owner must scan the file itself: the file was not scanned with all parts at once, a rule
+/// failed, or the owner might be able to unpack more of it.
 fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Option<StolenFileResult> {
     let FileResult { file, pass_targets, outcome } = result;
     let FileOutcome::Scanned { bytes: _, sha256, mut hits, rule_failures, archive } = outcome else { return None };

@@ -89,7 +89,8 @@ impl Ledger {
         !self.draining && self.holding.insert(lease)
     }
 
-    /// Forgets a lease whose job ended without a result. Returns the request for the job that replaces it.
+    /// Forgets a lease whose job ended without a result. Returns a message that requests another job, unless the worker
+    /// is draining.
     pub(super) fn release(&mut self, lease: LeaseId) -> Option<Message> {
         (self.holding.remove(&lease) && !self.draining).then_some(Message::Ask(v1::Ask { jobs: 1 }))
     }
@@ -144,7 +145,8 @@ impl Ledger {
         true
     }
 
-    /// Forgets the outstanding hints, which are valid only on their stream. Returns their request numbers.
+    /// Discards the outstanding file-change hints and returns their request numbers. Hints are valid only on the stream
+    /// that carried them.
     pub(super) fn abandon_hints(&mut self) -> Vec<u64> {
         let hints = self.outstanding.extract_if(.., |_, message| matches!(message, Message::Hints(_)));
         hints.map(|(number, _)| number).collect()

@@ -165,7 +165,8 @@ impl Handle {
         self.request(Request::SettleJob { lease, result }).await
     }
 
-    /// Sends a watch's hints, and waits until their look-up is committed. They are rejected if the stream ends first.
+    /// Sends file-change hints from a watch, and waits until the resulting look-up job is committed. The hints are
+    /// rejected if the stream ends first.
     pub async fn send_hints(&self, corpus_id: u32, changes: v1::Changes) -> RequestOutcome {
         self.request(Request::Hints { corpus_id, changes }).await
     }
@@ -223,9 +224,9 @@ pub struct Session {
     metrics: Metrics,
     dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
     passwords: CurrentPasswords,
-    /// The cluster's storage marker, which is the salt of password IDs. `None` before the first `Welcome`.
+    /// The salt for password list IDs, which is the cluster's storage marker. `None` before the first `Welcome`.
     salt: Option<String>,
-    /// The unpacker that the current stream has announced.
+    /// The archive capabilities that were last announced on the current stream.
     announced: Option<Unpacker>,
 }
 
@@ -311,7 +312,8 @@ impl Session {
                     }
                     Err(error) => {
                         debug!(address, %error, "not the leader");
-                        // Limit redirects, so that two nodes that point to each other do not hide the third.
+                        // Limit redirects, so that the other members are still tried if two members redirect to each
+                        // other.
                         if let Some(hint) = error.leader_hint().filter(|_| hints < 2) {
                             hints += 1;
                             candidates.push_front(hint);
@@ -364,12 +366,13 @@ impl Session {
             info!(%session, storage_url, "session opened");
             let _ = self.events.send(Event::Opened { storage_url }).await;
         }
-        // Like the jobs, ignore the empty marker of an older leader that takes over during a session.
+        // A leader from an older release sends an empty marker. If it takes over during a session, keep the previous
+        // marker, as the jobs do.
         if is_new || !storage_marker.is_empty() {
             self.salt = Some(storage_marker.clone());
         }
         let _ = self.events.send(Event::StorageMarker(storage_marker)).await;
-        // The leader must know the unpacker before it grants a job.
+        // Announce the worker's archive capabilities first, because the leader needs them to assign jobs.
         for message in self.announcement().await.into_iter().chain(messages) {
             if let Err(disconnect) = send(&outbox, message).await {
                 return disconnect;
@@ -434,7 +437,8 @@ impl Session {
         }
     }
 
-    /// Returns the current unpacker, or `None` if the ID of its passwords needs a salt that is not known yet.
+    /// Returns the worker's archive capabilities. Returns `None` if the password list ID needs a salt that is not known
+    /// yet.
     async fn unpacker(&mut self) -> Option<Unpacker> {
         let list = Arc::clone(&self.passwords.borrow_and_update());
         let id = match &self.salt {
@@ -444,7 +448,8 @@ impl Session {
         Some(passwords::unpacker(id))
     }
 
-    /// Returns the message that announces the current unpacker, unless the stream has already announced it.
+    /// Returns a message that announces the worker's archive capabilities, or `None` if this stream has already
+    /// announced them.
     async fn announcement(&mut self) -> Option<Message> {
         let unpacker = self.unpacker().await?;
         (self.announced.replace(unpacker) != Some(unpacker)).then(|| Message::Unpacker(unpacker.into()))

@@ -148,7 +148,8 @@ fn live_files(pages: &[v1::ListSegmentsResponse], from: u32) -> usize {
 /// Reads a manifest, or returns `None` if it is missing or corrupt.
 pub(super) async fn read_unless_lost(store: &Store, ordinal: u32, digest: Digest) -> Result<Option<Manifest>, Error> {
     match read_manifest(store, ordinal, digest).await {
-        // Without a marker, an unmounted volume would look as if it had lost every manifest.
+        // Treat the manifest as lost only if there is a storage marker. Without that check, an unmounted volume would
+        // look as if it had lost every manifest.
         Err(error) if error.is_loss() && store.marker().is_some() => Ok(None),
         read => read.map(Some),
     }

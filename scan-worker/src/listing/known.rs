@@ -1,4 +1,5 @@
-//! Finds the stored, live files among some keys: those in each range's catalog, and those in the segments after it.
+//! Finds the stored files that have the wanted keys and are not gone. Searches each key range's catalog, and the
+//! segments added since that catalog was written.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,7 @@ impl Range {
     }
 }
 
-/// The segments that a job found its stored files in.
+/// The segments that hold a job's stored files, and any manifests or catalogs that were found to be lost.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,

@@ -1,6 +1,6 @@
-//! Look-up jobs, which compare the files that events name with the stored ones.
+//! Look-up jobs, which check the files named by change events against the stored segments.
 //!
-//! Only the current state of a file counts, so duplicate, late and reordered events all have the same result.
+//! Only a file's current state matters, so duplicate, late and reordered events all have the same result.
 
 use corpus::{ListingSummary, Presence};
 use protocol::v1;
@@ -22,7 +22,8 @@ impl Lister {
         if ranges.is_empty() {
             ranges.push(Range::default());
         }
-        // Without its range, a stored file would look new. Excluded keys are left to listings.
+        // Skip keys outside the job's ranges: without their catalog, stored files would look new. Also skip keys that
+        // the corpus's patterns exclude, which listings handle.
         keys.retain(|key| position(&ranges, key).is_some() && job.corpus.patterns.matches(key));
         keys.sort_unstable();
         keys.dedup();

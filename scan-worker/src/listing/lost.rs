@@ -33,7 +33,8 @@ impl Lister {
         max_files: usize,
         cancel: &CancellationToken,
     ) -> Result<bool, Error> {
-        // A cached manifest would hide its loss from storage.
+        // If the leader knows of lost manifests, reread all manifests from storage, because cached copies would hide
+        // the loss.
         if !index.manifests.is_empty() && self.lost_manifests(corpus).await.total > 0 {
             index.take_segments();
         }
@@ -47,8 +48,10 @@ impl Lister {
         Ok(index.catch_up(corpus.id, &self.leader, &self.store, max_files).await?)
     }
 
-    /// Rebuilds the lost manifests of a range from its stored files. Removes the files of the other lost manifests from
-    /// `known`, so that they are stored again, and returns the files to report as gone afterwards.
+    /// Rebuilds a range's lost manifests from the catalog entries in `known`.
+    ///
+    /// If a manifest cannot be rebuilt, its files are removed from `known`, so that the listing stores them in new
+    /// segments. Returns those files' old positions, which the caller must report as gone afterwards.
     pub(super) async fn repair_lost(
         &self,
         job: &Job<'_>,

@@ -56,7 +56,7 @@ const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for checking that a corpus exists. It is short, because the check is retried later and must not delay a
 /// drain.
 const CORPUS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Lowest limit on the files of a range, which leaves room for several stored versions of one key.
+/// Minimum for the limit on files per range. It leaves room for several stored versions of one key.
 const MIN_RANGE_FILES: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -108,7 +108,7 @@ pub struct Lister {
 struct Job<'a> {
     lease: LeaseId,
     corpus: &'a Corpus,
-    /// Whether to leave new content to the next listing.
+    /// Whether to report only gone and changed files, and leave new content to the next listing.
     confirm_only: bool,
     session: &'a leader::Handle,
     cancel: &'a CancellationToken,
@@ -169,7 +169,7 @@ impl Lister {
             Ok(corpus) => corpus,
             Err(error) => return settle(lease, "", session, Err(error.into())).await,
         };
-        // An index from before the corpus was split is of no use now.
+        // Clear the cached index of the whole corpus, because range jobs do not use it.
         self.indexes().put(corpus.id, corpus.url.clone(), Default::default(), Duration::ZERO, Instant::now());
         let job = Job { lease, corpus: &corpus, confirm_only, session, cancel };
         let outcome = Box::pin(self.list_ranges(&job, ranges)).await;
@@ -234,7 +234,7 @@ impl Lister {
 }
 
 impl Job<'_> {
-    /// Runs a step that changes nothing, unless the job is cancelled first.
+    /// Runs a read-only step, and aborts it if the job is cancelled.
     async fn unless_cancelled<T>(&self, step: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
         self.cancel.run_until_cancelled(step).await.unwrap_or(Err(Error::Dropped))
     }

@@ -55,8 +55,9 @@ impl NewSegment {
 
     fn new(mut manifest: Manifest, ctimes: Vec<i64>) -> Self {
         let ctimes = (!ctimes.is_empty()).then(|| ctimes.into_iter().collect::<Ctimes>());
-        // Hashes are stored under the digest of the manifest. Files that were rewritten with their old etags must not
-        // inherit them, in this corpus or in another one on the same directory.
+        // Make the manifest's digest depend on the change times, because hashes are stored under that digest. Otherwise
+        // a file that was rewritten with the same etag would inherit a stale hash, from this corpus or from another
+        // corpus on the same directory.
         manifest.discriminator = ctimes.as_ref().map_or(0, Ctimes::fingerprint);
         Self { manifest, ctimes }
     }

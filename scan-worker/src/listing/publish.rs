@@ -79,7 +79,8 @@ impl Lister {
         entries.reserve_exact(files.len());
         let segments = SegmentPacker::after(next as usize).pack(files);
         let mut ignored = self.append_segments(job, segments, next, entries).await?;
-        // The leader ignores a segment that equals an earlier one, as happens when deleted files are restored.
+        // The leader ignores a segment that equals an earlier one, which happens when deleted files are restored. Give
+        // such segments a new digest and append them again.
         let [a, b, c, d, ..] = *Digest::of(job.lease.to_string().as_bytes()).as_bytes();
         ignored.iter_mut().for_each(|segment| segment.manifest.discriminator = u32::from_le_bytes([a, b, c, d]));
         if self.append_segments(job, ignored, next, entries).await?.is_empty() { Ok(()) } else { Err(Error::NotStored) }
@@ -100,7 +101,7 @@ impl Lister {
         while segments.len() > 0 {
             let batch: Vec<_> = segments.by_ref().take(SEGMENTS_PER_BATCH).map(|new| self.write_segment(new)).collect();
             let batch = job.unless_cancelled(futures::future::try_join_all(batch)).await?;
-            // The log assigns ordinals.
+            // The ordinal is a placeholder. The leader assigns the real one when it commits the segment.
             let appended =
                 batch.iter().map(|(descriptor, _)| v1::Segment::new(SegmentOrdinal(0), descriptor)).collect();
             job.append(appended, Vec::new()).await?;

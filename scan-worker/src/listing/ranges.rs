@@ -1,4 +1,4 @@
-//! List range jobs, which list as much of their key ranges as fits in one job and leave the rest pending.
+//! Range listing jobs. Each lists as much of its key ranges as its file limit allows, and leaves the rest pending.
 //!
 //! ```text
 //!  catalogs + newer manifests ──► stored files ──┐
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::origin::{Origin, unmounted::Unmounted};
 
-/// The stored and the found files of the part of a job's ranges that it lists.
+/// The key span that a job was able to list, with the files previously stored for it and the files found now.
 struct Part {
     span: KeySpan,
     known: Vec<CatalogEntry>,
@@ -67,7 +67,8 @@ impl Lister {
         Ok(Outcome::Ranges { ranges: std::iter::once(listed).chain(pending).collect(), mounts })
     }
 
-    /// Reads the stored files and lists the corpus, from the start of `ranges` until either reaches its limit.
+    /// Reads the stored files and lists the corpus, both from the start of `ranges`. Stops at the key where either side
+    /// reaches its file limit.
     async fn read_part_of(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<Part, Error> {
         let (first, last) = ranges.first().zip(ranges.last()).ok_or_else(ConvertError::missing("ranges"))?;
         let mut span = KeySpan { start: first.span.start.clone(), end: last.span.end.clone() };
@@ -85,9 +86,11 @@ impl Lister {
     }
 }
 
-/// Returns the stored files and the keys at which to divide them, as in [`SpanListing::rest`].
+/// Returns the stored files that this job handles, and split points for the remaining keys, as in
+/// [`SpanListing::rest`].
 ///
-/// More than three quarters of `limit` are cut into parts of half of it, which leaves each part room to grow.
+/// If the number of files exceeds 75% of `limit`, they are split into parts of `limit / 2`, which leaves each part room
+/// to grow.
 fn cut_known(selection: Selection<CatalogEntry>, limit: usize) -> (Vec<CatalogEntry>, Vec<Vec<u8>>) {
     let Selection { mut items, samples, stride } = selection;
     if items.len() <= limit * 3 / 4 {
@@ -108,7 +111,7 @@ fn cut_known(selection: Selection<CatalogEntry>, limit: usize) -> (Vec<CatalogEn
 /// Returns a directory that seems to be unmounted and had files.
 fn find_unmounted<'s>(known: &[CatalogEntry], stored: &Stored, summary: &'s ListingSummary) -> Option<&'s [u8]> {
     summary.unmounted.iter().map(Vec::as_slice).find(|directory| {
-        // The files of a lost manifest have unknown keys, but all of them are below the root.
+        // For the root, also count segments with a lost manifest. Their keys are unknown, but must be below the root.
         if directory.is_empty() {
             return !known.is_empty() || !stored.lost.is_empty();
         }
@@ -117,10 +120,11 @@ fn find_unmounted<'s>(known: &[CatalogEntry], stored: &Stored, summary: &'s List
     })
 }
 
-/// Returns the root and the mount points in `span`, or nothing if the root seems to be unmounted.
+/// Returns the mounts to record: the root and the mount points in `span`. Returns nothing if the root seems to be
+/// unmounted.
 ///
-/// A mount keeps its record if it seems to be unmounted, or if its files are beyond the span. Other ranges may need the
-/// record to tell that their files were not deleted.
+/// A previously recorded mount is kept if it seems to be unmounted, or if its files sort after the span. Other ranges
+/// may need it to distinguish an unmounted volume from deleted files.
 fn mounts_to_record(span: &KeySpan, recorded: &[Mount], summary: ListingSummary) -> Vec<Mount> {
     let ListingSummary { mut mounts, unmounted, .. } = summary;
     if unmounted.iter().any(Vec::is_empty) {

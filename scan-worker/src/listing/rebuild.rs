@@ -78,7 +78,8 @@ impl Rebuilder {
     }
 }
 
-/// Rebuilds a manifest from catalog entries that are sorted by file. Returns `None` unless they are all of its files.
+/// Rebuilds a manifest from catalog entries sorted by file ordinal. Returns `None` if the entries do not cover all of
+/// the manifest's files.
 pub(super) fn from_entries(descriptor: &SegmentDescriptor, entries: &[CatalogEntry]) -> Option<Manifest> {
     if entries.is_empty() || entries.len() != descriptor.files as usize {
         return None;

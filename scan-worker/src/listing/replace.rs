@@ -2,9 +2,10 @@
 
 use protocol::v1::KeyRange;
 
-/// Returns the parts of `granted` from `rest[0]` on, given [`corpus::SpanListing::rest`].
+/// Returns the parts of the `granted` ranges that the job did not list. `rest` holds the split points, starting with
+/// the first unlisted key; see [`corpus::SpanListing::rest`].
 ///
-/// Only the range in which the job stopped is divided further. Its parts keep its catalog.
+/// Only the range in which the job stopped is split. The resulting ranges inherit its catalog.
 pub(super) fn pending_ranges(granted: Vec<KeyRange>, rest: &[Vec<u8>]) -> Vec<KeyRange> {
     let Some(stop) = rest.first() else { return Vec::new() };
     let mut pending = Vec::new();

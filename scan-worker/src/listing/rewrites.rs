@@ -34,7 +34,7 @@ pub(super) struct Rewritten {
     pub(super) files: Vec<ListedFile>,
     /// The positions of the rewritten files in their old segments.
     pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
-    /// Files that have their scanned content at their new change time.
+    /// Files with a new change time whose content is still the content that was scanned.
     pub(super) verified: Vec<(SegmentOrdinal, TouchedFile)>,
     /// Files that could not be read for the comparison. The next listing tries again.
     pub(super) unreadable: u64,
@@ -174,9 +174,9 @@ impl Check<'_> {
                 let Some(entry) = manifest.files.get(touched.file.0 as usize) else { continue };
                 let content = match (hashes.get(touched.file), ctimes.get(touched.file)) {
                     (Some(expected), _) => compare_file(&origin, entry, expected, max_bytes)?,
-                    // The file was touched after its scan, and nothing shows that the result still holds.
+                    // The file was touched after its scan, and there is no hash to show that its content is unchanged.
                     (None, Some(_)) => Content::Different,
-                    // An earlier release stored neither, so there is no sign of a change.
+                    // An earlier release stored neither a hash nor a change time, so there is no sign of a change.
                     (None, None) => Content::Same,
                 };
                 compared.push((touched, entry.clone(), content));
@@ -195,7 +195,7 @@ fn compare_file(origin: &Origin, entry: &FileEntry, expected: Digest, max_bytes:
         Err(OpenError::Outcome(_)) => return Ok(Content::Unreadable),
         Err(OpenError::Transient(reason)) => return Err(Error::Compare(reason)),
     };
-    // Some file systems report less than a file holds, so the size is not the limit.
+    // Allow reading past the listed size, because some file systems under-report file sizes.
     let mut content = (&file).take(entry.size.max(max_bytes));
     Ok(match Digest::of_stream(|hasher| io::copy(&mut content, hasher).map(drop)) {
         _ if !origin.is_unchanged(entry, &file) => Content::Gone,

@@ -14,7 +14,7 @@ const ORDINALS_PER_REQUEST: usize = 10_000;
 #[derive(Debug, Default)]
 pub(super) struct Segments {
     pub(super) live: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
-    /// Ascending within each segment.
+    /// The ordinals of each segment's gone files, in ascending order.
     gone: BTreeMap<SegmentOrdinal, Vec<u32>>,
     /// The ordinal of the corpus's next segment, if the request had `with_dropped`.
     pub(super) next: Option<u32>,

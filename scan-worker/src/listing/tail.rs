@@ -1,6 +1,7 @@
-//! Finds stored files in manifests, for segments that no catalog covers.
+//! Finds stored files in the tail of a corpus: the segments that no catalog covers yet.
 //!
-//! A summary of each manifest's keys is cached, so that later jobs read only the manifests that concern them.
+//! A summary of each manifest's keys is cached, so that later jobs can skip manifests that have none of the wanted
+//! keys.
 
 use std::{
     collections::HashMap,
@@ -17,12 +18,13 @@ use super::{Error, Lister, index, lock, segments::Segments};
 
 /// Number of manifests that are read concurrently. Each takes about 1 MB of memory.
 const CONCURRENT_READS: usize = 8;
-/// Memory for summaries. At 4 bytes per file, it holds the longest tail of a corpus with a billion files.
+/// Memory limit for cached summaries. At 4 bytes per file, this fits all segments that catalogs do not yet cover, even
+/// in a corpus of a billion files.
 const MAX_CACHED_BYTES: usize = 48 << 20;
 /// Time after which an unused summary is evicted from a full cache.
 const MAX_UNUSED: Duration = Duration::from_secs(600);
 
-/// The keys that a job needs the stored files of.
+/// The keys for which a job needs to find the stored files.
 pub(super) enum Wanted<'a> {
     Span(&'a KeySpan),
     /// Sorted keys, and the hash of each.
@@ -42,7 +44,7 @@ impl<'a> Wanted<'a> {
     }
 }
 
-/// A manifest's keys in brief.
+/// A compact summary of a manifest's keys.
 #[derive(Debug)]
 struct Summary {
     first: Vec<u8>,
@@ -78,7 +80,8 @@ impl Summary {
     }
 }
 
-/// Cache of summaries by manifest digest. When it is full of summaries in use, it takes no more.
+/// Cache of summaries by manifest digest. If it is full and all entries were used recently, new summaries are not
+/// cached.
 #[derive(Debug, Default)]
 pub(super) struct SummaryCache {
     summaries: HashMap<Digest, Summary>,

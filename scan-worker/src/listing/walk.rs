@@ -39,7 +39,7 @@ pub(super) struct Scope {
     pub(super) patterns: GlobFilter,
     /// Mounts recorded by the last complete listing.
     pub(super) mounts: Vec<Mount>,
-    /// Whether to leave new content to the next listing.
+    /// Whether to report only gone and changed files, and leave new content to the next listing.
     pub(super) confirm_only: bool,
     /// Number of files after which the walk gives up.
     pub(super) max_files: usize,
@@ -90,7 +90,7 @@ pub(super) fn walk(
         return Ok(WalkEnd::Stopped);
     }
     let listed = listed?;
-    // The files of a lost manifest have unknown keys, but all of them are below the root.
+    // For the root, also count segments with a lost manifest. Their keys are unknown, but must be below the root.
     let had_files = |key: &[u8]| diff.files_below(key) > 0 || (key.is_empty() && !index.lost.is_empty());
     let mounts = match listed.unmounted.iter().find(|directory| had_files(directory)) {
         Some(directory) => Err(Unmounted::at(origin, directory)),

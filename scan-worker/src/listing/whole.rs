@@ -37,7 +37,8 @@ struct Summary {
 }
 
 impl Lister {
-    /// Lists a corpus, or asks to split it if that is allowed and it has more files than one job should list.
+    /// Lists a whole corpus. If it has too many files for one job and `may_split` is set, asks the leader to split it
+    /// into key ranges instead.
     pub(super) async fn list_whole(&self, job: &Job<'_>, may_split: bool) -> Result<Outcome, Error> {
         let (mut index, unused) = self.indexes().take(job.corpus.id, Instant::now());
         let outcome = self.list_or_split(job, may_split, &mut index).await;
@@ -52,7 +53,8 @@ impl Lister {
 
     async fn list_or_split(&self, job: &Job<'_>, may_split: bool, index: &mut CorpusIndex) -> Result<Outcome, Error> {
         let outcome = Box::pin(self.list(job, if may_split { self.range_files } else { usize::MAX }, index)).await?;
-        // Without key order, every range would have to list the whole bucket.
+        // Do not split a bucket that is not listed in key order, because every range job would have to list the whole
+        // bucket.
         if matches!(outcome, Outcome::Split) && !self.open_origin(job).await?.is_sorted().await? {
             return Box::pin(self.list(job, usize::MAX, index)).await;
         }
@@ -93,7 +95,7 @@ impl Lister {
         self.publish_segments(job, pack(rewritten.files, index.next as usize), &stored, &mut summary).await?;
         gone.extend(rewritten.gone);
         if !confirm_only && mounts.is_ok() {
-            // The files that still exist were just stored in new segments.
+            // Mark all files of lost manifests as gone. Those that still exist were just stored in new segments.
             gone.extend(index.lost_files());
         }
         let gone = job.report_gone(gone).await?;
@@ -122,7 +124,7 @@ impl Lister {
             self.put_segment(&descriptor.manifest, bytes, ctimes.as_ref()).await?;
             summary.segments += 1;
             summary.files += u64::from(descriptor.files);
-            // The log assigns ordinals.
+            // The ordinal is a placeholder. The leader assigns the real one when it commits the segment.
             pending.push(v1::Segment::new(SegmentOrdinal(0), &descriptor));
             if found.is_empty() || pending.len() >= SEGMENTS_PER_APPEND {
                 job.append(std::mem::take(&mut pending), Vec::new()).await?;

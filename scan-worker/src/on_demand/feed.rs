@@ -14,10 +14,11 @@ use tokio::{
 };
 use tracing::info;
 
-/// Limits the worker to one compiler, because that of a cancelled order runs until it finishes or times out.
+/// Allows only one compiler process at a time. Otherwise they could pile up, because a cancelled request's compiler
+/// runs until it finishes or times out.
 static COMPILER: Semaphore = Semaphore::const_new(1);
 
-/// Executes an order. An error means that the environment failed, not the rules.
+/// Compiles a feed's rules for the leader. An error means that the environment failed, not the rules.
 pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, String> {
     let v1::CompileFeedOrder { files, includes, zip, definitions, skip_invalid, time_limit_ms } = order;
     let by_path = |files: Vec<v1::FeedFile>| files.into_iter().map(|file| (file.path.into(), file.content)).collect();
@@ -31,7 +32,8 @@ pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, Stri
     let permit = COMPILER.acquire().await.map_err(|error| chain(&error))?;
     let started = Instant::now();
     let (sender, compiled) = oneshot::channel();
-    // The runtime would wait for `spawn_blocking` on shutdown. This thread and its compiler end with the process.
+    // Use a plain thread, because a `spawn_blocking` task would delay shutdown. The thread and its compiler end with
+    // the process.
     let thread = thread::Builder::new().name("feed-compiler".to_owned()).spawn(move || {
         let _permit = permit;
         let _ = sender.send(compiler::compile_bundle(&bundle, Duration::from_millis(time_limit_ms)));
@@ -47,7 +49,8 @@ pub(super) async fn compile(order: v1::CompileFeedOrder) -> Result<Outcome, Stri
     Ok(Outcome::Compiled(v1::CompiledFeed { result: Some(result) }))
 }
 
-/// Returns whether another attempt would fail too. A timeout or a kill may be due to the worker's load or shutdown.
+/// Returns whether the rules caused `error`, so that a retry would fail too. A timeout or a killed compiler does not
+/// count, because the worker may have been overloaded or shutting down.
 fn is_caused_by_rules(error: &Error) -> bool {
     matches!(error, Error::Crashed { status } if !status.contains("SIGKILL") && !status.contains("SIGTERM"))
 }

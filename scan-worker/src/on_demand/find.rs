@@ -103,7 +103,7 @@ async fn open_origin(runner: &Runner, corpus: &Corpus) -> Result<Origin, String>
     opened.map_err(|error| chain(&error))
 }
 
-/// Returns `None` if `path` is outside `source`.
+/// Converts a path to its key in the corpus. Returns `None` if `path` is outside `source`.
 fn key_of(source: &Origin, path: &[u8]) -> Option<SearchKey> {
     let root = source.path_of(&FileEntry { key: Vec::new(), size: 0, etag: String::new() });
     Some(SearchKey::Key(path.strip_prefix(root.as_slice())?.to_vec()))

@@ -1,4 +1,5 @@
-//! Serves on-demand orders, such as scans and reads of single files, using a separate stream and a reserved scanner.
+//! Serves the leader's on-demand requests ("orders" in the protocol), such as scans and reads of single files. Uses a
+//! separate stream and a reserved scanner.
 //!
 //! ```text
 //!  leader ──ScanOrder, chunks of the file──► Server ──► job::Runner::run_on_demand ──► the reserved scanner
@@ -45,7 +46,7 @@ use crate::{
     pool,
 };
 
-/// The orders that this worker supports besides scans.
+/// The kinds of on-demand request that this worker supports besides scans.
 const ORDER_KINDS: &[v1::OrderKind] =
     &[v1::OrderKind::ReadFile, v1::OrderKind::TestRules, v1::OrderKind::CompileFeed, v1::OrderKind::Search];
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -56,7 +57,7 @@ const UNSUPPORTED_RETRY_DELAY: Duration = Duration::from_secs(60);
 const REPORT_QUEUE_CAPACITY: usize = 4;
 /// Maximum number of received chunks that are waiting to be written.
 const CHUNK_QUEUE_CAPACITY: usize = 4;
-/// The leader's size limit for uploaded files. The worker applies it to their members.
+/// The leader's size limit for uploaded files. The worker also applies it to each member of an uploaded archive.
 const MAX_UPLOAD_BYTES: u64 = 512 << 20;
 
 pub(crate) struct Server {
@@ -78,7 +79,7 @@ pub(crate) struct Server {
 /// The cached runner, with the storage URL that it was created for.
 type CachedRunner = Option<(String, Arc<Runner>)>;
 
-/// The order that is being executed.
+/// The on-demand request that is being executed.
 struct Work {
     order: u64,
     tasks: JoinSet<()>,
@@ -86,7 +87,8 @@ struct Work {
 }
 
 impl Work {
-    /// Cancels the current order and starts another. An error of `task` means that the environment failed.
+    /// Cancels the current request and starts `task` for the new one. An error from `task` means that the environment
+    /// failed.
     fn start(&mut self, order: u64, task: impl Future<Output = Result<Outcome, String>> + Send + 'static) {
         self.tasks.abort_all();
         self.order = order;
@@ -133,7 +135,7 @@ impl Server {
         self.leader.call(CONNECT_TIMEOUT, connect).await
     }
 
-    /// Executes orders until the stream ends, then cancels the running one.
+    /// Executes the leader's requests until the stream ends, then cancels any request that is still running.
     async fn serve(
         &self,
         reports: mpsc::Sender<v1::ScanReport>,
@@ -163,7 +165,8 @@ impl Server {
                     let launcher = self.launcher.clone();
                     work.start(order, async move { read::execute(&*runner?, &launcher, read, sender).await });
                 }
-                // The leader may still be forwarding the last chunks of the previous order.
+                // Ignore flow-control credits for an earlier request, whose last chunks the leader may still be
+                // forwarding.
                 Some(Part::Credit(v1::ChunkCredit {})) => credits.add_permits(usize::from(order == work.order)),
                 Some(Part::Dropped(v1::ScanDropped {})) => work.tasks.abort_all(),
                 Some(Part::TestRules(test)) => {
@@ -207,7 +210,7 @@ impl Server {
     }
 }
 
-/// Executes one scan order. An error means that the environment failed.
+/// Executes one scan request. An error means that the environment failed.
 async fn execute(
     runner: &Runner,
     leader: &LeaderClient,

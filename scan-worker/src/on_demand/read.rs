@@ -39,7 +39,7 @@ impl ChunkSender {
 }
 
 enum Failure {
-    /// The file or member is not there as requested. The text completes a sentence that starts with the file's path.
+    /// The requested file or member is not available. The text completes a sentence that starts with the file's path.
     Missing(String),
     Environment(String),
 }
@@ -56,7 +56,7 @@ impl From<String> for Failure {
     }
 }
 
-/// Executes one order. An error means that the environment failed.
+/// Executes one inspection or download request. An error means that the environment failed.
 pub(super) async fn execute(
     runner: &Runner,
     launcher: &Launcher,
@@ -133,7 +133,7 @@ impl OpenFile {
             time_limit: launcher.file_timeout,
         };
         let outcome = inspector::inspect(launcher, &self.file, &request).await;
-        // The content was hashed first, so it could have changed before the rest was read.
+        // The file could have changed after the inspector verified its hash, so check it again.
         if !self.source.is_unchanged(&self.entry, &self.file) {
             return Err(Failure::changed());
         }
@@ -142,13 +142,14 @@ impl OpenFile {
             inspector::Outcome::Changed => Err(Failure::changed()),
             inspector::Outcome::NoSuchMember(report) => Err(Failure::Missing(match report.problems.first() {
                 _ if self.corpus.archives.is_none() => "is in a corpus that does not open archives".to_owned(),
-                Some(unopened) => format!("could not be unpacked up to the member: {}", unopened.problem),
+                Some(unopened) => format!("could not be unpacked far enough to find the member: {}", unopened.problem),
                 None => "has no member with the requested SHA-256".to_owned(),
             })),
         }
     }
 
-    /// Reads the file twice, so that no byte is sent of a file that already has another hash.
+    /// Sends the file to the leader. Reads it once beforehand to verify its hash, so that nothing is sent if the file
+    /// has already changed.
     async fn download(&self, sender: &ChunkSender) -> Result<Outcome, Failure> {
         let size = self.read_verified(None).await?;
         if size == 0 {
@@ -158,7 +159,8 @@ impl OpenFile {
         Ok(Outcome::Downloaded(v1::DownloadDone {}))
     }
 
-    /// Reads the whole file, optionally sends it as a file of the given size, checks its hash, and returns its size.
+    /// Reads the whole file, verifies its hash and returns its size. If `destination` gives a sender and the expected
+    /// size, also sends the content.
     async fn read_verified(&self, destination: Option<(&ChunkSender, u64)>) -> Result<u64, Failure> {
         // The listed size of a pseudo-file is wrong, and its content may be endless.
         let max_bytes = destination.map_or(self.entry.size.max(MAX_UNSIZED_BYTES as u64), |(_, size)| size);

@@ -91,7 +91,7 @@ impl Bucket {
                 }
                 Err(error) => {
                     warn!(key, error = error.summary(), "failed to read object");
-                    // Without the key, so that objects with the same problem share one reason.
+                    // Remove the key from the message, so that objects with the same problem share one reason.
                     reason = error.summary().replacen(&error.to_string(), "the storage fails to return the object", 1);
                 }
             }
@@ -188,7 +188,7 @@ impl Iterator for Listing {
 /// Returns an object as a file of the corpus, or counts it in `skipped`.
 pub(super) fn classify(entry: Entry, storage_prefix: Option<&str>, skipped: &mut Skipped) -> Option<FileEntry> {
     let Entry { key, bytes, etag } = entry;
-    // placeholders created by bucket consoles
+    // Bucket consoles create empty objects as folder placeholders.
     let is_placeholder = bytes == 0 && (key.is_empty() || key.ends_with('/'));
     if is_placeholder || storage_prefix.is_some_and(|storage_prefix| key.starts_with(storage_prefix)) {
         skipped.special += 1;

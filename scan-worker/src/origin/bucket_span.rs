@@ -9,11 +9,12 @@ use types::Skipped;
 
 use super::bucket::{Bucket, classify};
 
-/// Number of keys after a range whose order is checked too. A key out of order may belong to the range.
+/// Number of keys to read past the end of a range to check that the listing is sorted. In an unsorted listing, later
+/// keys could still belong to the range.
 const LOOKAHEAD: usize = 100;
 /// Number of keys that [`Bucket::is_sorted`] checks: 2 requests.
 const ORDER_SAMPLE: usize = 2_000;
-/// Maximum number of requests for dividing the rest of a range.
+/// Maximum number of requests used to find split points in the unlisted part of a range.
 const MAX_PROBES: usize = 32;
 const CONCURRENT_LOOK_UPS: usize = 32;
 
@@ -63,7 +64,10 @@ impl Bucket {
 
     /// Reads the whole listing of the bucket, and selects the objects from it.
     async fn list_unsorted(&self, span: &KeySpan, limit: usize) -> Result<(Vec<Entry>, Vec<Vec<u8>>), Error> {
-        tracing::warn!(url = self.store.url(), "the bucket is not listed in key order, so each range lists all of it");
+        tracing::warn!(
+            url = self.store.url(),
+            "the bucket is not listed in key order, so each range job must list the whole bucket"
+        );
         let (mut stream, mut smallest) = (self.store.entries(), Smallest::new(limit + 1));
         while let Some(Entry { key, bytes, etag }) = stream.try_next().await? {
             if span.contains(key.as_bytes()) {
@@ -76,10 +80,14 @@ impl Bucket {
         Ok((items.into_iter().map(|(key, bytes, etag)| Entry { key, bytes, etag }).collect(), rest))
     }
 
-    /// Finds keys that divide the part of `span` after `next`, by skipping from one key prefix to the next.
+    /// Finds split points for the part of `span` after `next`, by probing key prefixes instead of listing every key.
     ///
-    /// It starts at the first character in which the listed keys differ, in steps of half the characters that they
-    /// cover. Once a level is exhausted, it continues at the level of the next key that exists.
+    /// Probing starts at the first character position where the `listed` keys differ. Each probe increments that
+    /// character and requests the first key from there. The increment is half the number of distinct characters that
+    /// the listed keys have at that position.
+    ///
+    /// If the key that is found differs at an earlier position, probing continues at that position with an increment of
+    /// 1.
     async fn probe_cuts(&self, span: &KeySpan, listed: &[Entry], next: &str) -> Result<Vec<Vec<u8>>, Error> {
         let mut level = listed.first().map_or(0, |first| common_prefix(&first.key, next));
         let covered: BTreeSet<_> = listed.iter().filter_map(|entry| entry.key.get(level..)?.chars().next()).collect();
@@ -104,7 +112,8 @@ impl Bucket {
         let found = stream::iter(keys).map(|key| self.look_up_one(key)).buffered(CONCURRENT_LOOK_UPS);
         let found: Vec<_> = found.try_collect().await?;
         if found.contains(&Presence::Absent) {
-            // The response for a missing bucket looks like the one for a missing object, but a listing fails.
+            // A missing bucket gives the same response as a missing object. Send a list request, which fails if the
+            // bucket is missing.
             self.store.first_entry_from(b"").await?;
         }
         Ok(found)
@@ -112,7 +121,7 @@ impl Bucket {
 
     async fn look_up_one(&self, key: Vec<u8>) -> Result<Presence, Error> {
         let file = |entry| classify(entry, self.storage_prefix.as_deref(), &mut Skipped::default());
-        // A key that listings skip is never sent, because `..` would address an object outside the corpus.
+        // Never request a key that listings would skip. A key with `..` could address an object outside the corpus.
         let key = String::from_utf8(key).ok();
         let key = key.filter(|key| file(Entry { key: key.clone(), bytes: 1, etag: String::new() }).is_some());
         let Some(key) = key else { return Ok(Presence::Absent) };
@@ -121,12 +130,13 @@ impl Bucket {
     }
 }
 
-/// Returns the length in bytes of the characters that both keys start with.
+/// Returns the length in bytes of the keys' common prefix, ending at a character boundary.
 fn common_prefix(a: &str, b: &str) -> usize {
     a.chars().zip(b.chars()).take_while(|(a, b)| a == b).map(|(a, _)| a.len_utf8()).sum()
 }
 
-/// Returns the first `level` bytes of `key`, followed by the character that is `step` above the next one.
+/// Returns the first `level` bytes of `key`, followed by its next character incremented by `step`. For example,
+/// `skip("abc", 1, 2)` gives `"ad"`.
 fn skip(key: &str, level: usize, step: u32) -> Option<String> {
     let (prefix, rest) = key.split_at_checked(level)?;
     let next = char::from_u32(u32::from(rest.chars().next()?) + step)?;

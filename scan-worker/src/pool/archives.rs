@@ -1,4 +1,5 @@
-//! Bounds the results that scanners and thieves report for archives, because neither is trusted.
+//! Limits the size of archive results. They come from scanners and, through work stealing, from other workers, and
+//! neither is trusted.
 
 use std::collections::BTreeSet;
 
@@ -9,8 +10,8 @@ use super::FileOutcome;
 
 /// Maximum total length of the names in a finding's member path. It is twice the longest path that Linux accepts.
 const MAX_PATH_BYTES: usize = 8 << 10;
-/// Maximum length of a problem's member path, and of its detail. With every problem in each of 4,096 files, a segment's
-/// problems take 11 × 2 KiB × 4,096 = 88 MiB.
+/// Maximum length of an archive problem's member path, and also of its detail text. In the worst case, each of a
+/// segment's 4,096 files has all 11 kinds of problem, which takes 11 × 2 KiB × 4,096 = 88 MiB.
 const MAX_PROBLEM_BYTES: usize = 1 << 10;
 /// Maximum number of names in a member path. This is the depth limit plus 1, so that a member that is nested too deeply
 /// can still be reported.
@@ -23,7 +24,7 @@ pub struct ScannedArchive {
     pub report: ArchiveReport,
     /// The distinct hashes of the members, if they were requested.
     pub member_hashes: Vec<Digest>,
-    /// The parts of the program that lost hits in members to the findings budget.
+    /// The program parts for which hits in archive members were dropped because the findings budget ran out.
     pub truncated_parts: BTreeSet<usize>,
 }
 
@@ -75,14 +76,14 @@ fn bound_archive(archive: &mut ScannedArchive, request: &Unpack) {
     }
 }
 
-/// Returns `false` if the hit is in a member without a path.
+/// Limits the length of a hit's member path. Returns `false` if the hit is in a member that has no path.
 fn bound_hit(hit: &mut Hit) -> bool {
     let Some(member) = &mut hit.member else { return true };
     shorten_path(&mut member.path, MAX_PATH_BYTES);
     !member.path.is_empty()
 }
 
-/// Shortens the names of a path that exceeds `max_bytes` to an equal share each.
+/// If the path exceeds `max_bytes`, truncates each name to an equal share of that limit.
 fn shorten_path(path: &mut Vec<String>, max_bytes: usize) {
     path.truncate(MAX_PATH_NAMES);
     path.shrink_to_fit();

@@ -60,8 +60,8 @@ impl FindingsBudget {
         budget
     }
 
-    /// Charges one file's hits in members to the budget, and drops those that do not fit, except for each rule's first.
-    /// Returns the parts that lost hits.
+    /// Charges a file's hits in archive members to the budget. Drops the hits that do not fit, but always keeps each
+    /// rule's first hit. Returns the program parts that lost hits.
     pub(super) fn fit_members(&mut self, hits: &mut Vec<Hit>) -> BTreeSet<usize> {
         let (mut seen, mut truncated) = (BTreeSet::new(), BTreeSet::new());
         let mut keep = Vec::with_capacity(hits.len());

@@ -32,7 +32,7 @@ pub struct Pass {
 }
 
 impl Pass {
-    /// Returns the pass for those of its files that are in `wanted`, or `None` if there are none.
+    /// Returns this pass limited to the files in `wanted`, or `None` if no files remain.
     pub fn restricted_to(&self, wanted: &BTreeSet<FileOrdinal>) -> Option<Self> {
         let files: Vec<_> = self.files.iter().copied().filter(|file| wanted.contains(file)).collect();
         (!files.is_empty()).then(|| Self { pass_targets: self.pass_targets.clone(), files })
@@ -85,7 +85,7 @@ mod tests {
         TargetWork { adds_units, excepted: excepted.iter().copied().map(FileOrdinal).collect() }
     }
 
-    /// A pass as `(target, whole)` pairs and file ordinals.
+    /// A pass as `(target, full)` pairs and file ordinals.
     type Summary = (Vec<(usize, bool)>, Vec<u32>);
 
     fn summary(passes: &[Pass]) -> Vec<Summary> {

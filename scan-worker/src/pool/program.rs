@@ -10,7 +10,7 @@ use types::{Digest, RulesetSource};
 
 use super::DraftCosts;
 
-/// The units needed to update one ruleset's results from one version to another, ready to be compiled with other parts.
+/// One ruleset's part of a program: the units that must run to update its results from one version to another.
 #[derive(Debug)]
 pub struct Part {
     /// Display name: the ruleset and version.
@@ -25,7 +25,7 @@ pub struct Part {
     pub failure: OnceLock<String>,
     /// Whether the rules may use enrichment variables.
     pub uses_enrichment: bool,
-    /// Set for the rules of a test. Their costs go here instead of into the stored statistics.
+    /// Set only for a rule test, whose costs are collected here instead of in the stored statistics.
     pub draft_costs: Option<DraftCosts>,
 }
 
@@ -114,7 +114,7 @@ impl Program {
         self.parts.iter().map(|part| (part.from, part.to, part.units.false_negative_count())).collect()
     }
 
-    /// Returns the collector of costs if these are the rules of a test, which always run alone.
+    /// Returns the cost collector if this program belongs to a rule test. Such a program has only one part.
     pub fn draft_costs(&self) -> Option<&DraftCosts> {
         self.parts.first()?.draft_costs.as_ref()
     }

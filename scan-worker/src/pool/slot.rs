@@ -334,7 +334,7 @@ impl Slot {
             }
         } else if !was_scanning {
             info!(scanner = pid, status, "scanner exited while not scanning a file");
-            self.fail_if_crash_looping(&tasks, &format!("scanners exit before they start a file: {status}"));
+            self.fail_if_crash_looping(&tasks, &format!("scanners keep exiting before scanning a file: {status}"));
         }
     }
 
@@ -416,7 +416,7 @@ fn file_outcome(task: &Task, file: FileOrdinal, open: &File, outcome: ScanOutcom
         return FileOutcome::Excepted(Exception::Gone);
     }
     match outcome {
-        // Use the listed size, because receipts sum those.
+        // Use the listed size instead of the scanned size, because receipts add up listed sizes.
         ScanOutcome::Scanned { size: _, sha256, hits, rule_failures, unpacked, output: _, signature } => {
             task.record_signature(file, &signature);
             let (bytes, sha256) = (task.files.size(file), sha256.map(Digest::from_bytes));

@@ -1,6 +1,7 @@
 //! Runs the watches that the leader assigns to this worker: SQS queues and inotify.
 //!
-//! A watch holds no lease and no job slot. It only sends hints, for which the leader grants look-up jobs.
+//! A watch holds no lease and no job slot. It only sends hints that files may have changed. The leader then assigns
+//! look-up jobs to check those files.
 
 mod sink;
 mod source;

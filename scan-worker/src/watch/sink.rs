@@ -67,7 +67,8 @@ impl Sink for SessionSink {
                 Some(_) | None => {}
             }
             *previous = health;
-            // Errors are repeated, because the leader may have assigned the watch to this worker again.
+            // Resend an error even if it is unchanged, because the leader may have assigned the watch to this worker
+            // again.
             has_changed || matches!(previous, Some(Err(_)))
         });
     }

@@ -24,7 +24,7 @@ pub(crate) struct Limits {
     pub(crate) storage_url: String,
 }
 
-/// Runs a watch until the future is dropped. If its settings are unusable, it only reports that.
+/// Runs a watch until the future is dropped. If the watch's settings are unusable, reports the error and stays idle.
 pub(super) async fn run(watch: v1::Watch, limits: Limits, sink: &dyn Sink) -> Infallible {
     let Err(reason) = try_run(watch, limits, sink).await;
     sink.set_problem(Some(reason));

@@ -32,7 +32,8 @@ fn summary(done: &v1::ScanDone) -> (u32, u32, bool) {
     (done.matched, done.index_excluded, done.index_written == FORMAT)
 }
 
-/// Stores an index in which each file has the signature of empty space, with the hash that `hash` gives for it.
+/// Stores a wrong index, built as if every file contained only spaces. `hash` computes the hash to record from the
+/// file's real content.
 async fn store_blank_index(fixture: &Fixture, segment: &Segment, hash: fn(&[u8]) -> Digest) {
     let signature = |entry: &corpus::FileEntry| {
         let content = fs::read(fixture.path(str::from_utf8(&entry.key).unwrap())).unwrap();

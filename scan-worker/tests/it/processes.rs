@@ -173,7 +173,7 @@ async fn a_scanner_has_no_privileges_and_no_way_to_gain_any() {
     assert_eq!(limit("Max file size"), Some("0"));
     assert_eq!(limit("Max data size"), Some((2_u64 << 30).to_string().as_str()));
     let environment = std::fs::read_to_string(format!("/proc/{busy}/environ")).unwrap();
-    // glibc inserts terminators into the value.
+    // Count the `=` signs instead of comparing the value, because glibc inserts NUL terminators into it.
     assert!(environment.starts_with("GLIBC_TUNABLES=") && environment.matches('=').count() <= 4, "{environment}");
 }
 

@@ -16,7 +16,7 @@ const FILES: u32 = 500;
 /// The segment's last file, which is in the first steal.
 pub(crate) const LAST: &str = "f499";
 
-/// A job whose owner's only scanner is stopped, and an idle worker.
+/// A job that is stalled because its worker's only scanner is stopped, and an idle worker that can steal from it.
 pub(crate) struct Stalled<'w> {
     owner: &'w Fixture,
     thief: Fixture,

@@ -40,7 +40,8 @@ impl Runner {
         let job = v1::ScanJob { corpus, segment, gone, ..v1::ScanJob::default() };
         let job = ScanJob::from_wire(lease, job).map_err(|error| chain(&error))?;
         let files = self.open_for_indexing(&job).await?;
-        // A pass without rules. It stores no hashes, because those identify the content that was scanned.
+        // Run a pass without rules. Its hashes are not stored, because stored hashes must identify the content that
+        // rules scanned.
         let pass = Pass { pass_targets: Vec::new(), files: files.ordinals().collect() };
         let owner = TaskOwner { tenant: job.corpus.key.tenant.clone(), meter: meter.clone(), lease: None };
         let (task, result) = Task::new(owner, files, Vec::new(), vec![pass], FindingsBudget::default());

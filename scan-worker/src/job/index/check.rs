@@ -1,4 +1,5 @@
-//! Detects false negatives of an index among the excluded files that were scanned anyway.
+//! Detects content index false negatives by checking for findings in files that the index excluded but that were
+//! scanned anyway.
 
 use std::collections::BTreeSet;
 
@@ -15,10 +16,10 @@ use crate::{
 };
 
 impl Runner {
-    /// Fails if a file has a finding although the index excluded it. The job's other exclusions are then suspect too.
+    /// Fails the job if a file that the index excluded has a finding, because the other exclusions may be wrong too.
     ///
-    /// The unit loses its precondition, as after a false negative of the prefilter, and the index is deleted so that
-    /// the next scan builds it again. The caller must synchronize the false negatives.
+    /// On failure, the prefilter is disabled for the matching unit, and the index is deleted so that the next scan
+    /// rebuilds it. The caller must then share the false negative with the cluster.
     pub(in crate::job) async fn check_index(
         &self,
         job: &ScanJob,

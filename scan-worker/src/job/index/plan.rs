@@ -61,7 +61,8 @@ impl Runner {
         prepared: &[PreparedTarget],
     ) -> Result<Vec<BTreeSet<FileOrdinal>>, Error> {
         let queries: Vec<_> = prepared.iter().map(|it| Query::any_unit(it.parts.delta.units.snapshot())).collect();
-        // Listings need the hash of every file that has a result, and only reading the file computes it.
+        // Use the index only if the segment already has stored hashes. Listings need a hash for every file with a
+        // result, and a file that is skipped cannot be hashed.
         let Some(hashes) = files.hashes.as_ref().filter(|_| !queries.iter().all(Query::selects_everything)) else {
             return Ok(Vec::new());
         };
@@ -86,8 +87,10 @@ impl IndexPlan {
         self.excluded.get(target).is_some_and(|excluded| excluded.contains(&file))
     }
 
-    /// Removes the files that all targets of their pass exclude, except for a sample that depends on `lease`. Returns
-    /// the number of removed files.
+    /// Removes a file from its pass if the index excludes it for all of the pass's targets. Returns the number of files
+    /// removed.
+    ///
+    /// Keeps a small sample of the excluded files to detect false negatives. `lease` seeds the sample.
     pub(in crate::job) fn restrict(&self, passes: &mut Vec<Pass>, lease: LeaseId) -> usize {
         let [low, high, ..] = *Digest::of(lease.to_string().as_bytes()).as_bytes();
         let (mut position, mut removed) = (usize::from(u16::from_le_bytes([low, high])), 0);
@@ -104,9 +107,10 @@ impl IndexPlan {
         removed
     }
 
-    /// Adds the index's part to the result of the prepared target at position `target`.
+    /// Adds content index statistics to the result of the prepared target at position `target`.
     ///
-    /// An excluded file counts even if it was read for another target or as a check, so the count is reproducible.
+    /// To keep the count reproducible, a file counts as excluded even if it was read for another target or to check the
+    /// index.
     pub(in crate::job) fn report(&self, target: usize, mut merged: Merged) -> Merged {
         let Merged { rows, done, rule_failures: _ } = &mut merged;
         let not_clean: BTreeSet<_> =

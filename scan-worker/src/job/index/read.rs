@@ -13,18 +13,20 @@ use types::{Digest, FileOrdinal};
 use super::{Error, trust};
 use crate::pool::SegmentFiles;
 
-/// The number of bytes whose transfer costs as much as one more request. Rows that are closer are fetched together.
+/// Largest gap between two rows that are fetched in one request. Transferring this many extra bytes costs as much as
+/// another request.
 const REQUEST_BYTES: u64 = 64 << 10;
 /// Minimum length of the first request, which covers the whole index of a small segment.
 const FIRST_READ_BYTES: usize = 256 << 10;
 const CONCURRENT_READS: usize = 16;
-/// The rows to fetch after each evaluation. Most queries have no candidates left after the first or second.
+/// How many rows to fetch in each round of query evaluation. Most queries have no candidates left after 1 or 2 rounds.
 const ROUNDS: [Fetch; 3] = [Fetch::Few, Fetch::Few, Fetch::All];
 
 /// Returns, for each query, the files that must be read.
 ///
-/// `files` is the whole segment, with the hashes that earlier scans stored. Files about which the index may be wrong
-/// are always included, and so are files that are gone or too large, because scanning them reports that outcome.
+/// `files` is the whole segment, with the hashes that earlier scans stored. A file is always included if its index
+/// entry cannot be trusted. Files that are gone or too large are also included, so that the scan reports those
+/// outcomes.
 pub(crate) async fn candidates(
     store: &Store,
     manifest: &Digest,
@@ -61,7 +63,7 @@ pub(crate) async fn candidates(
 
 struct Questions {
     queries: Vec<Query>,
-    /// By file.
+    /// The external variables of each file.
     variables: Vec<FileVars>,
 }
 
@@ -102,7 +104,8 @@ impl Object<'_> {
 
 /// Groups rows into runs that are each fetched with one request.
 fn runs(rows: &BTreeSet<usize>, row_bytes: u64) -> Vec<Range<usize>> {
-    // Joining close rows alone would read most of the object in many requests.
+    // If many rows are needed, fetch them in one request. Merging only nearby rows would still read most of the object,
+    // but in many requests.
     let join_all = rows.len() > ROWS / 8;
     let mut runs: Vec<Range<usize>> = Vec::new();
     for &row in rows {

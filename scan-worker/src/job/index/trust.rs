@@ -1,4 +1,4 @@
-//! Finds the files that must be read whatever their signatures say.
+//! Finds the files that must be read even if the content index excludes them.
 
 use std::{collections::BTreeSet, fs::Metadata, os::unix::fs::MetadataExt as _};
 
@@ -13,9 +13,12 @@ use crate::{origin::Origin, pool::SegmentFiles};
 
 /// Returns the files that the index must not exclude.
 ///
-/// A file in a directory can be rewritten with its old size and modification time. Listings detect that by comparing it
-/// with its stored hash, so a signature is valid if it has the same hash. A file without a stored hash must not have
-/// been touched since it was listed. Objects in a bucket need no such check, because their etag covers their content.
+/// A file in a directory can be rewritten without changing its size or modification time, which makes its signature
+/// stale. Listings detect such rewrites by checking the file against its stored hash, so a signature built from content
+/// with that hash can be trusted. If there is no stored hash, the signature is trusted only if the file has not been
+/// touched since it was listed.
+///
+/// Objects in a bucket need no such check, because their etag changes with their content.
 pub(super) async fn untrusted_files(
     store: &Store,
     manifest: &Digest,

@@ -163,7 +163,8 @@ fn archives(
     failed_files: &BTreeSet<FileOrdinal>,
     settings: UnpackSettings,
 ) -> SegmentArchives {
-    // New units run on every file, so the scan has counted every archive again.
+    // A scan with new units reads every archive, so it starts from empty counts. An incremental scan without new units
+    // updates the previous counts.
     let is_partial = target.from.is_some() && !delta.adds_units();
     let mut archives = if is_partial { target.archives.clone() } else { SegmentArchives::default() };
     for (file, report) in reports {

@@ -7,14 +7,15 @@ use tokio::time::Instant;
 
 use super::files::SampledFile;
 
-/// Time after the limit for which the last round may continue.
+/// Extra time that a running round gets to finish after the test's time limit.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
 const TARGET_ROUND_US: u64 = 200_000;
 /// Fixed overhead of a file, as an equivalent number of scanned bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
 const MAX_ROUND_FILES: usize = 1024;
 
-/// The remaining budget of a test. The known-good corpus has as many shares as all others together.
+/// The remaining time and bytes of a rule test. The known-good corpus gets half, and the other corpora share the rest
+/// equally.
 pub(super) struct Budget {
     deadline: Instant,
     bytes: u64,
@@ -33,8 +34,8 @@ pub(super) struct Allowance {
 }
 
 impl Budget {
-    /// Starts the clock, and sorts `samples` into scan order. Small corpora come first, so that the others inherit the
-    /// budget that they leave.
+    /// Starts the clock and sorts `samples` into scan order. Small corpora come first, so that larger corpora can use
+    /// any budget that is left over.
     pub(super) fn new(time: Duration, bytes: u64, samples: &mut [v1::CorpusSample]) -> Self {
         let count =
             |known_good| samples.iter().filter(|sample| sample.known_good == known_good).map(|_| 1).sum::<u32>();
@@ -70,7 +71,8 @@ impl Allowance {
     }
 }
 
-/// The weight of the next round. It starts at one file, because the speed of the rules is unknown.
+/// The size limit of the next round, in bytes including per-file overhead. The first round has only one file, because
+/// the speed of the rules is unknown.
 #[derive(Default)]
 pub(in crate::job) struct RoundSize(u64);
 
@@ -94,7 +96,7 @@ impl RoundSize {
         files.split_at(count)
     }
 
-    /// Scales the size by the duration of the last round, at most by a factor of 4.
+    /// Adjusts the size so that the next round takes about `TARGET_ROUND_US`. The size grows by at most a factor of 4.
     pub(in crate::job) fn adapt(&mut self, elapsed: Duration) {
         let elapsed_us = u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX);
         self.0 = self.0.saturating_mul(TARGET_ROUND_US) / elapsed_us.max(TARGET_ROUND_US / 4);

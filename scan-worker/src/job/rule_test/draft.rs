@@ -12,7 +12,7 @@ use crate::{
 
 const NAME: &str = "draft";
 
-/// Rules that belong to no ruleset.
+/// Rules that are being tested and have not been pushed as a ruleset.
 pub(in crate::job) struct Draft {
     target: Target,
     part: Arc<Part>,
@@ -22,7 +22,7 @@ impl Draft {
     /// Analyzes an untrusted artifact, which can take seconds. Compiling is left to the scanner.
     pub(in crate::job) fn new(tenant: Tenant, artifact: &[u8]) -> Result<Self, String> {
         let invalid = |error: &dyn std::error::Error| format!("the rules are invalid: {error}");
-        // Scanners cache programs by this digest. It differs from that of a pushed version with the same sources.
+        // Scanners cache programs by this digest. A pushed version with the same sources has a different digest.
         let digest = Digest::of(artifact);
         let artifact: RulesetArtifact = serde_json::from_slice(artifact).map_err(|error| invalid(&error))?;
         artifact.validate().map_err(|error| invalid(&error))?;

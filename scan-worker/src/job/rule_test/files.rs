@@ -34,7 +34,7 @@ impl Runner {
         Ok(source)
     }
 
-    /// Loads all files of the segment with this manifest, as a query of its content index needs them.
+    /// Loads all files of the segment with this manifest. A content index query needs the whole segment.
     pub(in crate::job) async fn load_files(
         &self,
         corpus: &Corpus,

@@ -15,20 +15,20 @@ use crate::{
     pool::SegmentFiles,
 };
 
-/// Time after which no more segments are started, shared by the corpora of a test.
+/// Time budget for the index estimates of all corpora in a test. No new segment is started once it is spent.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// Time after which the estimates are abandoned. Thousands of rules take seconds for one segment.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The sample of a corpus that has an index.
 pub(super) struct IndexedSample {
-    /// The position of its result.
+    /// The position of this sample's result in the test's results.
     pub(super) position: usize,
     pub(super) corpus: Corpus,
     pub(super) segments: Vec<v1::SegmentSample>,
 }
 
-/// An estimate, and the size of each unit's candidates.
+/// The running estimate for a sample, and the total size of each unit's candidate files.
 struct Totals {
     estimate: v1::IndexEstimate,
     unit_bytes: Vec<u64>,
@@ -46,7 +46,7 @@ impl Runner {
         let abort_at = Instant::now() + TIMEOUT;
         for IndexedSample { position, corpus, mut segments } in samples {
             let Ok(source) = self.open_corpus(&corpus).await else { continue };
-            // Digests are random, so the segments that fit into the time are a random sample too.
+            // Sorting by digest shuffles the segments, so the sample stays random if time runs out.
             segments.sort_by_cached_key(|sample| sample.segment.as_ref().map(|segment| segment.manifest.clone()));
             let mut totals = Totals { estimate: v1::IndexEstimate::default(), unit_bytes: vec![0; units.len()] };
             let stop_at = Instant::now() + time_limit;
@@ -71,7 +71,8 @@ impl Runner {
     ) -> Result<(), Failure> {
         let digest = sample.segment.unwrap_or_default().manifest().map_err(environment)?;
         let files = self.load_files(corpus, source, digest).await?;
-        // The first query matches nothing, so it returns the files that are read whatever the rules are.
+        // The first query matches nothing. Its candidates are therefore the files that must be read regardless of the
+        // rules.
         let per_unit = (0..units.len()).map(|position| Query::unit(Arc::clone(units), position));
         let queries = [Query::any_literal(Vec::new())].into_iter().chain(per_unit).collect();
         let found = candidates(self.inputs.store(), &digest, &files, queries).await.unwrap_or_default();

@@ -1,7 +1,6 @@
 //! Tests draft rules on samples of corpora. A test needs no lease and writes nothing to storage.
 //!
-//! Each sample is scanned in random order and in short rounds, so the files that fit into the budget are a random
-//! sample too.
+//! Each sample is scanned in random order and in short rounds, so it stays a random sample even if the budget runs out.
 
 mod budget;
 mod draft;
@@ -36,7 +35,7 @@ use crate::{
     pool::{Meter, SegmentFiles, TaskOwner},
 };
 
-/// The reason why a test, or its part for one corpus, ended early.
+/// The reason why a test ended early, either entirely or for one corpus.
 pub(super) enum Failure {
     /// The rules cannot run on any corpus.
     Rules(String),

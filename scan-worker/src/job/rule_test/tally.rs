@@ -30,8 +30,10 @@ pub(super) struct Tally {
     exceptions: Vec<v1::SampleException>,
 }
 
-/// The listed matches, keyed by their position among their rule's matches in their corpus and then by arrival. Dropping
-/// the last entry therefore never lets a noisy rule or an early corpus hide the others.
+/// The matches to report, keyed by rank and then by arrival order. A rule's nth match in a corpus has rank n.
+///
+/// When the map is full, the highest rank is dropped, so that a noisy rule or an early corpus cannot crowd out the
+/// others.
 type Listed = BTreeMap<(u64, u64), v1::SampleMatch>;
 
 impl Tally {

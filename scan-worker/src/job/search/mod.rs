@@ -23,7 +23,7 @@ use crate::{origin::Origin, pool::Meter};
 
 /// Number of segments whose manifests and indexes are read concurrently, which hides the bucket's latency.
 const CONCURRENT_READS: usize = 8;
-/// Time after the limit for which a round may continue. The leader waits 100 s for a page.
+/// Extra time that a running round gets to finish after the time limit. The leader waits 100 s for a page.
 const GRACE_PERIOD: Duration = Duration::from_secs(80);
 
 /// A page that is being searched.
@@ -46,7 +46,7 @@ struct Selection {
 }
 
 impl Runner {
-    /// Searches the order's segments until its time is up. An error means that the scanner failed.
+    /// Searches the requested segments until the time limit. An error means that the scanner failed.
     pub async fn search(&self, order: v1::SearchOrder) -> Result<v1::SearchReport, String> {
         let v1::SearchOrder { corpus, pattern, segments, time_limit_ms, .. } = order;
         let corpus = corpus.unwrap_or_default();

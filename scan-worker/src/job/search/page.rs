@@ -13,7 +13,8 @@ use crate::{
     origin::Origin,
 };
 
-/// Number of matches after which a page ends. The round that reaches it adds only one match for each further file.
+/// Number of matches at which a page is full. The remaining files of the current round still add at most one match
+/// each.
 const FULL_PAGE_MATCHES: usize = 1000;
 /// Maximum number of matches listed for one archive.
 const MAX_MATCHES_PER_FILE: usize = 100;
@@ -73,7 +74,8 @@ impl Page {
         }
     }
 
-    /// Moves on to `next_file` of the segment, or past the segment, and counts the `excluded` files on the way.
+    /// Moves the cursor to `next_file`, or to the next segment if it is `None`. Counts the `excluded` files before the
+    /// new position.
     pub(super) fn advance(&mut self, segment: &v1::SearchSegment, next_file: Option<u32>, excluded: &[(u32, u64)]) {
         for (_, bytes) in excluded.iter().take_while(|(file, _)| next_file.is_none_or(|next| *file < next)) {
             self.counts.excluded_files += 1;

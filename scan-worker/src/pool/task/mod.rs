@@ -51,7 +51,7 @@ pub struct TaskOwner {
 #[derive(Clone, Debug)]
 pub struct TargetParts {
     pub delta: Arc<Part>,
-    /// May be `None` if the target has no such files.
+    /// The full ruleset version. May be `None` if every file has a previous result.
     pub full: Option<Arc<Part>>,
 }
 
@@ -136,7 +136,8 @@ impl Task {
         Self::resume(owner, files, parts, passes, TaskResult::new(budget))
     }
 
-    /// Creates a task that adds to the result of an `earlier` task, which had the same targets and other files.
+    /// Creates a task that adds to the result of an `earlier` task. The earlier task scanned different files for the
+    /// same targets.
     pub fn resume(
         owner: TaskOwner,
         files: SegmentFiles,
@@ -225,8 +226,8 @@ impl Task {
 
     /// Records results for files that were in flight.
     ///
-    /// A file that timed out, crashed or had too many findings in its members with several rulesets is retried with
-    /// each separately, so that one ruleset's bad rule does not affect the others.
+    /// If a scan with several rulesets timed out, crashed or produced too many findings in archive members, the file is
+    /// retried with each ruleset separately. One ruleset's bad rule then does not affect the others.
     pub(super) fn record_results(&self, pass: usize, results: Vec<FileResult>) {
         let mut state = self.lock();
         state.in_flight -= results.len();
@@ -246,7 +247,7 @@ impl Task {
         let mut state = self.lock();
         state.in_flight -= files.len();
         if failures.len() >= pass_targets.len() && pass_targets.len() > 1 {
-            // They may fail only in combination, so try each separately.
+            // The rulesets may fail to compile only in combination, so try each separately.
             let rest = state.take_queued_files(pass);
             state.split(pass, files.into_iter().chain(rest).collect(), &self.parts);
         } else {

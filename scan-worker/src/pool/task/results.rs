@@ -80,7 +80,7 @@ pub enum FileOutcome {
 }
 
 impl FileOutcome {
-    /// Returns whether the scan failed or ended early in a way that a single rule can cause for the whole program.
+    /// Returns whether a single bad rule could have made this scan fail or end early for all rules.
     pub(super) fn may_be_caused_by_rules(&self) -> bool {
         use ArchiveProblem::{FindingsLimit, ScanFailed, TimeLimit};
         match self {

@@ -24,7 +24,7 @@ impl ArchiveLimitArgs {
         self.max_archive_depth.is_some() || self.max_archive_members.is_some() || self.max_archive_size.is_some()
     }
 
-    /// Returns `base` with the limits that were given.
+    /// Returns `base`, overridden by the limits that were given on the command line.
     pub fn apply(&self, base: ArchiveLimits) -> ArchiveLimits {
         ArchiveLimits {
             max_depth: self.max_archive_depth.unwrap_or(base.max_depth),

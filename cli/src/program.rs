@@ -54,8 +54,8 @@ pub fn run(bundle: &Bundle) -> ExitCode {
         Ok(matches) => matches,
         Err(message) => return ExitCode::from(command_line::print(&message)),
     };
-    // One thread is enough, since the program mostly waits. The parent-death signal is also tied to the thread that
-    // spawned a child, so that must be the main thread.
+    // One thread is enough, since the program mostly waits. Child processes must also be spawned from the main thread,
+    // because Linux sends their parent-death signal when the spawning thread exits.
     let mut builder = tokio::runtime::Builder::new_current_thread();
     let runtime = match builder.on_thread_start(signals::leave_to_main_thread).enable_all().build() {
         Ok(runtime) => runtime,

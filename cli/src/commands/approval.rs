@@ -79,7 +79,8 @@ async fn add(location: &Path, ctx: &mut Context) -> Result<()> {
 }
 
 async fn revoke(location: &Path, ctx: &mut Context) -> Result<()> {
-    // The directory may be gone, or be a link by now, so the name as written takes precedence.
+    // Look for an approval of the path exactly as written before resolving the path. Since it was approved, the
+    // directory may have been deleted or replaced by a symbolic link.
     let literal_url = match location.to_str().filter(|text| text.contains("://")) {
         Some(url) => url.to_owned(),
         None => corpus::file_url(&path::absolute(location).context("invalid location")?)?,

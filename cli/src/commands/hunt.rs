@@ -124,7 +124,8 @@ async fn rescan(args: &Rescan, ctx: &mut Context) -> Result<()> {
         let pending = plural(segments, "segment");
         return ctx.out.line(format!("{pending} queued for a rescan; to watch: dragnet hunt watch {ruleset}"));
     }
-    // Older releases do not rescan files for which some rules have a result.
+    // Check for remaining rule failures. With `--exceptions`, older releases do not rescan a file on which only some
+    // rules failed.
     let hunts = if *exceptions { ctx.cluster.hunts(false).await? } else { Vec::new() };
     let has_name = |key: Option<&v1::Key>, wanted: &Name| key.is_some_and(|key| key.name == wanted.as_str());
     let is_selected = |hunt: &&v1::Hunt| {
@@ -357,7 +358,8 @@ impl View {
             Self::Objects => hunts.iter().try_for_each(|hunt| out.object(&row(hunt)?))?,
             Self::Lines { last_printed, started } => {
                 for hunt in hunts {
-                    // IDs change when the tenant moves to another cell.
+                    // Identify a hunt by its ruleset and corpus names, because IDs change when the tenant moves to
+                    // another cell.
                     let names = [&hunt.ruleset, &hunt.corpus].map(|key| key_name(key.as_ref()).to_owned());
                     let (last, speed) = last_printed.entry(names).or_default();
                     speed.sample(now, hunt.done_bytes);

@@ -15,7 +15,7 @@ use crate::{
 };
 
 const EXIT_INCOMPLETE: u8 = 4;
-/// Maximum number of unreadable files to name. `--json` has more.
+/// Maximum number of unreadable files to print. This limit does not apply to `--json`.
 const MAX_UNREADABLE_LINES: usize = 20;
 
 #[derive(Debug, clap::Args)]
@@ -54,11 +54,12 @@ pub struct Args {
 #[derive(Default)]
 struct Printer {
     counts: SearchCounts,
-    /// Identifies the printed matches. Compaction can make a later page repeat one.
+    /// Digests of the matches printed so far, used to skip duplicates. After a compaction, a later page can repeat a
+    /// match.
     matches: BTreeSet<Digest>,
     warnings: BTreeSet<String>,
     unreadable_lines: usize,
-    /// Whether the limit has hidden a match.
+    /// Whether a match was omitted because of `--limit`.
     is_truncated: bool,
 }
 

@@ -44,7 +44,8 @@ const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A short kubectl timeout, because the cluster may not be on Kubernetes at all.
 const KUBECTL_TIMEOUT_ARG: &str = "--request-timeout=5s";
-/// The operator's signer name. An Orchestrator reports it in its status, but a user may be unable to read a Site.
+/// The operator's signer name, used to request a certificate for a Site. It is a constant because the user may lack
+/// permission to read the Site. For an Orchestrator, the name is read from its status instead.
 const SIGNER: &str = "dragnet.dev/people";
 /// The Secrets that hold role certificates, most privileged first.
 const SECRETS: [&str; 4] = ["dragnet-admin", "dragnet-curator", "dragnet-analyst", "dragnet-viewer"];
@@ -102,7 +103,8 @@ pub async fn credentials_if_required(addresses: &[String]) -> Result<Option<Cred
     Ok(client_certificate.map(|client_certificate| Credentials::read(&client_certificate.dir)).transpose()?)
 }
 
-/// Finds the resource of a trust domain, which is `NAME.NAMESPACE`, followed by `.site` for a Site.
+/// Finds the Orchestrator or Site that a trust domain belongs to. The domain is `NAME.NAMESPACE` for an Orchestrator,
+/// and `NAME.NAMESPACE.site` for a Site.
 fn target_of(domain: &str) -> Option<(Kubectl, Target)> {
     let (name, namespace) = domain.split_once('.')?;
     let mut options = vec![OsString::from(KUBECTL_TIMEOUT_ARG)];
@@ -153,7 +155,9 @@ fn for_orchestrator(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCer
     }
 }
 
-/// Uses a stored certificate if there is one, since the operator stores them only if it cannot sign requests.
+/// Gets a certificate for a Site, from a Secret or else through a signing request.
+///
+/// Secrets are tried first, because the operator stores certificates there only if it cannot sign requests.
 fn for_site(kubectl: &Kubectl, site: &Site) -> Result<IssuedCertificate> {
     if let Ok(stored) = from_secret(kubectl, &format!("{}.{}.site", site.name, site.namespace))
         && CertificateInfo::from_pem(stored.certificate.as_bytes()).is_ok_and(|info| is_fresh(&info))

@@ -134,12 +134,13 @@ fn prepare(args: &[OsString]) -> Result<Invocation> {
     Ok(Invocation { args, tunnel: Some(Arc::new(route.forwards)) })
 }
 
-/// The way to a target, with its first port forward started.
+/// The port forwards and addresses that reach an Orchestrator or Site. The first forward is already running.
 struct Route {
     forwards: PortForwards,
     addresses: Vec<String>,
     tenant: String,
-    /// The pod at the first address, if its Orchestrator is in the mode `both`.
+    /// The pod behind the first address. Set only if the Orchestrator's access mode is `both` (certificates are
+    /// optional).
     transitional_pod: Option<String>,
 }
 
@@ -185,8 +186,8 @@ fn certificate(
     transitional_pod: Option<&str>,
 ) -> Result<Option<ClientCertificate>> {
     let Some(pod) = transitional_pod else { return login::certificate(kubectl, target) };
-    // During a rolling update this pod may still have its previous mode. It requires a certificate only if that is
-    // strict.
+    // During a rolling update, this pod may still run in the previous access mode, so check the pod itself. A
+    // certificate is required only if the pod's mode is `strict`.
     let pod = kubectl.run_json(&["get", "pod", pod, "--output=json"])?;
     match pod["metadata"]["annotations"]["dragnet.dev/access"].as_str() {
         None | Some("open") => Ok(None),

@@ -57,7 +57,7 @@ impl PortForwards {
 
     /// Starts the forward to a Site's routers, and returns it with their address.
     pub(super) fn to_routers(mut kubectl: Kubectl, site: &Site) -> io::Result<(Self, String)> {
-        // The last occurrence of an option overrides the user's namespace.
+        // kubectl uses the last `--namespace` option, so this overrides one that the user passed.
         kubectl.options.push(format!("--namespace={}", site.namespace).into());
         let service = format!("{}-router", site.name);
         let servers = Servers::Routers { service: service.clone() };
@@ -152,8 +152,8 @@ impl Forward {
         command.args(&kubectl.options);
         command.args(["port-forward", "--address=127.0.0.1", resource, &format!(":{PORT}")]);
         command.stdin(Stdio::null()).stdout(output.try_clone()?).stderr(output.try_clone()?);
-        // Use a separate process group, because Ctrl-C signals the whole foreground group and the SQL shell survives
-        // it.
+        // Use a separate process group, because Ctrl-C signals the whole foreground group. The SQL shell keeps running
+        // after Ctrl-C and still needs the forward.
         let kubectl = command.process_group(0).spawn()?;
         Ok(Self { kubectl, output, started: Instant::now(), port: None })
     }

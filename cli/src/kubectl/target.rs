@@ -1,6 +1,7 @@
 //! Finds the Orchestrator or Site that the users of a namespace connect to.
 //!
-//! The users of a member namespace may be unable to read their Site, so it is found from their own resources.
+//! A tenant's users may lack permission to read a Site in another namespace. The Site is therefore found through the
+//! resources in their own namespace that refer to it.
 
 use std::{fmt, fs};
 
@@ -27,7 +28,8 @@ pub struct Site {
     pub(super) name: String,
     /// The user's namespace.
     pub(super) tenant: String,
-    /// UID of the resource that led to the Site, which tells apart Kubernetes clusters of the same name.
+    /// UID of the resource through which the Site was found. It is part of the certificate cache key, to distinguish
+    /// Kubernetes clusters that have the same name.
     pub(super) origin: String,
 }
 
@@ -89,7 +91,8 @@ impl fmt::Display for Site {
     }
 }
 
-/// Lists resources. A failure counts as none, because the user may lack permission, and older releases have no Sites.
+/// Lists resources. Returns an empty list on failure, because the user may lack permission, and older releases have no
+/// Site resource.
 fn list(kubectl: &Kubectl, resources: &str) -> Vec<Value> {
     let mut list = kubectl.run_json_with_input(&["get", resources, "--output=json"], "").unwrap_or_default();
     list["items"].as_array_mut().map(std::mem::take).unwrap_or_default()

@@ -4,7 +4,7 @@ use types::{ArchiveLimits, ArchiveTotals};
 
 use super::{bytes, count, plural};
 
-/// Returns the line below a receipt's sum, or `None` if archives are opened and there were none.
+/// Formats the line about archives in a receipt. Returns `None` if unpacking is enabled but no archives were found.
 pub fn line(totals: &ArchiveTotals, how_to_enable: &str) -> Option<String> {
     if !totals.enabled {
         return Some(format!("  archives  not opened; {how_to_enable}"));
@@ -24,7 +24,7 @@ pub fn problems(totals: &ArchiveTotals) -> String {
     problems.collect::<Vec<_>>().join(", ")
 }
 
-/// Describes a corpus's setting.
+/// Describes whether a corpus unpacks archives, and with which limits.
 pub fn setting(limits: Option<ArchiveLimits>) -> String {
     let Some(ArchiveLimits { max_depth, max_members, max_total_bytes }) = limits else {
         return "not opened".to_owned();

@@ -43,7 +43,7 @@ impl Format {
 pub struct Export(Report);
 
 impl Export {
-    /// Returns `None` for text and JSON, which each command prints in its own way.
+    /// Starts a report in `format`. Returns `None` for text and JSON, which each command prints in its own way.
     pub fn new(format: Format, include_matches: bool) -> Option<Self> {
         let format = match format {
             Format::Text | Format::Json => return None,
@@ -78,7 +78,8 @@ impl Export {
     }
 }
 
-/// Prints part of a report. Escaping changes no JSON value, and CSV has no characters that need it.
+/// Prints part of a report, with control characters replaced by JSON escapes. This is safe for every format: JSON
+/// values stay the same, and the CSV output has no characters that need escaping.
 fn print(text: &str, out: &mut Out) -> Result<()> {
     out.raw(escape_control_json(text).as_bytes())
 }

@@ -67,7 +67,7 @@ pub fn print_ndjson(rows: &[Finding], out: &mut Out) -> Result<()> {
     print_ndjson_with(rows, out, |_| ())
 }
 
-/// Prints lines like [`print_ndjson`], and appends the fields of the struct that `extra` returns to each rule.
+/// Prints lines like [`print_ndjson`], with additional fields in each rule. `extra` returns those fields as a struct.
 pub fn print_ndjson_with<T: Serialize>(rows: &[Finding], out: &mut Out, extra: impl Fn(&Finding) -> T) -> Result<()> {
     for file_rows in rows.chunk_by(|a, b| a.is_in_same_file(b) && a.member == b.member) {
         let Some(first) = file_rows.first() else { continue };
@@ -110,7 +110,7 @@ struct RuleStats {
     /// The stored file of the latest finding: its corpus, segment, ordinal and path.
     last_file: Option<(String, u32, u32, Vec<u8>)>,
     /// The highest severity among the rule's findings. Their severities can differ if they come from different versions
-    /// of the rule, or if a finding had no room for metadata.
+    /// of the rule, or if a finding's metadata was dropped because of a size limit.
     severity: Option<String>,
     /// The time of the earliest finding. `None` if any finding has no timestamp, because such a finding is probably the
     /// oldest.
@@ -118,7 +118,8 @@ struct RuleStats {
 }
 
 impl RuleSummary {
-    /// Adds a finding. Those of one stored file must be added consecutively, with those of its members last.
+    /// Adds a finding. All findings of one stored file must be added consecutively: first those in the file itself,
+    /// then those in its archive members.
     pub fn add(&mut self, finding: &Finding) {
         let key = (finding.ruleset.clone(), finding.rule.clone());
         let stats = self.rules.entry(key).or_default().entry(finding.namespace.clone()).or_default();

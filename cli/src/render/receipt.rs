@@ -58,7 +58,7 @@ pub fn sum(terms: &[(u64, &str)], expected_total: u64, stored: &str) -> Vec<Stri
     sum_of("files", terms, expected_total, stored)
 }
 
-/// Like [`sum`], for counts of other things. `noun` has at most 6 characters.
+/// Like [`sum`], but for items other than files. `noun` names the items and must fit in 6 characters.
 pub fn sum_of(noun: &str, terms: &[(u64, &str)], expected_total: u64, stored: &str) -> Vec<String> {
     let sum: u64 = terms.iter().map(|(files, _)| files).sum();
     let width = count(expected_total.max(sum)).len() + 2;

@@ -52,7 +52,7 @@ pub(super) fn sources(args: &Args, names: &[OsString]) -> Result<Rules> {
         cache: rule_cache(args.no_cache || args.tool == Tool::Yarac),
     };
     if let Err(line) = read {
-        // `yara` has compiled the earlier files by now.
+        // Print the diagnostics of the earlier files first, because `yara` compiles each file before it opens the next.
         print_diagnostics(args, &check(args, &rules, &Analyzer::with_cache(&rules.cache))?)?;
         return Err(print_error(&line));
     }

@@ -206,7 +206,7 @@ fn scan_target(
         let FileReport { path, outcome, .. } = report;
         let path = if is_single_file { target } else { &path };
         let (hits, failure) = match outcome {
-            // Scripts look for yara's message.
+            // Report this as a timeout of the whole scan, because scripts look for yara's timeout message.
             Outcome::Scanned { hits, rule_failures, .. }
                 if is_single_file && hits.is_empty() && rule_failures.iter().any(is_timeout) =>
             {

@@ -17,7 +17,8 @@ use super::{
 
 pub(super) fn compile(args: &Args, rule_files: &[OsString], output: &Path) -> Result<()> {
     let rules = input::sources(args, rule_files)?;
-    // An empty cache also collects the results of single rules, which a scan with other variables needs.
+    // Start with an empty cache, so that the analysis also records a result for each individual rule. A scan that
+    // defines different variables needs those results.
     let cache = RuleCache::default();
     let analyzer = Analyzer::with_cache(&cache);
     print_diagnostics(args, &check(args, &rules, &analyzer)?)?;

@@ -55,7 +55,8 @@ fn write_files(cluster: &Cluster) -> std::path::PathBuf {
     dir
 }
 
-/// Returns the sorted names of the matches, and the counts. The file above the size limit makes every search exit with 4.
+/// Runs a search, and returns the sorted names of the matching files and the counts. Expects exit code 4, because the
+/// corpus has a file above the size limit.
 #[track_caller]
 fn search(cluster: &Cluster, args: &[&str]) -> (Vec<String>, Value) {
     let output = cluster.run(&[&["search", "--json"], args].concat());
@@ -92,7 +93,7 @@ fn searches_exclude_files(cluster: &Cluster) {
     assert!(stderr(&text).contains("not fully read: too_large") && stderr(&text).contains("2 of 2,105 files matched"));
 }
 
-/// A page ends after the round that reaches 1,000 matches, and a round has at most 1,024 files.
+/// A search reads files in rounds of at most 1,024, and ends a page after the round in which it reaches 1,000 matches.
 fn pages_cover_every_file_once(web: &Web) {
     let (analyst, mut cursor) = (web.login("analyst", Some("default")), Value::Null);
     let (mut names, mut files, mut pages) = (Vec::new(), 0, 0);
@@ -149,7 +150,7 @@ fn selective_rules_are_pushed_first(web: &Web) {
         "{estimate}"
     );
     let warning = stderr(&cluster.run(&["rules", "test", both]));
-    assert!(warning.contains("to read for 1 rule: broad (100%)\n"), "{warning}");
+    assert!(warning.contains("1 rule would read over 10% of the indexed bytes: broad (100%)\n"), "{warning}");
 
     let pushed = cluster.run(&["rules", "push", both, "--selective-first"]);
     assert!(stderr(&pushed).contains("pushed both version 1 without 1 rule: broad\n"), "{pushed:?}");

@@ -1,4 +1,4 @@
-//! The commands that act on a destination without changing what it receives.
+//! The commands that test, approve, pause, resume, replay and remove an alert destination.
 
 use anyhow::{Result, bail};
 use client::alerts::{Destination, TestOutcome};
@@ -31,7 +31,7 @@ pub(super) async fn test(name: &Name, ctx: &mut Context) -> Result<()> {
     }
 }
 
-/// Returns the origin of a URL, written as the cluster writes it.
+/// Parses a URL and returns its origin (scheme, host and port), in the same form that the cluster uses.
 pub(super) fn parse_origin(text: &str) -> Result<String, &'static str> {
     let url = Url::parse(text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
     url.map(|url| url.origin().ascii_serialization()).ok_or("expected an origin such as https://example.com:8443")

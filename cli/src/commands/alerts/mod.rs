@@ -62,7 +62,7 @@ Example:
     /// Allow the cluster to contact a destination
     #[command(after_help = "\
 Requires the admin role, because the cluster can reach internal addresses. Review the destination with `dragnet alerts \
-show` first. The command fails if the destination has another origin by now.
+show` first. The command fails if the destination's origin has changed.
 
 Example:
   dragnet alerts approve soar https://soar.example.com")]

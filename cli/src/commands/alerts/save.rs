@@ -61,7 +61,7 @@ pub(super) async fn add(args: AddArgs, ctx: &mut Context) -> Result<()> {
     let put = PutDestination { settings, url, secret, request_approval: args.request_approval, mode: PutMode::Create };
     let saved = ctx.cluster.put_destination(&args.name, put).await?;
     if expects_secret && saved.generated_secret.is_none() && !ctx.out.is_json() {
-        // Standard output may be the file for the secret.
+        // Print to standard error, because standard output may be redirected to the file that should hold the secret.
         let rotate = format!("dragnet alerts set {} --rotate-secret", args.name);
         notify(format!("{}\nits signing secret cannot be shown again; to replace it: {rotate}", summary(&saved)));
         return Ok(());
@@ -91,9 +91,10 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
     }
 }
 
-/// Returns whether an admin's change should count as an approval.
+/// Returns whether an admin's change to a destination should also approve it.
 ///
-/// It does only if it would otherwise withdraw one. Editing a filter must not approve an origin that nobody reviewed.
+/// This is true only if the destination is already approved and the change would withdraw that approval. Otherwise an
+/// unrelated edit, such as a new filter, could approve an origin that nobody reviewed.
 fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url: bool) -> bool {
     let old = &current.settings;
     current.approval.is_some()
@@ -116,7 +117,7 @@ async fn report(saved: SavedDestination, ctx: &mut Context) -> Result<()> {
     ctx.out.line(secret.expose())
 }
 
-/// Describes the result, and the next step.
+/// Returns a message that reports the result of saving a destination and suggests the next command.
 fn summary(saved: &SavedDestination) -> String {
     let Destination { name, settings, origin, .. } = &saved.destination;
     let target = format!("{} to {}", settings.format, one_line(origin));
@@ -133,7 +134,7 @@ fn summary(saved: &SavedDestination) -> String {
     }
 }
 
-/// Warns if the filter names a ruleset or a corpus that does not exist, since a typo would silence the destination.
+/// Warns if the filter names a ruleset or a corpus that does not exist, since a typo would filter out every alert.
 async fn warn_about_unknown_names(settings: &DestinationSettings, ctx: &Context) {
     let filter = &settings.filter;
     let warn =

@@ -42,7 +42,7 @@ pub(super) struct SecretArgs {
     secret_env: Option<String>,
 }
 
-/// The URL and the secret, where they were given.
+/// A destination's URL and secret. Each is `None` if the user did not provide it.
 #[derive(Debug)]
 pub(super) struct Secrets {
     pub(super) url: Option<Secret>,

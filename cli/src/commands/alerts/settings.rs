@@ -93,7 +93,8 @@ impl Setting {
 }
 
 impl SettingArgs {
-    /// Overwrites the settings that were given. A new format also resets the batch size and the cap to its defaults.
+    /// Overwrites the settings that were given on the command line. Changing the format also resets the batch size and
+    /// the hourly cap to the new format's defaults.
     pub(super) fn apply(self, settings: &mut DestinationSettings) -> Result<()> {
         if let Some(format) = self.format.filter(|format| *format != settings.format) {
             (settings.format, settings.batch_size, settings.max_per_rule_per_hour) = (format, None, None);
@@ -121,7 +122,7 @@ impl SettingArgs {
     }
 }
 
-/// Rejects a pattern that no rule name can match, because it would silence the destination.
+/// Parses a rule name pattern. Rejects a pattern that can never match, because it would filter out every alert.
 fn parse_pattern(text: &str) -> Result<String, &'static str> {
     let is_valid = is_identifier(&text.replace(['*', '?'], "_"));
     is_valid.then(|| text.to_owned()).ok_or("use letters, digits, _, * and ?; repeat the option for several patterns")

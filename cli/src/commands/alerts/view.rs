@@ -27,7 +27,8 @@ pub(crate) fn to_json(destination: &Destination) -> Value {
     })
 }
 
-/// Formats a heading, the labeled `details`, the progress and the sum of the alerts.
+/// Formats a destination's receipt: a heading, the labeled `details`, the delivery status, and the number of alerts
+/// with each outcome.
 pub(crate) fn receipt(destination: &Destination, mut details: Vec<(&str, String)>) -> String {
     let Destination { name, settings, origin, receipt, status, .. } = destination;
     let DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results: _ } = *receipt;
@@ -59,7 +60,7 @@ pub(crate) fn status_line(destination: &Destination) -> String {
     format!("{name} is {}{counts}{hint}", status.state)
 }
 
-/// Returns how to get a destination approved, unless it is.
+/// Returns a hint with the command that approves the destination, or `None` if it is already approved.
 pub(super) fn approval_hint(destination: &Destination) -> Option<String> {
     let Destination { tenant, name, origin, approval: None, .. } = destination else { return None };
     let origin = shell_quote(origin);

@@ -11,7 +11,7 @@ use crate::{archive_args::ArchiveLimitArgs, commands::Context};
 #[command(next_help_heading = "Archives")]
 pub(super) struct ArchiveArgs {
     /// Scan the files inside archives. This is the default for a new corpus, and each --max-archive option implies it.
-    /// An existing corpus keeps the archive settings that are not given
+    /// For an existing corpus, omitted archive options keep their current values
     #[arg(long)]
     archives: bool,
     /// Scan archives only as they are, without unpacking them
@@ -26,7 +26,7 @@ impl ArchiveArgs {
         self.archives || self.limits.is_set()
     }
 
-    /// Returns the setting to request for a corpus, or `None` to leave it to the cluster.
+    /// Returns the archive setting to request for a corpus, or `None` to let the cluster choose.
     pub(super) async fn request(&self, name: &Name, ctx: &Context) -> Result<Option<v1::ArchiveSetting>> {
         let existing = if self.turns_on() { find(name, ctx).await? } else { None };
         Ok(self.applied_to(existing.as_ref().and_then(limits_of)))
@@ -50,7 +50,7 @@ impl ArchiveArgs {
         }
     }
 
-    /// Returns a warning if a new corpus did not get the default.
+    /// Returns a warning if a new corpus was created with archives disabled, although the user did not ask for that.
     pub(super) fn warning(&self, name: &Name, response: &v1::PutCorpusResponse) -> Option<String> {
         let is_off = !response.archives.is_some_and(|setting| setting.enabled);
         (response.created && is_off && !self.no_archives).then(|| {

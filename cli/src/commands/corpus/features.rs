@@ -42,8 +42,8 @@ impl Interval {
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Large corpora")]
 pub(super) struct FeatureArgs {
-    /// Find new files by change events: inotify, webhook, or the URL of an SQS queue. An existing corpus keeps the
-    /// settings of this section that are not given
+    /// Find new files by change events: inotify, webhook, or the URL of an SQS queue. For an existing corpus, omitted
+    /// options in this section keep their current values
     #[arg(long, value_name = "SOURCE")]
     events: Option<String>,
     /// Find new files only by listing. This is the default for a new corpus
@@ -80,7 +80,7 @@ impl FeatureArgs {
 
     /// Adds the given options to a request.
     pub(super) fn apply(&self, request: &mut v1::PutCorpusRequest) -> Result<()> {
-        // The argument parser would quote a rejected URL, which may hold a password.
+        // Parse `--events` here instead of in clap. clap's error would print the URL, which may contain a password.
         let source = match self.events.as_deref().map(str::parse::<EventSource>).transpose() {
             Ok(source) => source,
             Err(error) => bail!("invalid value for --events: {error}"),
@@ -91,7 +91,7 @@ impl FeatureArgs {
         Ok(())
     }
 
-    /// Returns the settings that the corpus now has. Fails if the cluster ignored a request for one.
+    /// Returns the settings that the corpus now has. Fails if the cluster ignored a requested setting.
     pub(super) fn confirmed(&self, response: &v1::PutCorpusResponse) -> Result<Settings> {
         if response.features.is_none() && self.turns_on() {
             bail!(
@@ -106,7 +106,8 @@ impl FeatureArgs {
 /// A corpus's settings as `--json` prints them.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Settings {
-    /// Whether `listing_interval_ms` is only the minimum.
+    /// Whether the listing interval adapts to the time that a listing takes. If so, `listing_interval_ms` is its
+    /// minimum.
     pub(super) adaptive_listing: bool,
     /// The value of `--events`, or null.
     pub(super) events: Option<String>,
@@ -115,7 +116,7 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// `features` is absent if the cluster runs an older release, which has none of them.
+    /// Converts the features that the cluster reports. `features` is `None` if the cluster's release predates them.
     fn new(features: Option<&v1::CorpusFeatures>) -> Self {
         features.map_or_else(Self::default, |features| Self {
             adaptive_listing: features.adaptive_listing,

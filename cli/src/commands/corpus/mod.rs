@@ -82,8 +82,8 @@ pub struct Add {
     /// Size limit, at most 2GB. Larger files are not scanned and are reported as too_large
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse::file_limit)]
     max_file_size: u64,
-    /// Interval between listings, which discover new and changed files. With `auto` it is 20 times as long as a
-    /// listing takes, and at least 5s; with events, 2,000 times and at least 1h
+    /// Interval between listings, which discover new and changed files. `auto` waits 20 times the duration of a
+    /// listing, and at least 5s. With --events, it waits 2,000 times that duration, and at least 1h
     #[arg(long, value_name = "DURATION", default_value = "auto", value_parser = features::Interval::parse)]
     list_every: features::Interval,
     /// Dataset in which to look up each file's SHA-256, so that findings and rules can use the value. May be repeated;
@@ -184,7 +184,7 @@ async fn add(args: Add, ctx: &mut Context) -> Result<()> {
         None => {
             let dir = resolve_dir(&location)?;
             if let Err(error) = fs::read_dir(&dir) {
-                // Only a warning, because the workers may run as a user that can read it.
+                // This is only a warning, because the workers may run as another user that can read the directory.
                 notify(format!("warning: you cannot read {} ({error}); make sure that the workers can", dir.display()));
             }
             file_url(&dir)?

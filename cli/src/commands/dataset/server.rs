@@ -154,7 +154,7 @@ fn format_error(error: LastError) -> String {
     format!("{}: {}", details.join(", "), error.error)
 }
 
-/// Formats an owner's desired state as one line.
+/// Formats as one line the versions that the dataset's owner wants the server to serve, prepare and fall back to.
 fn format_desired(Desired { owner, generation, selection }: Desired) -> String {
     let Selection { serve, prepare, fallback } = selection;
     let parts = [

@@ -67,7 +67,7 @@ pub struct Args {
     /// Hold an update whose new or changed rules match a file in this corpus
     #[arg(long, value_name = "CORPUS")]
     known_good: Option<Name>,
-    /// Hold an update that loses more than this percentage of the rules [default: 50]
+    /// Hold an update that removes more than this percentage of the rules [default: 50]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(0..=100))]
     max_loss: Option<u32>,
     /// Trust the CAs in this PEM file instead of the system's

@@ -20,7 +20,8 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval between passes while no hunt changes. It lets a repaired object be read.
+/// Interval between passes over the findings while no hunt changes. These passes pick up findings objects that were
+/// unreadable and have since been repaired.
 const IDLE_PASS_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Follower<'a, 'p> {
@@ -47,7 +48,8 @@ impl<'a, 'p> Follower<'a, 'p> {
         Ok(Self { args, cluster, reader: args.reader(cluster), cursor, printer, out })
     }
 
-    /// Prints the findings that the cursor lacks. With `--follow`, continues until `--limit` or a signal.
+    /// Prints the findings that the cursor has not recorded yet. With `--follow`, continues until `--limit` is reached
+    /// or a signal arrives.
     ///
     /// Signals are handled only between batches, so an interrupted run repeats nothing when it resumes.
     pub(super) async fn run(mut self) -> Result<ReadSummary> {
@@ -91,8 +93,9 @@ impl<'a, 'p> Follower<'a, 'p> {
         }
     }
 
-    /// Makes a pass if the hunts differ from those before the last one. Listing hunts costs the leader much less than
-    /// listing objects.
+    /// Runs a pass over the findings if a hunt has changed since the last pass, or if `IDLE_PASS_INTERVAL` has elapsed.
+    ///
+    /// The hunts are checked first because the leader can list them much more cheaply than findings objects.
     async fn pass_if_changed(
         &mut self,
         filter: &Filter,

@@ -77,7 +77,7 @@ pub struct Args {
     /// Keep running, and print new findings as they are committed
     #[arg(long, short)]
     follow: bool,
-    /// Skip the findings that this file lists, and add the printed ones to it. It is created if necessary
+    /// Record the printed findings in this file, and skip those that it already lists. The file is created if necessary
     #[arg(long, value_name = "FILE")]
     cursor: Option<PathBuf>,
     /// Show every match of a finding. In CSV, OCSF, ECS and SARIF, include the matched bytes
@@ -89,7 +89,7 @@ pub struct Args {
     /// Read findings through the leader even if the object storage is a local directory
     #[arg(long)]
     through_leader: bool,
-    /// Do not use or update the index that lets --rule skip objects
+    /// Do not read or update the local index that speeds up --rule
     #[arg(long)]
     no_cache: bool,
 }
@@ -130,7 +130,8 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
     let (ruleset, corpus) = (args.ruleset.as_ref(), args.corpus.as_ref());
     names::ensure_exists(cluster, ruleset, corpus).await?;
-    // Fetch hunts before findings. A job that finishes in between is then shown and still counted as pending.
+    // Fetch the hunts before the findings, so that incomplete output never looks complete. If a job finishes in
+    // between, its findings are shown although its files are still counted as pending.
     let hunts = incomplete::relevant_hunts(cluster.hunts(false).await?, ruleset, corpus);
     let unfinished = incomplete::reasons(&hunts).join("; ");
     let mut printer = Printer::new(&args, format);

@@ -15,9 +15,9 @@ use crate::render::{
 };
 
 pub(super) struct Printer<'a> {
-    /// The report, unless the format is text or JSON.
+    /// The writer for CSV, OCSF, ECS or SARIF output. `None` for text and JSON.
     pub(super) export: Option<Export>,
-    /// The findings that were printed as text.
+    /// Per-rule counts of the findings that were printed as text.
     pub(super) summary: RuleSummary,
     states: &'a [TriageState],
     all_matches: bool,

@@ -13,7 +13,8 @@ pub(super) struct Since(pub(super) Timestamp);
 
 impl Since {
     fn parse(text: &str, now: Timestamp) -> Option<Self> {
-        // Shorter numbers are seconds or years, and would select everything.
+        // Accept a plain number only if it has the length of a Unix time in milliseconds. A shorter number probably
+        // means seconds or a year, and reading it as milliseconds would select every finding.
         const MILLISECOND_DIGITS: usize = 13;
         if text.bytes().all(|byte| byte.is_ascii_digit()) {
             return text.parse().ok().filter(|_| text.len() == MILLISECOND_DIGITS).map(Timestamp).map(Self);

@@ -1,4 +1,4 @@
-//! Prints the summary that follows findings in text.
+//! Prints the summary at the end of the text output of `dragnet findings`.
 
 use anyhow::Result;
 use client::findings::ReadSummary;

@@ -52,7 +52,7 @@ fn describe(file: &FileException<'_>) -> String {
     format!("{name} in corpus {corpus} was not fully scanned by {ruleset} v{version}: {}", causes.join("; "))
 }
 
-/// Returns the path that findings have for a file of the corpus at `url`.
+/// Joins a corpus's `url` and a file's `key` into a full path, in the same form that findings use.
 fn path_of(url: &str, key: &[u8]) -> Vec<u8> {
     let root = url.trim_end_matches('/');
     let root = match root.strip_prefix("file:") {

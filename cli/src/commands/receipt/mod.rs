@@ -1,5 +1,5 @@
-//! `dragnet receipt`: prints the coverage report of a hunt, which accounts for every file, and that of an alert
-//! destination, which accounts for every alert.
+//! `dragnet receipt`: prints coverage reports. A hunt's receipt accounts for every file, and an alert destination's
+//! receipt accounts for every alert.
 
 mod exceptions;
 
@@ -84,7 +84,9 @@ async fn only_destinations(ctx: &mut Context) -> Result<()> {
     ctx.out.line(if receipts.is_empty() { view::NO_DESTINATIONS.to_owned() } else { receipts.join("\n\n") })
 }
 
-/// Prints the receipts of destinations. They need a leader and those of hunts do not, so a failure is only a warning.
+/// Prints the receipts of alert destinations after the receipts of hunts.
+///
+/// A failure is only a warning. Listing destinations requires a leader, and the rest of the command works without one.
 async fn append_destinations(ctx: &mut Context) -> Result<()> {
     ctx.out.flush()?;
     match ctx.cluster.destinations().await {

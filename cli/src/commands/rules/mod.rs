@@ -42,7 +42,7 @@ pub enum Command {
         #[command(flatten)]
         options: Options,
     },
-    /// Run rules on a sample of the corpora, and estimate their hunt, without pushing them
+    /// Run rules on a sample of the corpora and estimate the cost of a hunt, without pushing them
     Test(test::Test),
     /// Compile rules, push them as a new ruleset version, and start hunting
     Push(Push),
@@ -109,7 +109,8 @@ pub struct Push {
     /// Scheduling priority relative to the tenant's other rulesets
     #[arg(long, value_enum, default_value_t = Priority::Sweep)]
     priority: Priority,
-    /// First push a version without the new rules that would read over 1% of the indexed bytes, and wait for its hunts
+    /// Push in two steps. The first version omits new rules that would read over 1% of the indexed bytes. All rules are
+    /// pushed once its hunts have caught up
     #[arg(long)]
     selective_first: bool,
     /// Push all rules after this time, even if the first version has not caught up

@@ -32,7 +32,7 @@ pub(super) struct TwoStepPush<'a> {
 }
 
 impl TwoStepPush<'_> {
-    /// Pushes the selective rules, waits for at most `time_limit`, and pushes all rules.
+    /// Pushes the selective rules, waits up to `time_limit` for their hunts, and then pushes all rules.
     pub(super) async fn run(&self, exists: bool, time_limit: Duration) -> Result<v1::PutRulesetResponse> {
         let Self { cluster, name, artifact, corpora, priority, .. } = *self;
         let Some(first) = self.first_version(exists).await? else {
@@ -74,14 +74,14 @@ impl TwoStepPush<'_> {
         }
         let first = selective::first_version(self.artifact, current.as_ref(), &test);
         if first.is_none() {
-            notify("no new rule would finish earlier in a version of its own; pushing all rules at once");
+            notify("a two-step push would not speed up any new rule; pushing all rules at once");
         }
         Ok(first)
     }
 
-    /// Tests the rules on those of the ruleset's corpora that have an index. Returns `None` if there is none.
+    /// Tests the rules on the ruleset's indexed corpora. Returns `None` if no corpus has a content index.
     async fn test(&self) -> Result<Option<RuleTest>> {
-        /// The limit of a rule test.
+        /// Maximum number of corpora in one rule test.
         const MAX_CORPORA: usize = 64;
         let mut indexed = self.cluster.corpora().await?;
         indexed.retain(|corpus| corpus.indexed_segments > 0);
@@ -101,7 +101,8 @@ impl TwoStepPush<'_> {
         )))
     }
 
-    /// Returns once each hunt of the version has been seen not running. New files may have made it run again since.
+    /// Waits until each hunt of `version` has left the running state at least once. A hunt may be running again by
+    /// then, because new files have arrived.
     async fn wait_for_hunts(&self, version: u32) -> Result<()> {
         let (mut changes, mut done) = (pin!(self.cluster.watch_hunts().changes()), BTreeSet::new());
         while let Some(hunts) = changes.try_next().await? {

@@ -15,7 +15,7 @@ use crate::{
 
 const EXIT_FALSE_POSITIVES: u8 = 3;
 const EXIT_UNTESTED: u8 = 4;
-/// Maximum number of rows in each list. `--json` has more.
+/// Maximum number of rows in each printed list. This limit does not apply to `--json`.
 const MAX_ROWS: usize = 20;
 
 #[derive(Debug, clap::Args)]
@@ -65,11 +65,12 @@ pub(super) async fn run(args: Test, ctx: &mut Context) -> Result<()> {
     if !ctx.out.is_json() {
         warn_about_index(&report);
     }
-    // A closed standard output counts as success, so it must not hide a false positive.
+    // A false positive takes precedence over a print error. The error for a closed standard output exits with 0, which
+    // would hide the failed check.
     report.known_good.as_ref().map_or(Ok(()), check_known_good).and(printed)
 }
 
-/// Names the rules for which the content index excludes too few files, the worst first.
+/// Warns about rules for which the content index excludes too few files. Lists the least selective rule first.
 fn warn_about_index(report: &RuleTest) {
     let defeating = report.rules.iter().filter(|rule| rule.defeats_index);
     let mut shares: Vec<_> = defeating.map(|rule| (rule.index_read_share.unwrap_or_default(), &rule.rule)).collect();
@@ -78,7 +79,7 @@ fn warn_about_index(report: &RuleTest) {
     if !names.is_empty() {
         let rules = plural(names.len() as u64, "rule");
         let names = weak::list(&names.iter().map(String::as_str).collect::<Vec<_>>());
-        notify(format!("warning: the content index leaves over 10% of the bytes to read for {rules}: {names}"));
+        notify(format!("warning: {rules} would read over 10% of the indexed bytes: {names}"));
         notify("help: require longer strings, or use `dragnet rules push --selective-first` to run the others first");
     }
 }

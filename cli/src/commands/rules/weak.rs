@@ -51,7 +51,7 @@ pub(super) fn warn(units: &Units, path: &Path, explain_command: &str, json: bool
     Ok(())
 }
 
-/// Names the first rules, and counts the others.
+/// Formats the first `MAX_NAMED_RULES` rule names, followed by the number of remaining rules.
 pub(super) fn list(rules: &[&str]) -> String {
     let names = rules[..rules.len().min(MAX_NAMED_RULES)].join(", ");
     let more = if rules.len() > MAX_NAMED_RULES {

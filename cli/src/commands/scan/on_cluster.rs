@@ -34,7 +34,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
         let text = "stored files are unpacked as their corpus specifies; change that with dragnet corpus set";
         return Err(UsageError(text.to_owned()).into());
     }
-    // Patterns do not filter directories, which are rejected below.
+    // Keep directories regardless of `--include` and `--exclude`, so that they are rejected with an error below.
     let is_selected = |target: &&PathBuf| target.is_dir() || args.selection.has_file(target);
     let targets: Vec<_> = args.targets.iter().filter(is_selected).collect();
     for ruleset in rulesets {
@@ -114,7 +114,7 @@ pub(super) async fn run(args: &Args, ctx: &mut Context) -> Result<()> {
 fn rejection_outcome(error: &client::Error, upload_bytes: Option<u64>) -> Option<Unscanned> {
     let client::Error::Rejected(status) = error else { return None };
     match (status.code(), upload_bytes) {
-        // The names of rulesets were checked before the first file.
+        // The ruleset names were validated before the first scan, so `NotFound` must refer to the file.
         (Code::NotFound, None) => Some(Unscanned::NotFound),
         (Code::InvalidArgument, Some(bytes)) if bytes > MAX_UPLOAD_BYTES => Some(Unscanned::TooLarge),
         // The upload ended early.
@@ -167,7 +167,7 @@ fn stored_file(name: &Path) -> Result<Named> {
                 UsageError(format!("{} has no absolute path; use file:///absolute/path", name.display())).into()
             );
         }
-        // A URL parser would cut the name at `#` or `?`, and so name another file.
+        // Do not use a URL parser. It would truncate the path at `#` or `?`, and so select a different file.
         return Ok(Named::StoredPath(percent_encoding::percent_decode(path).collect()));
     }
     if !bytes.starts_with(b"/") && !bytes.windows(3).any(|part| part == b"://") {
@@ -211,7 +211,8 @@ fn report_response(
     reporter.scanned(response.bytes, &findings)
 }
 
-/// Clears the exceptions that rulesets without a finding have because of the problems in `report`.
+/// Clears the exceptions in `answers` that were caused by the archive problems in `report`, which the caller reports
+/// separately. Only rulesets without a finding have such an exception.
 fn clear_archive_exceptions(answers: &mut [v1::FileAnswer], report: &ArchiveReport) {
     for unopened in &report.problems {
         let v1::ExceptedFile { exception, .. } = (FileOrdinal(0), unopened.problem.exception()).into();

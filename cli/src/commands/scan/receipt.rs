@@ -21,7 +21,8 @@ pub(super) struct Receipt {
     pub(super) not_scanned: u64,
     pub(super) interrupted: bool,
     pub(super) findings: u64,
-    /// Number of files with findings on which some rules failed, or of which some members were not scanned.
+    /// Number of files that have findings but were not fully scanned, because some rules failed or some archive members
+    /// were not scanned.
     pub(super) partly_scanned: u64,
     /// Number of matches that the prefilter wrongly skipped, as detected by the self-check.
     pub(super) prefilter_false_negatives: u64,

@@ -28,7 +28,7 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(100);
 /// Prints scan results and accumulates the receipt.
 pub(super) struct Reporter<'a> {
     out: &'a mut Out,
-    /// The report, unless the format is text or JSON.
+    /// The writer for CSV, OCSF, ECS or SARIF output. `None` for text and JSON.
     export: Option<Export>,
     all_matches: bool,
     fail_on: &'a FailOn,

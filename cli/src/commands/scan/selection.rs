@@ -66,7 +66,8 @@ impl Selection {
                     let is_selected = match reason {
                         _ if key.is_empty() => true,
                         SkipReason::Unreadable(_) | SkipReason::PseudoFs => trees.matches(&[key, b"/"].concat()),
-                        // A link may point to a directory of included files.
+                        // Apply only the exclude patterns to a link to a directory. Files in that directory may match
+                        // `--include` even if the link's own path does not.
                         SkipReason::Symlink if path.is_dir() => {
                             trees.matches(&[key, b"/"].concat()) && GlobFilter::new(&[], &self.exclude).matches(key)
                         }

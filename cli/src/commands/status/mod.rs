@@ -21,7 +21,7 @@ use crate::{
 };
 use survey::{Responses, Survey, is_leader};
 
-/// Timeout for listing alert destinations. The status is most needed when the leader is slow.
+/// Timeout for listing alert destinations. It is short so that the command stays usable when the leader is slow.
 const DESTINATIONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The status of one member, as `--json` prints it.
@@ -71,7 +71,7 @@ struct Summary<'a> {
     storage_url: &'a str,
     /// The reporting member's storage error, if any.
     storage_trouble: Option<&'a str>,
-    /// The error of a job whose worker did not find the storage.
+    /// The error from a job whose worker could not find the object storage, if any.
     worker_storage_trouble: Option<&'a str>,
     /// Number of missing or corrupt objects that are not repaired yet.
     damaged_objects: u64,
@@ -157,7 +157,8 @@ fn rows(responses: &Responses, reference: &v1::StatusResponse, heard_by_leader: 
         if response.is_err() && member.is_some_and(|member| heard_by_leader.contains(&member.node_id)) {
             continue;
         }
-        // The default lists 3 addresses, but the cluster may be smaller.
+        // Do not report an unused default address as a failed member. The default `--cluster` has 3 addresses, but the
+        // cluster may have fewer members.
         let is_default = DEFAULT_CLUSTER.split(',').any(|default| default == address);
         if is_default && response.is_err() && member.is_none() && !reference.members.is_empty() {
             continue;

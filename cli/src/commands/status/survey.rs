@@ -29,7 +29,7 @@ pub(super) struct Survey {
 }
 
 pub(super) async fn run(cluster: &Cluster) -> Survey {
-    // Each member that is contacted through a tunnel needs its own kubectl process.
+    // Through a tunnel, query only the leader, because each member would need its own kubectl process.
     if cluster.dialer().has_tunnel()
         && let Some((address, status)) = query_leader(cluster).await
         && !status.router

@@ -1,4 +1,4 @@
-//! `dragnet tenant move`: opens or aborts a move, and follows its progress.
+//! `dragnet tenant move`: starts or aborts a move, and follows its progress.
 
 use std::time::Duration;
 
@@ -19,9 +19,10 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval between progress lines when there is no terminal and the stage does not change.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
-/// How long the router may fail before the command stops following the move.
+/// How long requests to the router may keep failing before the command stops following the move.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// Controllers report twice a second, and take over from each other within 4 s.
+/// Time without a progress report after which the command warns that no controller is running. Controllers report twice
+/// a second, and a failover between them takes at most 4 s.
 const SILENCE_WARNING: Duration = Duration::from_secs(10);
 
 #[derive(Debug, clap::Args)]
@@ -37,11 +38,13 @@ pub struct Args {
     #[arg(long)]
     hold: bool,
 
-    /// Maximum bytes per second for copying existing objects; 0 for no limit [default: 64MiB, or the open move's]
+    /// Maximum bytes per second for copying existing objects; 0 for no limit [default: 64MiB, or unchanged for a move
+    /// in progress]
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     rate: Option<u64>,
 
-    /// Maximum number of existing objects to copy per second; 0 derives it from --rate [default: 0, or the open move's]
+    /// Maximum number of existing objects to copy per second; 0 derives it from --rate [default: 0, or unchanged for a
+    /// move in progress]
     #[arg(long, value_name = "N")]
     max_objects_per_second: Option<u64>,
 
@@ -49,7 +52,7 @@ pub struct Args {
     #[arg(long)]
     no_wait: bool,
 
-    /// Abort the tenant's move, and remove a pin to its target. A move that has committed still completes
+    /// Abort the tenant's move, and remove any pin to the target cell. A move that has committed still completes
     #[arg(long, conflicts_with_all = ["to", "hold", "rate", "max_objects_per_second"])]
     abort: bool,
 }
@@ -163,7 +166,7 @@ fn conclude(state: &v1::TenantMove, wants_abort: bool, out: &mut Out) -> Result<
     if out.is_json() { Ok(()) } else { out.line(summary) }
 }
 
-/// A progress bar on a terminal, and otherwise a line or object now and then.
+/// The progress display of a move: a bar on a terminal, and otherwise a periodic line of text or JSON.
 struct Display {
     bar: Option<ProgressBar>,
     /// The stage and error of the last line, and the time at which it was printed.
@@ -187,7 +190,7 @@ impl Display {
             *stage == state.stage() && *error == state.error && !is_due
         });
         if let Some(bar) = &self.bar {
-            // The bar would cut off the reason.
+            // Print the error on its own line, because the progress bar would truncate it.
             if !state.error.is_empty() && self.printed.as_ref().is_none_or(|(_, error, _)| *error != state.error) {
                 self.warn(&format!("warning: the move is blocked: {}", state.error));
             }

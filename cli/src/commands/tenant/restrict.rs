@@ -40,7 +40,7 @@ fn url(prefix: &Path) -> Result<String> {
         (Ok(dir), _) => corpus::file_url(&dir),
         (Err(_), Some(url)) if url.starts_with("file:///") => Ok(url.to_owned()),
         (Err(error), _) if prefix.is_absolute() && !prefix.exists() => {
-            bail!("{error}; if only the workers have it, write it as file://{}", prefix.display())
+            bail!("{error}; if the directory exists only on the workers, write it as file://{}", prefix.display())
         }
         (Err(error), _) => Err(error),
     }

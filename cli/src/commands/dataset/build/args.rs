@@ -45,12 +45,13 @@ pub struct Args {
     /// storage URL. CSV and JSON Lines files may be compressed (.gz or .zst). May be repeated; inputs are read in order
     #[arg(long, value_name = "FILE", required_unless_present = "finish")]
     from: Vec<PathBuf>,
-    /// The input is a directory with a _SUCCESS marker and the rows of shard I in dragnet_shard=I/. Each --part reads
-    /// only its own rows
+    /// Read input that is already split by shard: a directory with a _SUCCESS marker and one subdirectory
+    /// dragnet_shard=I/ for each shard I. Each --part reads only its own rows
     #[arg(long)]
     partitioned: bool,
-    /// Do nothing if the options and the input's file names, sizes and ETags or modification times are those of the
-    /// newest good version, or of a newer one that was rolled back. Fail if the input is being written
+    /// Skip the build if the options and input are unchanged since the newest good version, or since a newer version
+    /// that was rolled back. Input files are compared by name, size, and ETag or modification time. Fail if the input
+    /// is being written
     #[arg(long, requires = "from")]
     pub(super) if_changed: bool,
     /// Input format [default: detected from the file extension]
@@ -140,7 +141,7 @@ enum OnDuplicateArg {
 }
 
 impl Args {
-    /// Rejects the combinations of arguments that clap cannot.
+    /// Rejects invalid combinations of arguments that clap cannot check.
     pub(super) fn check(&self) -> Result<(), UsageError> {
         let problem = if self.build_id.is_some() && self.part.is_none() && !self.finish {
             "--build-id requires --part or --finish".to_owned()

@@ -108,7 +108,7 @@ async fn run_step(
         (Some(id), None) => tokio::select! {
             built = build.finish(id, repository) => match built {
                 Err(error @ Error::PartMissing { .. }) if args.if_changed => bail!(
-                    "{error}; if its step was skipped as unchanged, the source has changed since, so build again"
+                    "{error}; if --if-changed skipped that part, the source has changed since then; build again"
                 ),
                 built => built?,
             },
@@ -118,11 +118,13 @@ async fn run_step(
     Ok(BuildOutput::Version(Box::new(built)))
 }
 
-/// Lists the source into `build`. Returns the existing version if `--if-changed` skips this step.
+/// Lists the source files and stores the list in `build`. Returns the existing version if `--if-changed` skips this
+/// step.
 async fn inspect_source(args: &Args, build: &mut Build, repository: &Repository) -> Result<Option<Unchanged>> {
     let Some(source) = args.source() else { return Ok(None) };
     let finishing = args.build_id.as_ref().filter(|_| args.finish);
-    // A repeated --finish returns its version, even if the source has been replaced since.
+    // If this build has already finished, do not list the source. Repeating `--finish` then returns the same version,
+    // even if the source has been replaced since.
     if let Some(id) = finishing
         && id.version(repository).await?.is_some()
     {
@@ -140,7 +142,7 @@ async fn inspect_source(args: &Args, build: &mut Build, repository: &Repository)
     }
     (build.sources, build.listing) = (files, Some(listing));
     let unchanged = if args.if_changed { build.find_unchanged(repository).await? } else { None };
-    // Parts leave this warning to --finish, since it costs another listing.
+    // This check costs another listing, so a distributed build runs it only in `--finish`, not in each `--part`.
     if unchanged.is_none()
         && args.part.is_none()
         && let Some(file) = source.find_newer_than_marker().await
@@ -152,7 +154,7 @@ async fn inspect_source(args: &Args, build: &mut Build, repository: &Repository)
         ));
     }
     if let (Some(id), Some(_)) = (finishing, &unchanged) {
-        // Some parts may have run before another build published the same input.
+        // Another build has published the same input. Discard any parts that this build wrote before that happened.
         id.discard_parts(repository).await;
     }
     Ok(unchanged)

@@ -12,7 +12,7 @@ use types::{RulesetArtifact, RulesetSource, SkippedSource, VersionError};
 pub enum Mode {
     /// Every rule must compile.
     Strict,
-    /// Like `Strict`, with limits on the compiler's memory and time. Servers use it.
+    /// Like `Strict`, but limits the compiler's memory and time. Used by servers.
     Limited(Duration),
     /// Skips files that cannot be loaded, rules that do not compile, and their dependents.
     SkipInvalid,
@@ -86,7 +86,7 @@ impl Compiled {
     }
 }
 
-/// Loads and compiles rules, and splits them into units. Blocks for up to seconds.
+/// Loads and compiles rules, and splits them into units. May block for several seconds.
 pub fn compile(
     analyzer: &Analyzer<'_>,
     loader: &mut RuleLoader,

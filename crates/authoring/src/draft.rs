@@ -24,7 +24,7 @@ pub enum Error {
     Duplicate(String),
 }
 
-/// Returns a loader for pairs of path and text. `include` resolves only among them.
+/// Returns a loader for the given `(path, text)` pairs. An `include` statement can refer only to these files.
 pub fn load(files: impl ExactSizeIterator<Item = (String, String)>) -> Result<RuleLoader, Error> {
     match files.len() {
         0 => return Err(Error::NoFiles),

@@ -76,7 +76,7 @@ pub fn files(prefix: &str) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
 #[derive(Debug)]
 pub struct Ruleset {
     pub name: &'static str,
-    /// The kinds of files that it finds.
+    /// A description of the files that the ruleset detects.
     pub description: String,
     /// The path and text of each file.
     pub sources: Vec<(&'static str, String)>,

@@ -20,10 +20,12 @@ pub async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> clie
     Ok(corpora.iter().filter(missing).collect())
 }
 
-/// Omits the units from `edited` that `base` omits, as long as they are still exact duplicates.
+/// Removes duplicate units from `edited` if they were also removed from `base`, the version that was edited. A unit is
+/// kept if it is no longer an exact duplicate.
 ///
-/// A rule from a file that several sources include is reported once. Stored sources have their includes expanded, so
-/// without this step an edit would make each copy report its own findings.
+/// When several sources include the same file, each rule in that file is reported only once. But sources are stored
+/// with their includes expanded, so each has its own copy of the rule. Without this step, every copy would report its
+/// own findings after an edit.
 pub fn keep_shared_rules_merged(mut edited: RulesetArtifact, base: &RulesetArtifact) -> RulesetArtifact {
     let namespace = |artifact: &RulesetArtifact, unit: &UnitSource| {
         artifact.sources.get(unit.source as usize).map(|source| source.namespace.clone()).unwrap_or_default()

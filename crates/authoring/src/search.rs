@@ -11,12 +11,13 @@ use crate::test_report::{self, RuleTestMatch, RuleTestPattern, RuleTestUnscanned
 pub struct SearchPage {
     /// Every file of this page that contains the pattern, with at most 100 members of each archive.
     pub items: Vec<SearchMatch>,
-    /// Up to 200 of the files that `counts.unreadable_files` counts.
+    /// Up to 200 of the unreadable files. `counts.unreadable_files` has their total number.
     pub unreadable: Vec<RuleTestUnscanned>,
     pub counts: SearchCounts,
     /// The parts of the corpora that could not be searched. Their files count as unreadable.
     pub errors: Vec<String>,
-    /// The name of this page's corpus if it has no content index, so that all of its files are read.
+    /// The name of the corpus that this page searched, set only if the corpus has no content index. Every file in such
+    /// a corpus has to be read.
     #[schema(required)]
     pub unindexed_corpus: Option<String>,
     /// The number of files that later pages will cover.

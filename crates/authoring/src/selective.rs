@@ -1,6 +1,8 @@
-//! Derives a first version of a push that lacks the new rules for which the content index excludes too few files.
+//! Derives the ruleset version that `--selective-first` pushes first. That version omits new rules that are
+//! unselective, meaning that the content index excludes too few files for them.
 //!
-//! One job runs all new rules of a version, so a few such rules decide how much is read before any rule has a result.
+//! One job runs all new rules of a version together. A few unselective rules therefore make the job read much more
+//! data, which delays the results of all other rules.
 
 use std::collections::BTreeSet;
 
@@ -9,19 +11,19 @@ use types::{RulesetArtifact, RulesetSource};
 
 use crate::test_report::RuleTest;
 
-/// The shares of the indexed bytes above which a rule is deferred. The second applies if the first would defer every new
-/// rule.
+/// Thresholds for deferring a rule, as the fraction of the indexed bytes that the rule would read. The second threshold
+/// is used if the first would defer every new rule.
 const MAX_SHARES: [f64; 2] = [0.01, 0.1];
 
 /// A ruleset without its deferred rules.
 #[derive(Debug)]
 pub struct SelectiveVersion {
     pub artifact: RulesetArtifact,
-    /// The names of the rules that it lacks.
+    /// The names of the deferred rules.
     pub deferred: BTreeSet<String>,
 }
 
-/// Returns the version to push before `full`, or `None` if no new rule would get its result earlier that way.
+/// Returns the version to push before `full`, or `None` if a two-step push would not speed up any new rule.
 pub fn first_version(
     full: &RulesetArtifact,
     current: Option<&RulesetArtifact>,
@@ -36,10 +38,11 @@ fn unselective_rules(test: &RuleTest, max_share: f64) -> BTreeSet<(&str, &str)> 
     rules.map(|rule| (rule.namespace.as_str(), rule.rule.as_str())).collect()
 }
 
-/// Removes the `unselective` rules from `full`. Returns `None` if that would not get any new rule its result earlier.
+/// Removes the `unselective` rules from `full`. Returns `None` if no rule can be removed, or if no new rule remains.
 ///
-/// A rule stays if `current` has a rule of that name, whose findings would otherwise disappear for a while. It also
-/// stays if it is global or a remaining rule depends on it, so the remaining rules keep their meaning and their units.
+/// A rule is kept if `current` has a rule of the same name, because its findings would otherwise disappear until the
+/// second push. It is also kept if it is global or if a remaining rule depends on it, so that the remaining rules keep
+/// their meaning and their units.
 fn without(
     full: &RulesetArtifact,
     current: Option<&RulesetArtifact>,
@@ -63,7 +66,7 @@ fn without(
 
 fn remove(source: &RulesetSource, removable: &BTreeSet<&str>, deferred: &mut BTreeSet<String>) -> RulesetSource {
     let (mut text, mut needed) = (source.text.clone(), Dependencies::default());
-    // A rule can only refer to earlier ones.
+    // A rule can refer only to earlier rules, so iterating in reverse visits each rule before its dependencies.
     for statement in rules::statements(&source.text).iter().rev() {
         match statement.kind {
             StatementKind::Rule { name, is_global: false }
@@ -78,7 +81,7 @@ fn remove(source: &RulesetSource, removable: &BTreeSet<&str>, deferred: &mut BTr
     RulesetSource { namespace: source.namespace.clone(), text }
 }
 
-/// The names and wildcard prefixes that some conditions use.
+/// The rule names and wildcard prefixes that the conditions of the remaining rules refer to.
 #[derive(Default)]
 struct Dependencies<'a> {
     names: BTreeSet<&'a str>,

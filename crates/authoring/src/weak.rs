@@ -1,5 +1,5 @@
-//! Finds weak rules: those that pass the prefilter on nearly every file. They slow down scans, and the findings do not
-//! show that.
+//! Finds weak rules: those that pass the prefilter on nearly every file. Such rules slow down scans, which their
+//! authors cannot tell from the findings.
 
 use std::collections::BTreeMap;
 
@@ -47,7 +47,8 @@ pub fn warnings(compiled: &Compiled) -> Vec<Problem> {
     sources.flat_map(|(source, weak)| locate(source, weak)).take(rules::MAX_PROBLEMS).collect()
 }
 
-/// `weak` maps rule names to the files on which they run.
+/// Returns a warning at the header of each weak rule in `source`. `weak` maps each rule's name to a description of the
+/// files on which it runs.
 fn locate(source: &LoadedSource, weak: &BTreeMap<&str, &str>) -> impl Iterator<Item = Problem> {
     rules::statements(&source.text).into_iter().filter_map(move |statement| {
         let (rule, files) = weak.get_key_value(statement.rule()?)?;

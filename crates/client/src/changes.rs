@@ -9,11 +9,11 @@ use crate::{Cluster, Result};
 
 /// Approximate maximum size of one call. The cluster rejects requests above 1 MiB.
 const MAX_CALL_BYTES: usize = 768 << 10;
-/// Upper bound on the size of a hint's tags and lengths.
+/// Upper bound on the protobuf overhead (field tags and length prefixes) of one changed key or object.
 const FRAMING_BYTES: usize = 12;
 
 impl Cluster {
-    /// Reports that files may have changed, and waits until the result of looking them up is committed.
+    /// Reports that files may have changed. Waits until the cluster has looked up the files and committed the result.
     ///
     /// Splits `changes` into several calls if necessary. It is safe to repeat after a failure.
     pub async fn notify_changes(&self, corpus: v1::Key, changes: v1::Changes) -> Result<v1::NotifyChangesResponse> {
@@ -30,7 +30,7 @@ impl Cluster {
     }
 }
 
-/// Splits `changes` into at least one part, each of which fits in a call.
+/// Splits `changes` into parts that each fit in one call. Always returns at least one part.
 fn split(v1::Changes { keys, objects, relist }: v1::Changes) -> Vec<v1::Changes> {
     let mut parts = Parts { full: Vec::new(), last: v1::Changes { relist, ..v1::Changes::default() }, bytes: 0 };
     // The cluster ignores an overlong key, so there is no need to send all of it.

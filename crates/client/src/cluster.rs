@@ -199,7 +199,7 @@ impl Cluster {
             tenant: object.corpus.as_ref().map_or_else(|| self.tenant.to_string(), |key| key.tenant.clone()),
             corpus: key_name(object.corpus.as_ref()).to_owned(),
             ruleset: key_name(object.ruleset.as_ref()).to_owned(),
-            // Older releases ignore the names.
+            // Send the IDs too, because older releases ignore the names.
             corpus_id: object.corpus_id,
             ruleset_id: object.ruleset_id,
             segment: object.segment.as_ref().map_or(0, |segment| segment.ordinal),

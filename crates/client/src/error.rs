@@ -129,7 +129,8 @@ impl Error {
         matches!(self, Self::Request { source: CallError::Rejected(_), .. })
     }
 
-    /// Returns the tenant's whereabouts if the request failed because the cell does not serve the tenant.
+    /// Returns the hint about where the tenant has moved, if the request failed because the cell does not serve the
+    /// tenant.
     pub fn tenant_whereabouts(&self) -> Option<Moved> {
         let Self::Request { source, .. } = self else { return None };
         whereabouts(source)

@@ -112,7 +112,8 @@ impl EtaEstimator {
 
     /// Estimates the time to scan the given number of files. Assumes that files of all tenants take equally long.
     fn time_for(&self, files: u64, share: v1::WorkerShare) -> Option<Duration> {
-        // The total number of files that the cluster scans until this tenant's are done.
+        // The number of files, across all tenants, that the cluster will have scanned when this tenant's files are
+        // done.
         let mut total_files = files as f64 * 1_000.0 / f64::from(share.permille);
         if share.contended && self.other_tenants_files > 0 {
             // The other tenants may finish first.

@@ -15,7 +15,7 @@ use crate::{Cluster, Error, Result, next_message};
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Cluster {
-    /// Returns the requested hashes, archive members and windows of a stored file.
+    /// Returns the requested hashes, archive members and byte ranges of a stored file.
     pub async fn inspect_file(
         &self,
         file: v1::StoredFile,

@@ -32,7 +32,7 @@ pub struct Members {
 impl Members {
     /// Discovers the members. Without a leader, uses any member's view and reports [`Notice::StaleRead`].
     pub async fn find(cluster: &Cluster) -> Result<Self> {
-        // Each member that is contacted through a tunnel needs its own kubectl process.
+        // Through a tunnel, query only the leader, because each member would need its own kubectl process.
         if cluster.dialer().has_tunnel()
             && let Ok(status) = cluster.find_leader(SEARCH_TIMEOUT).await
         {
@@ -88,7 +88,10 @@ impl Members {
         Self { addresses, leader, log_index: status.applied_index, are_routers: false }
     }
 
-    /// Each cell has its own log, so there is no index to wait for. Routers read from the leaders instead.
+    /// Creates the list for a site's routers.
+    ///
+    /// `log_index` is 0 because each cell has its own Raft log, so there is no single index to wait for. Routers get
+    /// current data by reading from the cells' leaders.
     fn routers(addresses: Vec<String>) -> Self {
         Self { addresses, leader: None, log_index: 0, are_routers: true }
     }

@@ -10,12 +10,12 @@ pub struct Approval {
     pub at: Timestamp,
 }
 
-/// Selects whether a put may create an object, update it, or both.
+/// Selects whether a request may create a destination or feed, update it, or both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PutMode {
     #[default]
     CreateOrUpdate,
-    /// Fails with a conflict if the object exists and the put would change it.
+    /// Fails with a conflict if the object exists and the request would change it.
     Create,
     /// Fails if the object does not exist.
     Update,

@@ -36,7 +36,7 @@ pub struct Receipt<'a> {
     /// to the receipt's total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_some_rules: Option<RuleFailures<'a>>,
-    /// The archives among the files that have an outcome. They are not added to the receipt's total either.
+    /// Counts of the archives among the files that have an outcome. These are not added to the receipt's total.
     pub archives: ArchiveTotals,
     /// Number of clean files that were not read because the content index excluded them.
     pub index_excluded: u64,

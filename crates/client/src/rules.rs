@@ -16,7 +16,8 @@ use crate::{
     stream::{ChunkBuffer, next_message},
 };
 
-/// Time that a test may take beyond its limit: waiting for a worker, compiling, and the default limit itself.
+/// Time added to a rule test's time limit to get the request timeout. It covers waiting for a worker and compiling. It
+/// also covers the default time limit, which applies if the request sets none.
 const TEST_SETUP_TIMEOUT: Duration = Duration::from_secs(80);
 
 impl Cluster {
@@ -63,7 +64,8 @@ impl Cluster {
     }
 }
 
-/// Returns the message of a response to a call that older releases lack.
+/// Extracts the message from a response. Returns `Error::Unsupported` if the leader's release does not implement the
+/// call.
 fn message<T>(operation: &str, response: Result<Response<T>, CallError>) -> Result<T> {
     match response.map_err(Error::request(operation)) {
         Err(error) if error.kind() == ErrorKind::Unsupported => {

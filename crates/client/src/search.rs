@@ -9,7 +9,8 @@ use protocol::{
 
 use crate::{Cluster, Result};
 
-/// Exceeds the leader's own limits for finding a worker and for its result.
+/// Timeout for one page of results. It is longer than the leader's own timeouts for finding a worker and waiting for
+/// that worker's result.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Cluster {

@@ -1,4 +1,5 @@
-//! Calls to a site, where a tenant can be between two cells and a response can lack the tenants of a cell.
+//! Handles two cases that occur only in a site: a call arrives while its tenant is moving between cells, or a response
+//! is incomplete because a cell did not respond.
 
 use std::time::Duration;
 
@@ -11,7 +12,8 @@ use tonic::{Response, Status};
 
 use crate::{Cluster, Error, Result};
 
-/// How long a call is retried while its tenant is between two cells. A source cell ends its write fence after 2 s.
+/// How long a call is retried while its tenant is being cut over to another cell. The source cell blocks the tenant's
+/// writes for at most 2 s.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 const MOVE_BACKOFF: Duration = Duration::from_millis(100);
 
@@ -33,7 +35,7 @@ impl Cluster {
     }
 }
 
-/// Returns the tenant's whereabouts if a call failed because the cell does not serve the tenant.
+/// Returns the hint about where the tenant has moved, if a call failed because the cell does not serve the tenant.
 pub(crate) fn whereabouts(error: &CallError) -> Option<Moved> {
     let CallError::Rejected(status) = error else { return None };
     moved_hint(status)

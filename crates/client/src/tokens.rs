@@ -77,9 +77,10 @@ impl Cluster {
         self.call_new_service("revoke the token", request, call).await.map(drop)
     }
 
-    /// Finds a token in the tenant that it names. Returns `None` if it is unknown, revoked or expired.
+    /// Looks up a token in the tenant whose name is part of the token's text. Returns `None` if the token is unknown,
+    /// revoked or expired.
     ///
-    /// Requires the role `router`, and a client that does not call on behalf of a user.
+    /// The client must have the role `router`, and must not be calling on behalf of a user.
     pub async fn look_up_token(&self, secret: &TokenSecret) -> Result<Option<Token>> {
         let sha256 = secret.digest().as_bytes().to_vec();
         let request = v1::LookUpTokenRequest { tenant: secret.tenant.to_string(), sha256 };

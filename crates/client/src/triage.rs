@@ -44,19 +44,19 @@ pub struct Decision {
     pub at: Timestamp,
 }
 
-/// The triage that changed after a cursor.
+/// The triage decisions that were made since a cursor was issued.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TriageChanges {
     /// The cursor for the next read.
     pub cursor: String,
-    /// Whether this is all of the tenant's triage, and replaces everything that was read before.
+    /// Whether `decisions` is the tenant's complete set, which replaces all decisions that were read before.
     pub is_full: bool,
     /// Oldest first. Each finding appears at most once.
     pub decisions: Vec<(Decision, Vec<FindingId>)>,
 }
 
 impl Cluster {
-    /// Sets the state of findings. Without a `note`, each finding keeps its own.
+    /// Sets the state of findings. If `note` is `None`, their existing notes are kept.
     ///
     /// Makes one atomic call for every [`MAX_FINDINGS_PER_CALL`] findings. It is safe to repeat after a failure.
     pub async fn set_triage(&self, findings: &[FindingId], state: TriageState, note: Option<&str>) -> Result<()> {
@@ -73,9 +73,9 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns the triage that changed after `cursor`, or all of it if `cursor` is empty or no longer valid.
+    /// Returns the triage decisions made since `cursor`, or all decisions if `cursor` is empty or no longer valid.
     ///
-    /// A cursor may be stored for any length of time. A cluster of an older release has no triage.
+    /// A cursor may be stored for any length of time. If the cluster's release predates triage, the result is empty.
     pub async fn triage_changes(&self, cursor: &str) -> Result<TriageChanges> {
         let request = v1::ReadTriageRequest { tenant: self.tenant().to_string(), cursor: cursor.to_owned() };
         let call = async |channel: Channel, request| {

@@ -50,7 +50,8 @@ impl Reads {
 pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
     let column = |name: &str, integer| v1::Column { name: name.to_owned(), integer };
     if let Some(exceptions) = tables.iter_mut().find(|table| table.name == "exceptions") {
-        // Columns that were added later follow `name`, so that it keeps its position in `select *`.
+        // Insert `name` before the columns that newer releases added, so that its position in `select *` stays the
+        // same.
         let later = exceptions.columns.iter().position(|column| column.name == "archive_problems");
         exceptions.columns.insert(later.unwrap_or(exceptions.columns.len()), column("name", false));
     }

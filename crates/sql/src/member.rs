@@ -37,7 +37,8 @@ pub(crate) async fn read(cluster: &Cluster, members: &Members, request: v1::Read
             Ok(Err(error)) => error,
             Err(_) => Status::deadline_exceeded(format!("no response from {address}")),
         };
-        // The other members belong to the same cell, and their connection errors would hide this one.
+        // Stop if this cell does not serve the tenant. The other members belong to the same cell, and a connection
+        // error from one of them would replace this more useful error.
         if moved_hint(&last_error).is_some() {
             break;
         }

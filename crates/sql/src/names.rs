@@ -29,7 +29,8 @@ pub(crate) async fn fill(
     Ok(first_error.map(|error| error_chain(&error)))
 }
 
-/// Like [`fill`], for rows that a router merged. Their manifests are in the storages of several cells.
+/// Like [`fill`], but for rows that a router merged from several cells. Each cell stores its own manifests, so the
+/// names are requested separately for each tenant.
 pub(crate) async fn fill_by_tenant(database: &mut Database, cluster: &Cluster) -> Result<Option<String>> {
     let mut first_error = None;
     for tenant in database.exception_tenants()? {

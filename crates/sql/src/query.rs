@@ -82,7 +82,8 @@ impl Query {
         let tenant = request.tenant.clone();
         let member::Read { head, mut parts, missing_cells } = member::read(cluster, members, request).await?;
         (self.log_index, self.missing_cells) = (self.log_index.and(Some(head.log_index)), missing_cells);
-        // Drain the stream first, because fetching findings would exceed the member's timeout.
+        // Read the whole stream before fetching any findings object. Pausing the stream for those fetches would exceed
+        // the member's timeout.
         let mut findings_objects = Vec::new();
         loop {
             match member::next_part(&mut parts).await? {

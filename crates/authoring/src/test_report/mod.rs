@@ -16,7 +16,7 @@ use crate::weak;
 
 /// Fixed overhead of a file, as an equivalent number of scanned bytes.
 const FILE_WEIGHT: u64 = 16 << 10;
-/// The share of the indexed bytes above which a rule is said to defeat the content index.
+/// A rule is flagged as `defeats_index` if it would read more than this fraction of the indexed bytes.
 const MAX_INDEX_READ_SHARE: f64 = 0.1;
 
 impl RuleTest {
@@ -48,7 +48,8 @@ fn scale(amount: u64, whole: u64, part: u64) -> u64 {
     scaled.map_or(0, |scaled| scaled.try_into().unwrap_or(u64::MAX))
 }
 
-/// Scales findings by the number of files, and time by their size plus a fixed overhead for each.
+/// Extrapolates the samples to the full hunt. Findings scale with the number of files. Time scales with the number of
+/// bytes, plus a fixed overhead per file.
 fn estimate(response: &v1::TestRulesResponse) -> Option<RuleTestEstimate> {
     let hunted = || response.samples.iter().filter(|sample| !sample.known_good);
     if hunted().next().is_none() || hunted().any(|sample| sample.files > 0 && sample.sampled_files == 0) {
@@ -92,7 +93,7 @@ fn bytes_to_read(sample: &v1::SampleResult) -> u64 {
     sample.index.as_ref().map_or(bytes, |index| scale(bytes, index.candidate_bytes, index.bytes))
 }
 
-/// Sets each rule's share of the indexed bytes. Each corpus counts in proportion to its size.
+/// Sets the fraction of the indexed bytes that each rule would read. Corpora are weighted by their size.
 fn add_index_shares(response: &v1::TestRulesResponse, rules: &mut BTreeMap<(&str, &str), RuleTestRule>) {
     let (mut indexed_bytes, mut candidates) = (0.0, BTreeMap::<_, f64>::new());
     for (sample, index) in response.samples.iter().filter_map(|sample| Some((sample, sample.index.as_ref()?))) {

@@ -11,15 +11,16 @@ pub struct RuleTest {
     /// Null if the request named no known-good corpus.
     #[schema(required)]
     pub known_good: Option<RuleTestSample>,
-    /// Up to 200 findings in `corpora`, shared evenly between the rules. `corpora` and `rules` count all of them.
+    /// Up to 200 findings in `corpora`, divided evenly among the rules. The counts in `corpora` and `rules` are not
+    /// limited.
     pub matches: Vec<RuleTestMatch>,
     /// Up to 200 findings in the known-good corpus.
     pub false_positives: Vec<RuleTestMatch>,
     /// Up to 200 sampled files that have no result, or only a partial one.
     pub unscanned: Vec<RuleTestUnscanned>,
-    /// Every rule that is not private, those with the most false positives, findings and scan time first.
+    /// All rules except private ones, sorted in descending order by false positives, then findings, then scan time.
     pub rules: Vec<RuleTestRule>,
-    /// The full hunt over `corpora`. Null if one of them has files but none was sampled.
+    /// An estimate for the full hunt over `corpora`. Null if a corpus has files but none of them was sampled.
     #[schema(required)]
     pub estimate: Option<RuleTestEstimate>,
     /// The duration of the test on the worker.
@@ -76,8 +77,8 @@ pub struct RuleTestPattern {
 pub struct RuleTestUnscanned {
     pub corpus: String,
     pub path: String,
-    /// `timed_out`, `crashed`, `too_large`, `unreadable`, `gone`, or `partial` for a file that matched although a rule
-    /// failed on it or it is an archive that was not fully scanned.
+    /// One of `timed_out`, `crashed`, `too_large`, `unreadable`, `gone` and `partial`. A `partial` file matched, but
+    /// either a rule failed on it or it is an archive that was not fully scanned.
     pub outcome: String,
     #[schema(required)]
     pub reason: Option<String>,
@@ -111,7 +112,7 @@ pub struct RuleTestRule {
 #[derive(Debug, Serialize, ToSchema)]
 pub struct RuleTestEstimate {
     pub files: u64,
-    /// The bytes to scan, which excludes files above a corpus's size limit and `index_excluded_bytes`.
+    /// The number of bytes to scan. It does not include `index_excluded_bytes`, or files above a corpus's size limit.
     pub bytes: u64,
     /// The bytes that content indexes rule out. Null if no sampled corpus has one.
     #[schema(required)]

@@ -13,13 +13,14 @@ use crate::outbound::Approval;
 pub struct DestinationSettings {
     pub format: AlertFormat,
     pub filter: AlertFilter,
-    /// Whether files that could not be scanned alert too.
+    /// Whether to also send alerts for files that could not be scanned.
     pub unscanned: bool,
     /// Whether alerts include the matched bytes.
     pub include_matches: bool,
     /// `Some(0)` means no cap, and `None` the format's default. The cluster always returns `Some`.
     pub max_per_rule_per_hour: Option<u32>,
-    /// Maximum number of alerts in one request. `None` means the format's default. The cluster always returns `Some`.
+    /// Maximum number of alerts per rule per hour. `Some(0)` means no limit, and `None` means the format's default. The
+    /// cluster always returns `Some`.
     pub batch_size: Option<u32>,
     /// PEM certificates of the CAs that may sign the receiver's certificate.
     pub ca_pem: Option<String>,
@@ -62,13 +63,13 @@ pub struct DeliveryStatus {
     pub failing_since: Option<Timestamp>,
     pub next_attempt_at: Option<Timestamp>,
     pub last_delivered_at: Option<Timestamp>,
-    /// The time at which the oldest result that is not fully delivered was committed.
+    /// The commit time of the oldest scan result that still has undelivered alerts.
     pub oldest_pending_at: Option<Timestamp>,
-    /// The reason why an alert last counted as failed. Escape it before printing to a terminal.
+    /// The reason for the most recent alert that was counted as `failed`. Escape it before printing to a terminal.
     pub last_loss: Option<String>,
 }
 
-/// Summarizes a destination's status. `Display` gives words for people, and `Serialize` a name in snake case.
+/// A summary of a destination's status. It is displayed as readable text and serialized in snake case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DeliveryState {

@@ -17,7 +17,7 @@ pub use protocol::v1::Secret;
 pub use crate::outbound::{Approval, PutMode};
 use crate::{Cluster, Error, ErrorKind, Result};
 
-/// Timeout for a test. It exceeds the leader's timeout for the receiver.
+/// Timeout for sending a test alert. It is longer than the time that the leader waits for the receiver.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A request to create a destination or to replace its settings.
@@ -26,10 +26,10 @@ pub struct PutDestination {
     pub settings: DestinationSettings,
     /// The receiver's URL. `None` keeps the stored one.
     pub url: Option<Secret>,
-    /// A webhook's signing secret, or the token of a Splunk HEC. `None` keeps the stored one, unless the origin changes.
-    /// A webhook that would have no secret gets a generated one.
+    /// A webhook's signing secret, or a Splunk HEC token. `None` keeps the stored secret, unless the URL's origin
+    /// changes. If that leaves a webhook without a secret, one is generated.
     pub secret: Option<Secret>,
-    /// Whether an administrator's put is treated like an analyst's, which grants no approval.
+    /// If true, the request does not approve the destination, even if the caller is an administrator.
     pub request_approval: bool,
     pub mode: PutMode,
 }
@@ -62,7 +62,8 @@ impl PutDestination {
     }
 }
 
-/// Returns a random signing secret in the format of Standard Webhooks. Putting it rotates a destination's secret.
+/// Returns a random signing secret in the Standard Webhooks format. To rotate a destination's secret, pass the result
+/// to `Cluster::put_destination`.
 pub fn generate_signing_secret() -> Secret {
     let mut random = [0; 32];
     aws_lc_rs::rand::fill(&mut random).expect("the system provides random bytes");
@@ -101,7 +102,7 @@ impl Cluster {
         Ok(self.call_new_service(&format!("remove destination {name}"), request, call).await?.deleted)
     }
 
-    /// Lists the tenant's destinations by name. A cluster of an older release has none.
+    /// Lists the tenant's destinations, sorted by name. Returns an empty list if the cluster's release predates alerts.
     pub async fn destinations(&self) -> Result<Vec<Destination>> {
         let request = v1::ListDestinationsRequest { tenant: self.tenant().to_string() };
         let call = async |channel: Channel, request| {
@@ -139,7 +140,8 @@ impl Cluster {
         })
     }
 
-    /// Queues all current findings for a destination. Returns their number before the filters by rule, tag and severity.
+    /// Queues all current findings for a destination. Returns the number of findings queued, counted before the
+    /// destination's rule, tag and severity filters are applied.
     pub async fn replay_destination(&self, name: &Name) -> Result<u64> {
         let request = v1::ReplayDestinationRequest { key: Some(self.key(name)) };
         let call = async |channel: Channel, request| AlertsClient::new(channel).replay_destination(request).await;

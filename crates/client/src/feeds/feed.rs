@@ -16,11 +16,12 @@ pub struct FeedSettings {
     pub ca_pem: Option<String>,
     /// The time between polls. `None` means the default. The cluster always returns `Some`.
     pub interval: Option<Duration>,
-    /// The corpora to hunt in. Empty means all of the tenant's.
+    /// The corpora to hunt in. An empty list means all of the tenant's corpora.
     pub corpora: Vec<Name>,
-    /// A corpus of harmless files. An update whose rules match one is held.
+    /// A corpus of harmless files. An update is held if its rules match any of these files.
     pub known_good: Option<Name>,
-    /// An update that loses a larger share of the rules is held. `None` means 50. The cluster always returns `Some`.
+    /// Maximum percentage of the rules that an update may remove without being held. `None` means 50. The cluster
+    /// always returns `Some`.
     pub max_loss_percent: Option<u32>,
     /// Whether rules that do not compile are skipped, instead of rejecting the update.
     pub skip_invalid: bool,
@@ -59,7 +60,7 @@ pub struct BlockedRevision {
     pub revision: String,
     /// Whether a user can accept the revision. Otherwise it was rejected, for example because it does not compile.
     pub is_held: bool,
-    /// Escape it before printing to a terminal.
+    /// The reason why the revision was not applied. Escape it before printing to a terminal.
     pub reason: String,
     pub at: Timestamp,
 }
@@ -76,7 +77,7 @@ pub struct FeedStatus {
     pub is_polling: bool,
 }
 
-/// Summarizes a feed's status. `Display` gives words for people, and `Serialize` a name in snake case.
+/// A summary of a feed's status. It is displayed as readable text and serialized in snake case.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum FeedState {

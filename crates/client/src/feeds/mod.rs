@@ -25,12 +25,12 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
 pub struct PutFeed {
     pub settings: FeedSettings,
     pub credentials: Credentials,
-    /// Whether an administrator's put is treated like an analyst's, which grants no approval.
+    /// If true, the request does not approve the feed, even if the caller is an administrator.
     pub request_approval: bool,
     pub mode: PutMode,
 }
 
-/// The change that a put makes to a feed's credentials.
+/// Specifies how saving a feed changes its credentials.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub enum Credentials {
     /// Keeps the stored credentials, unless the source's URL changes.
@@ -59,11 +59,11 @@ pub struct SavedFeed {
 pub enum PollOutcome {
     /// The source has no new rules.
     Unchanged,
-    /// [`Feed::applied`] is a new revision.
+    /// A new revision was applied. See [`Feed::applied`].
     Updated,
-    /// [`Feed::blocked`] waits for a user to accept it.
+    /// A new revision is held until a user accepts it. See [`Feed::blocked`].
     Held,
-    /// [`Feed::blocked`] cannot be used.
+    /// A new revision was rejected. See [`Feed::blocked`].
     Rejected,
 }
 
@@ -103,7 +103,7 @@ impl Cluster {
         Ok(self.call_new_service(&format!("remove the feed of {ruleset}"), request, call).await?.deleted)
     }
 
-    /// Lists the tenant's feeds by ruleset. A cluster of an older release has none.
+    /// Lists the tenant's feeds, sorted by ruleset. Returns an empty list if the cluster's release predates feeds.
     pub async fn feeds(&self) -> Result<Vec<Feed>> {
         let request = v1::ListFeedsRequest { tenant: self.tenant().to_string() };
         let call = async |channel: Channel, request| {
@@ -130,7 +130,7 @@ impl Cluster {
 
     /// Polls an approved feed now, and returns the outcome and the feed after the poll. A failed fetch is an error.
     ///
-    /// `accept` names a held revision to apply, or at least 7 of its first digits.
+    /// `accept` is a held revision to apply. It may be abbreviated to a prefix of at least 7 digits.
     pub async fn poll_feed(&self, ruleset: &Name, accept: Option<&str>) -> Result<(PollOutcome, Feed)> {
         let accept_revision = accept.unwrap_or_default().to_owned();
         let request = v1::PollFeedRequest { key: Some(self.key(ruleset)), accept_revision };

@@ -36,7 +36,7 @@ impl Download {
         Ok(rows)
     }
 
-    /// Decodes only the findings whose rule name is `wanted`.
+    /// Decodes only the findings for whose rule name `wanted` returns true.
     pub fn decode_rules(self, wanted: impl Fn(&str) -> bool) -> Result<Selection> {
         let Self { key, version, segment, expected, bytes } = self;
         let selection = findings::decode_rules(bytes.into(), version.0, segment.0, wanted)

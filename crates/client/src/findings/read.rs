@@ -56,8 +56,8 @@ pub async fn read<E: From<Error>>(
     read_indexed(reader, filter, None, on_segment).await
 }
 
-/// Reads findings like [`read()`]. With [`Filter::rule`], skips the objects that `index` excludes and adds the others
-/// to it.
+/// Reads findings like [`read()`], using an index of rule names if [`Filter::rule`] is set. Skips the objects that
+/// `index` excludes, and adds each object that is read to the index.
 pub async fn read_indexed<E: From<Error>>(
     mut reader: ObjectReader<'_>,
     filter: &Filter,

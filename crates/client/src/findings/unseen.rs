@@ -32,15 +32,16 @@ pub struct UnseenBatch {
 }
 
 impl<'a> Unseen<'a> {
-    /// Starts a pass. `extra_filter` describes any further filter of the caller, so that objects are read again when it
-    /// changes.
+    /// Starts a pass. `extra_filter` describes any additional filter that the caller applies. If that description
+    /// changes, all objects are read again.
     pub async fn start(reader: &ObjectReader<'_>, filter: &'a Filter, extra_filter: &str) -> Result<Self> {
         let selection = format!("{:?} {} {extra_filter}", filter.rule, filter.gone);
         let objects = list(reader.cluster(), filter).await?;
         Ok(Self { filter, selection, objects, listed: HashSet::new(), summary: ReadSummary::default() })
     }
 
-    /// Returns the next object that is new. A lost object is counted in the summary, and tried again by the next pass.
+    /// Returns the unseen findings of the next object that the cursor has not recorded. A missing or corrupt object is
+    /// counted in the summary, and the next pass tries it again.
     pub async fn next(&mut self, reader: &mut ObjectReader<'_>, cursor: &Cursor) -> Result<Option<UnseenBatch>> {
         while let Some(listed) = self.objects.message().await.map_err(Error::interrupted)? {
             let (key, ..) = object_key(&listed)?;

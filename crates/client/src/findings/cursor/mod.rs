@@ -1,4 +1,4 @@
-//! Records which findings a follower has printed, so that it can resume.
+//! Records which findings `dragnet findings` has printed, so that it can resume.
 //!
 //! A time cannot serve as a cursor, because findings are not committed in the order of their times. The cursor holds
 //! the ID of every printed finding instead, and of every object that need not be read again. Its file is a journal:
@@ -21,9 +21,9 @@ use findings::FindingId;
 use types::{Digest, Timestamp};
 
 const HEADER: &str = "dragnet-cursor 1 since=";
-/// Maximum length of a line. It limits what is read of a file that is not a cursor.
+/// Maximum length of a line. It bounds how much is read if the path names some other kind of file.
 const MAX_LINE_BYTES: u64 = 64;
-/// The file is rewritten when it has more obsolete lines than this, and more than current ones.
+/// The file is rewritten when its obsolete lines outnumber both this limit and the lines that are still needed.
 const MAX_OBSOLETE_LINES: usize = 1_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -38,7 +38,8 @@ pub enum CursorError {
     Damaged { path: PathBuf, line: u64 },
 }
 
-/// Identifies a findings object together with the filter that it was read with. It has the text form of a finding ID.
+/// Identifies a findings object together with the filter that was used to read it. Wraps `FindingId` to reuse its text
+/// format.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ObjectId(FindingId);
 
@@ -88,8 +89,10 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// Returns the time that the cursor started from. Keeping it means that an age such as `1h` cannot skip findings
-    /// after a longer pause.
+    /// Returns the `since` time with which the cursor was created.
+    ///
+    /// The time is stored because a relative value such as `1h` would otherwise move forward on each run, and skip
+    /// findings if runs are more than 1 hour apart.
     pub fn since(&self) -> Option<Timestamp> {
         self.since
     }
@@ -102,7 +105,8 @@ impl Cursor {
         self.objects.contains(id)
     }
 
-    /// Records findings that have been printed, and their object if none of it remains to be printed.
+    /// Records findings as printed. Pass `object` once all of its findings have been printed, so that it is not read
+    /// again.
     pub fn record(&mut self, findings: &[FindingId], object: Option<ObjectId>) -> Result<(), CursorError> {
         self.findings.extend(findings);
         self.objects.extend(object);
@@ -140,7 +144,7 @@ impl Cursor {
         format!("{HEADER}{}\n", self.since.map(|since| since.0.to_string()).unwrap_or_default())
     }
 
-    /// Reads a file, and returns the length of its complete lines.
+    /// Loads the cursor from a file. Returns the number of bytes up to the end of the last complete line.
     fn load(&mut self, file: &File, path: &Path) -> Result<u64, CursorError> {
         let (mut reader, mut line) = (BufReader::new(file), Vec::new());
         let (mut number, mut complete_bytes) = (0, 0);
@@ -173,7 +177,7 @@ impl Cursor {
 }
 
 impl Journal {
-    /// Replaces the file atomically. The new file is locked before it gets the name.
+    /// Replaces the file atomically. The new file is locked before it is renamed into place.
     fn rewrite(&mut self, lines: &mut dyn Iterator<Item = String>) -> io::Result<()> {
         let mut temporary = self.path.clone().into_os_string();
         temporary.push(".tmp");
@@ -214,7 +218,8 @@ fn parse_header(line: &str) -> Option<Option<Timestamp>> {
     }
 }
 
-/// Returns the lines of a journal. Objects come last, so that a partial write never skips a finding.
+/// Formats findings and objects as journal lines. Objects come last, so that a partial write cannot mark an object as
+/// done before its findings are recorded.
 fn lines<'a>(
     findings: impl IntoIterator<Item = &'a FindingId>,
     objects: impl IntoIterator<Item = &'a ObjectId>,

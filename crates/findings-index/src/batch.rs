@@ -1,4 +1,4 @@
-//! Collects the rows of a run in memory.
+//! Collects findings in memory until they are written as a run (an immutable index file).
 
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub struct Batch {
 impl Batch {
     /// Adds all findings of an object, in the order in which they were decoded.
     pub fn push(&mut self, object: &v1::FindingsObject, findings: &[Finding]) {
-        // Avoids parsing a rule's metadata for each of its findings.
+        // Cache each rule's number, so that its metadata is not parsed again for every finding.
         let mut rules = HashMap::default();
         let mut occurrences = HashMap::default();
         for finding in findings {

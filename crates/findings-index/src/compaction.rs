@@ -12,10 +12,10 @@ use crate::{
 };
 
 const RUNS_PER_MERGE: usize = 4;
-/// Number of rows from which a run is not merged with others.
+/// A run with at least this many rows is large, and is not merged with other runs.
 const LARGE_ROWS: u64 = 16_384;
 
-/// Returns the runs that should be replaced by one, or none if the index is compact.
+/// Returns the next set of runs to rewrite as a single run. The set is empty if no compaction is needed.
 pub(crate) fn plan(snapshot: &Snapshot) -> Vec<&LiveRun> {
     let mut tiers: BTreeMap<u32, Vec<&LiveRun>> = BTreeMap::new();
     for live in &snapshot.runs {
@@ -36,7 +36,7 @@ pub(crate) fn plan(snapshot: &Snapshot) -> Vec<&LiveRun> {
     Vec::new()
 }
 
-/// Returns the rows of `inputs` that still count.
+/// Merges the rows of `inputs` into one batch, dropping the rows of obsolete objects.
 pub(crate) fn merge(snapshot: &Snapshot, inputs: &[&LiveRun]) -> Result<Batch> {
     let mut batch = Batch::default();
     let mut buffer = Vec::new();

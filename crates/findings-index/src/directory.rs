@@ -22,7 +22,8 @@ pub struct Directory {
 }
 
 impl Directory {
-    /// Locks the first free numbered directory below `root`. A process that restarts finds its files again.
+    /// Locks the first numbered subdirectory of `root` that is not in use. The names are stable, so a restarted process
+    /// can reuse its index files.
     pub fn lock(root: &Path) -> Result<Self> {
         for number in 0..MAX_PROCESSES {
             let path = root.join(number.to_string());

@@ -1,4 +1,5 @@
-//! One tenant's runs, and the listing that gives them meaning.
+//! One tenant's findings index: its run files, and the leader's list of findings objects, which determines the rows
+//! that are visible.
 
 use std::{
     collections::HashSet,
@@ -38,7 +39,7 @@ struct State {
     rules: Dictionary,
     listing: Vec<Listed>,
     unreadable: HashSet<ObjectKey>,
-    /// The snapshot of the other fields, if one has been taken since they last changed.
+    /// A cached snapshot. It is cleared whenever the other fields change.
     snapshot: Option<Arc<Snapshot>>,
 }
 
@@ -67,7 +68,7 @@ impl Index {
         Ok(index)
     }
 
-    /// Replaces the list of objects whose findings count. Objects of other tenants are ignored.
+    /// Replaces the list of objects whose findings are visible to queries. Objects of other tenants are ignored.
     pub fn set_listing(&self, listing: Vec<v1::FindingsObject>) {
         let tenant = self.tenant.to_string();
         let own = listing.into_iter().filter(|object| object.corpus.as_ref().is_some_and(|key| key.tenant == tenant));
@@ -141,7 +142,7 @@ impl Index {
 impl State {
     fn remove_runs(&mut self, is_obsolete: impl Fn(&Arc<Run>) -> bool) {
         for run in self.runs.extract_if(.., |run| is_obsolete(run)) {
-            // A file that remains is found to be obsolete again after a restart.
+            // Ignore errors. A leftover file is detected as obsolete again after a restart.
             _ = fs::remove_file(&run.path);
         }
     }

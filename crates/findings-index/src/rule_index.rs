@@ -23,10 +23,11 @@ const MAGIC: &[u8; 8] = b"DGRIDX01";
 /// Age at which the file of another cluster or tenant is deleted.
 const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// Lets a search by rule skip the objects in which that rule has no findings.
+/// An index that lets a search by rule skip the objects in which that rule has no findings.
 ///
-/// It learns from the objects that a search reads, so filling it costs no extra reads. Processes replace the file
-/// atomically. If several do so at once, the last one wins and the others' objects are read once more.
+/// It is filled from the objects that searches read anyway, so it costs no extra reads. The index file is replaced
+/// atomically. If several processes save it at once, the last write wins, and a later search rereads the objects whose
+/// entries were lost.
 #[derive(Debug)]
 pub struct RuleIndex {
     dir: PathBuf,
@@ -47,7 +48,7 @@ struct Object {
 #[derive(Serialize, Deserialize)]
 struct Stored {
     names: Vec<Arc<str>>,
-    /// Each object with the indexes of its rules' names.
+    /// Each object's key, with its rules as indexes into the list of rule names.
     objects: Vec<(ObjectKey, Vec<usize>)>,
 }
 

@@ -27,7 +27,8 @@ pub struct Snapshot {
     unreadable: Vec<Arc<v1::FindingsObject>>,
 }
 
-/// A run, with the listing's entry for each of its objects. Rows of an object without an entry do not count.
+/// A run, together with each of its objects' entries in the leader's listing. Queries ignore the rows of an object that
+/// has no entry.
 #[derive(Debug)]
 pub(crate) struct LiveRun {
     pub(crate) run: Arc<Run>,
@@ -65,7 +66,7 @@ pub struct Coverage {
 pub struct Entry {
     pub id: FindingId,
     pub rule: Arc<Rule>,
-    /// The object that has the whole finding.
+    /// The findings object that holds the complete finding.
     pub object: Arc<v1::FindingsObject>,
     pub path: Vec<u8>,
     pub size: u64,
@@ -82,7 +83,7 @@ impl Entry {
         key_name(self.object.corpus.as_ref())
     }
 
-    /// Returns this entry's finding from the findings of its object.
+    /// Picks the finding that this entry refers to out of `findings`, the decoded content of its object.
     pub fn select(&self, findings: Vec<Finding>) -> Option<Finding> {
         let mut matching = findings.into_iter().filter(|finding| finding.path == self.path && finding.id() == self.id);
         matching.nth(self.occurrence as usize)

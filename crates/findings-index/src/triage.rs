@@ -1,8 +1,8 @@
-//! A copy of a tenant's triage decisions.
+//! An in-memory copy of a tenant's triage decisions.
 //!
-//! Looking up every row in a large table would dominate a scan, because each lookup misses the CPU cache. Runs
-//! therefore cache the state of each row. A cached column is valid for one epoch, during which a small table of recent
-//! changes overrides it.
+//! Looking up every row in a large hash table would dominate a scan, because each lookup misses the CPU cache. Each run
+//! therefore caches the states of its rows in columns. Later decisions go into a small table that overrides the cached
+//! states. When that table is full, a new epoch starts, which invalidates all cached columns.
 
 use std::sync::{
     Arc, Mutex, PoisonError,
@@ -14,18 +14,20 @@ use findings::FindingId;
 
 use crate::{HashMap, run::Key};
 
-/// Maximum number of findings that change within an epoch.
+/// Maximum size of the table of recent changes. Exceeding it starts a new epoch.
 const MAX_RECENT: usize = 4096;
 
-/// Epochs are unique in the process, so a column is never used with unrelated decisions.
+/// The next epoch number. It is global so that a column cached for one `Triage` never looks valid to another.
 static NEXT_EPOCH: AtomicU64 = AtomicU64::new(1);
 
 /// The latest decision about each triaged finding, kept in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Triage {
-    /// The state is repeated next to the pointer, so that a scan does not have to follow it.
+    /// The latest decision for each finding. Its state is also stored inline, so that a scan need not dereference the
+    /// `Arc`.
     decisions: HashMap<FindingId, (TriageState, Arc<Decision>)>,
-    /// 0 until the first changes are applied.
+    /// The current epoch, which determines whether a cached column is valid. It is 0 until the first changes are
+    /// applied.
     epoch: u64,
     /// The states that were set during the epoch.
     recent: HashMap<FindingId, TriageState>,
@@ -71,7 +73,8 @@ impl Triage {
         self.decisions.get(id).map_or(TriageState::New, |(state, _)| *state)
     }
 
-    /// Returns the states of the rows with `keys`, which [`Triage::current_state`] brings up to date.
+    /// Returns the cached states of the rows in `keys`, and rebuilds the cache if it is from another epoch. Pass each
+    /// state to [`Triage::current_state`] to apply recent changes.
     pub(crate) fn column(&self, cache: &StateColumn, keys: &[[u8; Key::BYTES]]) -> Arc<[TriageState]> {
         let mut cached = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.0 != self.epoch {

@@ -27,7 +27,7 @@ static MATCH_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
         required("offset", DataType::UInt64),
         required("length", DataType::UInt64),
         required("data", DataType::Binary),
-        // Absent in files from earlier releases, whose readers ignore it.
+        // Earlier releases neither write nor read this column.
         Field::new("xor_key", DataType::UInt8, true),
     ])
 });
@@ -40,7 +40,8 @@ static ENRICHMENT_FIELDS: LazyLock<Fields> = LazyLock::new(|| {
         required("state", DataType::Utf8),
         required("value", DataType::Binary),
         required("reason", DataType::Utf8),
-        // Null if the dataset had no candidate. Absent in files from earlier releases, whose readers ignore it.
+        // Null if the dataset had no candidate source for dark reads. Earlier releases neither write nor read this
+        // column.
         Field::new("source", DataType::Utf8, true),
     ])
 });
@@ -70,7 +71,7 @@ static SCHEMA: LazyLock<SchemaRef> = LazyLock::new(|| {
         required("found_in", DataType::UInt32),
         // Absent in the oldest files.
         required("enrichment", DataType::List(Arc::new(enrichment_field()))),
-        // Absent in files from earlier releases, whose readers ignore it.
+        // Earlier releases neither write nor read this column.
         Field::new("first_found", DataType::Timestamp(TimeUnit::Millisecond, Some(UTC.into())), true),
         member_path,
         member_size,

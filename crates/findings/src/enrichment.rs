@@ -9,7 +9,8 @@ pub struct Enrichment {
     /// The dataset version that was queried, or empty if unknown.
     pub version: String,
     pub result: LookupResult,
-    /// The source that answered, `current` or `candidate`, or empty if the dataset had no candidate.
+    /// The source that answered during a dark-read migration: `current` or `candidate`. Empty if the dataset had no
+    /// candidate source.
     pub source: String,
 }
 

@@ -65,7 +65,8 @@ impl<'a> MemberColumns<'a> {
         self.path.is_valid(row)
     }
 
-    /// Returns the member in a row that has one, or `None` if its values are invalid.
+    /// Returns the archive member in `row`, or `None` if its values are invalid. Call this only for rows that have a
+    /// member.
     pub(crate) fn member(&self, row: usize) -> Option<Member> {
         if self.size.is_null(row) || self.sha256.is_null(row) {
             return None;

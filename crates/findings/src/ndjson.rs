@@ -67,8 +67,8 @@ struct Rule<'a, T> {
     extra: T,
 }
 
-/// The lookup result from one dataset. `reason` is set if the dataset was unavailable, and `source` if it had a
-/// candidate.
+/// The lookup result from one dataset. `reason` is set if the dataset was unavailable. `source` is set if the dataset
+/// had a candidate source for dark reads.
 #[derive(Serialize)]
 struct EnrichmentJson<'a> {
     dataset: &'a str,
@@ -106,7 +106,7 @@ pub fn line(path: &str, path_hex: Option<String>, findings: &[&Finding]) -> Stri
     line_with(path, path_hex, findings, |_| ())
 }
 
-/// Formats a line like [`line()`], and appends the fields of the struct that `extra` returns to each rule.
+/// Formats a line like [`line()`], with additional fields in each rule. `extra` returns those fields as a struct.
 pub fn line_with<T: Serialize>(
     path: &str,
     path_hex: Option<String>,

@@ -22,9 +22,10 @@ pub struct Selection {
     pub rules: BTreeSet<String>,
 }
 
-/// Decodes the findings whose rule name is `wanted`. Rows of any other ruleset version or segment are ignored.
+/// Decodes the findings for whose rule name `wanted` returns true. Ignores rows that do not belong to the given ruleset
+/// version and segment.
 ///
-/// Fails in the same cases as [`decode`](crate::decode), except that rows that are not wanted are not validated.
+/// Fails in the same cases as [`decode`](crate::decode), except that skipped rows are not validated.
 pub fn decode_rules(
     bytes: Bytes,
     version: u32,

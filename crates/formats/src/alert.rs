@@ -47,7 +47,8 @@ pub struct UnscannedFile {
     pub ruleset: String,
     pub version: u32,
     pub corpus: String,
-    /// Distinguishes the versions of a file. Unlike its position in a segment, this survives compaction.
+    /// Identifies this version of the file. Unlike the file's position in a segment, the ETag is not changed by
+    /// compaction.
     pub etag: String,
     /// The file's location, as in [`Finding::path`].
     pub path: Vec<u8>,
@@ -56,19 +57,19 @@ pub struct UnscannedFile {
     pub exception: Exception,
 }
 
-/// The number of a rule's findings that were held back because it exceeded the destination's hourly cap.
+/// A notice that a rule exceeded the destination's hourly cap, with the number of findings that were held back.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct CapNotice {
     pub ruleset: String,
     pub rule: String,
-    /// Maximum number of alerts per rule and hour.
+    /// Maximum number of alerts per rule per hour.
     pub cap: u32,
     pub held_back: u64,
     /// The start of the hour that the cap applied to.
     pub since: Timestamp,
 }
 
-/// The number of retroactive findings of a hunt, sent to chat in place of the findings.
+/// A summary of a hunt's retroactive findings. Chat destinations receive it instead of the individual findings.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RetrohuntSummary {
     pub ruleset: String,
@@ -116,7 +117,8 @@ impl Alert {
                 ],
                 &[file.size],
             ),
-            // The counts are included so that a receiver does not drop a notice whose count grew before a retry.
+            // The counts are part of the ID. If a count grows before a retry, the updated notice gets a new ID, so the
+            // receiver does not drop it as a duplicate.
             Subject::CapNotice(notice) => {
                 id(&[notice.ruleset.as_bytes(), notice.rule.as_bytes()], &[notice.since.0, notice.held_back])
             }

@@ -1,4 +1,5 @@
-//! Renders the `data` object of Dragnet's JSON. OCSF and ECS embed the fields that their schemas have no place for.
+//! Renders the `data` object of Dragnet's own JSON format. OCSF and ECS output reuse it for the fields that have no
+//! equivalent in their schemas.
 
 use std::{borrow::Cow, cmp::Reverse, fmt::Write as _};
 
@@ -50,7 +51,7 @@ pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
     data
 }
 
-/// Returns the fields of an event, except those that a format has mapped to its own.
+/// Returns the fields of an event, except those in `mapped`, which the output format represents in its own schema.
 pub(crate) fn except(event: &Event<'_>, mapped: &[&str]) -> Map<String, Value> {
     let mut data = of(event);
     data.retain(|name, _| !mapped.contains(&name.as_str()));

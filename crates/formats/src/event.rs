@@ -1,4 +1,4 @@
-//! The view of an alert, or of a finding in a report, that all formats render.
+//! A common representation of alerts and of the findings in reports. Every output format is rendered from it.
 
 use findings::Finding;
 use serde_json::Value;
@@ -100,7 +100,7 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// Returns one line for people, without control characters.
+    /// Returns a human-readable, one-line title without control characters.
     pub(crate) fn title(&self) -> String {
         let path = |path: &[u8]| shorten(&corpus::display_key(path), MAX_TITLE_PATH_CHARS).into_owned();
         let rule = |rule: &str| shorten(&printable(rule), MAX_TITLE_RULE_CHARS).into_owned();

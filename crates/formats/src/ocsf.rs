@@ -112,7 +112,7 @@ fn observables(finding: &Finding) -> Vec<Value> {
     hashes.enumerate().map(observable).collect()
 }
 
-/// Returns the latest step in the life of a finding.
+/// Returns the OCSF activity ID and name for the event's triage state: Create, Update or Close.
 fn activity(event: &Event<'_>) -> (u32, &'static str) {
     match event.decision.map(|decision| decision.state) {
         None => (1, "Create"),

@@ -22,7 +22,7 @@ pub enum ReportFormat {
 pub struct ReportOptions {
     /// Whether to include matched bytes. Pattern names and offsets are always included.
     pub include_matches: bool,
-    /// The time for findings that were stored without one, in formats that require it.
+    /// The current time. Formats that require a timestamp use it for findings that were stored without one.
     pub now: Timestamp,
 }
 

@@ -29,7 +29,8 @@ pub(crate) fn message(events: &[Event<'_>]) -> Value {
     })
 }
 
-/// Returns the text of notifications. It has no paths, because Slack turns text that looks like a URL into a link.
+/// Returns the text that Slack shows in notifications. It contains no file paths, because Slack turns text that looks
+/// like a URL into a link.
 fn notification(events: &[Event<'_>]) -> String {
     let [event] = events else { return format!("{} from Dragnet", plural(events.len() as u64, "alert")) };
     match event.body {

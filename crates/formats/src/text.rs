@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use serde_json::{Map, Value};
 use types::Timestamp;
 
-/// The last millisecond of the year 9998. Later times have no RFC 3339 form in every time zone.
+/// The last millisecond of the year 9998. In some time zones, later times may not be representable in RFC 3339.
 const MAX_TIME: u64 = 253_370_764_799_999;
 
 /// Formats a time as RFC 3339 in UTC, with milliseconds.
@@ -14,7 +14,7 @@ pub(crate) fn rfc3339(time: Timestamp) -> String {
     format!("{:.3}", time.expect("the time is within the supported range"))
 }
 
-/// Returns a path for programs. Valid UTF-8 is unchanged, and any other path is escaped.
+/// Formats a path for machine-readable output. Valid UTF-8 is unchanged, and any other path is escaped.
 pub(crate) fn path(path: &[u8]) -> Cow<'_, str> {
     str::from_utf8(path).map_or_else(|_| corpus::display_key(path).into(), Cow::Borrowed)
 }

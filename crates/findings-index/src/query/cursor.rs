@@ -2,10 +2,10 @@
 
 use std::{fmt, str::FromStr};
 
-/// The position of a finding among all others. Newer findings are greater.
+/// The position of a finding in the sort order. Newer findings compare as greater.
 ///
-/// It consists only of the finding's own attributes, so it remains valid when findings are added or removed, when the
-/// index is rebuilt, and on other servers.
+/// A cursor consists only of the finding's own attributes. It therefore remains valid when findings are added or
+/// removed, when the index is rebuilt, and on other servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cursor {
     pub(crate) time: u64,

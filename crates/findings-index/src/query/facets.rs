@@ -14,7 +14,8 @@ use crate::{HashMap, Result, Rule, Snapshot, Triage};
 /// Values with their numbers of findings, most frequent first. Values without findings are omitted.
 pub type Counts = Vec<(String, u64)>;
 
-/// Counts of findings. Each facet ignores the filter on its own attribute, so that it also counts the alternatives.
+/// Counts of findings by attribute. Each facet ignores the filter on its own attribute. For example, when filtering by
+/// one corpus, the corpus facet still has counts for the other corpora.
 #[derive(Debug, Default)]
 pub struct Facets {
     /// Number of findings that match the whole filter.
@@ -69,7 +70,8 @@ impl Snapshot {
             }
         })?;
 
-        // Returns the rules that match if `relax` waives one condition, each with its number of findings.
+        // Returns the matching rules with their finding counts. `relax` marks one condition as met, so that a facet can
+        // ignore its own filter.
         let rules = |relax: fn(RuleMatch) -> RuleMatch| {
             let all = self.rules.iter().zip(&by_rule).zip(&conditions.rules);
             all.filter(move |(_, matches)| relax(**matches).all()).map(|((rule, count), _)| (&**rule, *count))

@@ -1,4 +1,5 @@
-//! Filters, and their evaluation for each rule and corpus ahead of a scan.
+//! Filters for findings. Conditions on rules and corpora are evaluated once per rule and corpus, before the rows are
+//! scanned.
 
 use std::str::FromStr;
 
@@ -9,11 +10,12 @@ use types::{Digest, Timestamp};
 use super::Hit;
 use crate::{Rule, Snapshot, run::partition_of};
 
-/// Selects findings. A finding must match every field, and any one value of a list. An empty list matches everything.
+/// Selects findings. A finding must match every field. A list field matches if any of its values matches, or if it is
+/// empty.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     pub rules: Vec<Glob>,
-    /// Severities in lowercase. `none` also matches rules without one.
+    /// Severities in lowercase. The value `none` also matches rules that have no severity.
     pub severities: Vec<String>,
     pub tags: Vec<String>,
     pub rulesets: Vec<String>,
@@ -54,7 +56,7 @@ impl HashPrefix {
 
     #[inline]
     pub(super) fn matches(&self, hash: &[u8; 32]) -> bool {
-        // The first byte is always part of the prefix, and rejects nearly every hash.
+        // Compare the first byte as a fast path. It is always part of the prefix, and rules out nearly every hash.
         hash[0] == self.first[0] && (&self.first..=&self.last).contains(&hash)
     }
 }
@@ -77,7 +79,7 @@ impl FromStr for HashPrefix {
     }
 }
 
-/// The result of each condition on the attributes of a rule.
+/// Records which of the filter's conditions a rule meets.
 #[derive(Clone, Copy)]
 pub(super) struct RuleMatch {
     pub(super) name: bool,
@@ -102,11 +104,12 @@ impl RuleMatch {
     }
 }
 
-/// The conditions of a filter that have facets. The scan applies the others.
+/// A filter's conditions on rule, corpus and triage state, which are the attributes that have facets. `Scan` applies
+/// the remaining conditions.
 pub(super) struct Conditions<'a> {
-    /// The result for each of the snapshot's rules.
+    /// The conditions that each rule meets, indexed like the snapshot's rules.
     pub(super) rules: Vec<RuleMatch>,
-    /// The result for each of the snapshot's corpora.
+    /// Whether each corpus matches, indexed like the snapshot's corpora.
     pub(super) corpora: Vec<bool>,
     states: &'a [TriageState],
 }

@@ -73,7 +73,8 @@ impl Snapshot {
     fn group_by_file(&self, filter: &Filter, triage: &Triage, mut visit: impl FnMut(&Group)) -> Result<()> {
         let conditions = Conditions::new(self, filter);
         let mut scan = Scan::new(self, filter).with_states(triage).with_hashes();
-        // The table has only half of each hash and no groups, so that it fits in a CPU cache.
+        // `numbers` maps the first 16 bytes of a hash to an index into `groups`. Such small entries let the map fit in
+        // a CPU cache.
         let (mut numbers, mut groups) = (HashMap::default(), Vec::<Group>::new());
         for partition in 0..PARTITIONS {
             // The rows of a file are adjacent in each run, so only the first one needs a lookup.

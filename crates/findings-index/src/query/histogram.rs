@@ -5,7 +5,8 @@ use std::{ops::RangeInclusive, time::Duration};
 use types::Timestamp;
 
 const MAX_BUCKETS: u64 = 60;
-/// The first bucket widths in seconds, from 1 s to 1 week. Each divides the next, and later ones double.
+/// Bucket widths in seconds, from 1 s to 1 week. Each is a multiple of the previous one. Beyond 1 week, the width keeps
+/// doubling.
 const WIDTHS: [u64; 12] = [1, 5, 15, 60, 300, 900, 1800, 3600, 10_800, 21_600, 86_400, 604_800];
 
 /// Counts of times in at most 60 consecutive buckets of equal width.
@@ -14,7 +15,7 @@ pub struct Histogram {
     width_ms: u64,
     /// The earliest and the latest time.
     range: Option<RangeInclusive<u64>>,
-    /// The count of each bucket, at its number modulo the length.
+    /// A ring buffer of counts, indexed by the bucket number modulo the array's length.
     counts: [u64; 64],
     undated: u64,
 }
@@ -41,7 +42,7 @@ impl Histogram {
         self.undated
     }
 
-    /// Counts a time in milliseconds. 0 means that there is none.
+    /// Adds a time in milliseconds to the histogram. A time of 0 is counted as undated.
     #[inline]
     pub(super) fn add(&mut self, time: u64) {
         if time == 0 {

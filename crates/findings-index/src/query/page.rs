@@ -30,7 +30,7 @@ impl Snapshot {
         Ok(page.finish())
     }
 
-    /// Returns the finding with an ID. If several have it, prefers one whose file still exists.
+    /// Returns the finding with this ID. If several findings share the ID, prefers one whose file still exists.
     pub fn find(&self, id: FindingId) -> Result<Option<Entry>> {
         for gone in [false, true] {
             let filter = Filter { id: Some(id), gone, ..Filter::default() };
@@ -55,7 +55,7 @@ impl Snapshot {
 /// Keeps the greatest items below a cursor, in amortized O(1) per item.
 pub(super) struct PageBuilder<T> {
     ceiling: Option<Cursor>,
-    /// The position at and below which no item can be on the page.
+    /// The position of the greatest item dropped so far. Items at or below it cannot be on the page.
     floor: Option<Cursor>,
     limit: usize,
     items: Vec<(Cursor, T)>,

@@ -88,14 +88,15 @@ impl<'a> Scan<'a> {
         (0..PARTITIONS).try_for_each(|number| self.partition(number, |hit, _| visit(hit)))
     }
 
-    /// Visits the matching rows of one partition, which has either all findings of a file or none.
+    /// Visits the matching rows of one partition. All findings of a file are in the same partition.
     pub(super) fn partition(&mut self, number: usize, mut visit: impl FnMut(&Hit, Option<&[u8; 32]>)) -> Result<()> {
         let filter = self.filter;
         if filter.file_sha256.is_some_and(|prefix| prefix.partition() != number) {
             return Ok(());
         }
         let [keys, file_hashes, member_hashes, paths] = &mut self.buffers;
-        // Recent runs tend to have the newest findings, which lets a page reject the others early.
+        // Scan the newest runs first. They tend to have the newest findings, so the page fills early and older rows can
+        // be rejected cheaply.
         for (run_index, LiveRun { run, sources }) in self.snapshot.runs.iter().enumerate().rev() {
             let partition = &run.partitions[number];
             let read = |is_needed, section, buffer| if is_needed { run.read(section, buffer) } else { Ok(&[][..]) };

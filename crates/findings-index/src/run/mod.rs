@@ -84,7 +84,7 @@ impl Key {
     }
 }
 
-/// The fields of a row that are read only when it is returned.
+/// The fields of a row that are read only if the row is part of a query's result.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Record {
     pub(crate) path: Vec<u8>,
@@ -114,14 +114,15 @@ impl Section {
     }
 }
 
-/// The columns of the rows whose file hashes have 6 bits in common.
+/// The columns of one partition. Rows are assigned to partitions by 6 bits of their file hash.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Partition {
     pub(crate) first_row: usize,
     pub(crate) keys: Section,
     /// Run-length encoded: each hash is followed by its number of rows in 4 bytes.
     pub(crate) file_hashes: Section,
-    /// Empty if no row has a member. A row without one repeats the hash of its file.
+    /// The hash of each row's archive member, or of its stored file if the row has no member. Empty if no row has a
+    /// member.
     pub(crate) member_hashes: Section,
     /// Full paths in ASCII lowercase, each preceded by its length in 4 bytes.
     pub(crate) paths: Section,

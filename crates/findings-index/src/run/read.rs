@@ -22,7 +22,7 @@ pub(crate) struct Run {
     /// The number that each of the run's rules has in the index's dictionary.
     pub(crate) rules: Vec<usize>,
     pub(crate) partitions: Vec<Partition>,
-    /// One column per partition.
+    /// The cached triage states of the rows, with one column per partition.
     pub(crate) states: Vec<StateColumn>,
     record_table: u64,
     file: CheckedFile,

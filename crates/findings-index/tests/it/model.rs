@@ -138,7 +138,7 @@ impl Model {
     }
 }
 
-/// Follows the cursors, through their text form, and checks the total of every page.
+/// Collects the items of all pages, and checks each page's total. Each cursor is converted to text and back.
 fn all_pages<T>(total: usize, page: impl Fn(Option<Cursor>) -> Page<T>) -> Vec<T> {
     let (mut items, mut cursor) = (Vec::new(), None);
     loop {

@@ -35,7 +35,7 @@ pub struct Problem<'a> {
     /// The path or URL of the file, if the problem concerns one.
     pub path: Option<&'a [u8]>,
     pub message: &'a str,
-    /// Whether a file lacks the result of a rule. False for what is skipped by design, such as symbolic links.
+    /// True if a rule has no result for a file. False for entries that are skipped by design, such as symbolic links.
     pub is_error: bool,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Log {
     rules: Vec<Value>,
     rule_indexes: HashMap<String, usize>,
     artifacts: Artifacts,
-    /// The notifications as JSON text, which is much smaller than values.
+    /// The notifications as JSON text, which takes much less memory than `Value`s.
     notifications: Vec<String>,
     notification_kinds: BTreeSet<String>,
     omitted_notifications: u64,
@@ -79,10 +79,10 @@ impl Log {
         format!("{separator}\n{result}")
     }
 
-    /// Returns the location of a result, and the related locations of its matches.
+    /// Returns the primary location of a result, and the related locations of its matches.
     ///
-    /// The first is always the stored file, because that is what a viewer can open. Offsets in a member do not apply
-    /// to its archive, so only the related locations have them.
+    /// The primary location is always the stored file, because a SARIF viewer can open that file. Offsets within an
+    /// archive member do not apply to the archive, so they appear only in the related locations.
     fn locations(&mut self, event: &Event<'_>, finding: &Finding) -> (Value, Vec<Value>) {
         let stored = uri::artifact_location(&finding.path);
         let (first, matched) = match &finding.member {
@@ -97,7 +97,8 @@ impl Log {
                 related.push(location(matched, None, false));
             }
         }
-        // The schema requires related locations to be unique, but 2 anonymous patterns can have the same match.
+        // Number the related locations, because the schema requires them to be unique. Two anonymous patterns with the
+        // same match would otherwise produce identical entries.
         for (id, location) in related.iter_mut().enumerate() {
             location["id"] = id.into();
         }
@@ -105,7 +106,8 @@ impl Log {
     }
 
     pub(crate) fn notify(&mut self, problem: &Problem<'_>) {
-        // Problems of the whole run are few, and are reported last.
+        // The limit applies only to problems with individual files. Problems with the whole run are few, and they
+        // arrive last, so the limit would drop them first.
         if self.notifications.len() >= MAX_NOTIFICATIONS && problem.path.is_some() {
             self.omitted_notifications += 1;
             return;

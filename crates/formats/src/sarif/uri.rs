@@ -21,7 +21,8 @@ pub(super) fn artifact_location(path: &[u8]) -> Value {
     json!({"uri": if names.is_empty() { ".".to_owned() } else { names.join("/") }, "uriBaseId": "%SRCROOT%"})
 }
 
-/// Returns the URI of a member within its archive. A name that could point elsewhere becomes a single path segment.
+/// Returns the URI of a member within its archive. If the name has an empty, `.` or `..` component, its slashes are
+/// percent-encoded, so that the URI cannot resolve to another location.
 pub(super) fn of_member(name: &str) -> String {
     let is_plain = name.split('/').all(|part| !matches!(part, "" | "." | ".."));
     format!("/{}", percent_encode(name.as_bytes(), if is_plain { PATH } else { COMPONENT }))

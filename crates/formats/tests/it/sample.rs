@@ -68,7 +68,7 @@ pub(crate) fn with_value(value: &str) -> Finding {
     }
 }
 
-/// Returns findings that use every optional part, and none.
+/// Returns sample findings that together use every optional field, and a minimal finding that uses none.
 pub(crate) fn findings() -> Vec<Finding> {
     let (tenant, corpus, metadata) = (String::new(), String::new(), "[]".to_owned());
     let local = Finding { tenant, corpus, metadata, version: 0, first_found: None, tags: vec![], ..finding() };

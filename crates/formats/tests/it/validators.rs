@@ -16,7 +16,8 @@ use crate::{
     sarif::TIMED_OUT,
 };
 
-/// Asserts that the validator accepts all documents, and that it rejects the first once `pointer` has a wrong value.
+/// Asserts that the validator accepts all documents. Then puts an invalid value at `pointer` in the first document, and
+/// asserts that the validator rejects it.
 fn assert_valid(validator: &str, mut documents: Vec<Value>, pointer: &str) {
     let mut broken = documents[0].clone();
     *broken.pointer_mut(pointer).unwrap() = json!("not valid");

@@ -32,7 +32,7 @@ fn programs() -> Vec<clap::Command> {
 fn run_up<'a>(matches: &'a ArgMatches, out: &'a mut Out) -> LocalBoxFuture<'a, Result<()>> {
     Box::pin(async move {
         let args = up::Args::from_arg_matches(matches)?;
-        // The futures are large, and only one of them runs.
+        // Box the futures, because they are large and only one of them runs.
         if args.demo { Box::pin(demo::run(args, out)).await } else { Box::pin(up::run(args, out)).await }
     })
 }

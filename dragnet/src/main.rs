@@ -65,10 +65,11 @@ fn select_program(args: &[OsString]) -> Option<(EntryPoint, Vec<OsString>)> {
     if let Some(run) = find_program(name) {
         return Some((run, args.to_vec()));
     }
-    // The first argument of yara and yarac is a file.
+    // Under the name `yara` or `yarac`, the first argument is a file and must not be read as a program name.
     let args = args.get(1..).filter(|_| cli::yara::Tool::named(name).is_none())?;
     let (options, args) = args.split_at_checked(count_global_options(args))?;
-    // `web login` is used like a command of the CLI, so global options may precede it. `web` rejects those it lacks.
+    // Only `web` may follow the CLI's global options, because `web login` is used like a CLI command. The options are
+    // passed on to `web`, which rejects any that it does not support.
     let program = args.first().filter(|program| options.is_empty() || *program == "web")?;
     Some((find_program(program)?, [args, options].concat()))
 }

@@ -27,7 +27,7 @@ pub(super) const EICAR_FILE: &str = "eicar.com";
 
 /// An encrypted ZIP file that contains the EICAR file, made with `zip -X -0 -P infected sample.zip eicar.com`.
 ///
-/// It is escaped and masked because scanners try that password too.
+/// It is escaped and masked despite the encryption, because antivirus scanners also try the password `infected`.
 static ENCRYPTED_ZIP: [u8; 212] = masked(
     b"\x50\x4b\x03\x04\x0a\x00\x09\x00\x00\x00\x00\x00\x21\x5c\x3c\xcf\x51\x68\x50\x00\x00\x00\x44\x00\x00\x00\x09\x00\
       \x00\x00\x65\x69\x63\x61\x72\x2e\x63\x6f\x6d\x79\x77\x05\x19\x95\x23\x16\x99\x29\x6b\xda\x06\x0a\x9c\x33\x7a\xd9\

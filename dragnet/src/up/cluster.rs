@@ -172,8 +172,8 @@ pub(super) async fn wait_ready(addresses: Vec<String>) {
     }
 }
 
-/// Waits until every member is a ready voter, or until a majority of members have been ready voters for the duration
-/// `straggler_timeout`. Returns the numbers, counting from 1, of the members that are not ready voters.
+/// Waits until every member is a ready voter. Stops waiting early once a majority has been ready for
+/// `straggler_timeout`. Returns the members that are not ready voters, numbered from 1.
 async fn wait_members(addresses: Vec<String>, straggler_timeout: Option<Duration>) -> Vec<u16> {
     let mut last_without_quorum = Instant::now();
     loop {

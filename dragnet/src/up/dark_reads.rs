@@ -17,8 +17,9 @@ pub(crate) struct Args {
     /// Remembered like --dataset
     #[arg(long, value_name = "NAME=URL", value_parser = parse_candidate, conflicts_with_all = ["demo", "no_datasets"])]
     kv_candidate: Vec<String>,
-    /// YAML or JSON file with the percentages of keys that are compared with each candidate and answered by it, such as
-    /// `packages: {compare: 10, live: 0}`. It can be changed without a restart. Its path is remembered across restarts
+    /// YAML or JSON file that sets, for each dataset, the percentage of keys to compare with the candidate and the
+    /// percentage to serve from it, such as `packages: {compare: 10, live: 0}`. The file can be changed without a
+    /// restart. Its path is remembered across restarts
     #[arg(long, value_name = "FILE", conflicts_with_all = ["demo", "no_datasets"])]
     dark_reads: Option<PathBuf>,
     /// Forget --kv-candidate and --dark-reads

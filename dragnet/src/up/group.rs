@@ -51,8 +51,8 @@ impl ProcessGroup {
         self.handles.insert(name, ProcessHandle { spec, desired, pid });
     }
 
-    /// Waits for the future `ready` to complete. Fails as soon as any process cannot run, or on timeout with
-    /// the log of the process `name`.
+    /// Waits for the future `ready` to complete. Fails as soon as any process cannot run. On timeout, returns an error
+    /// that includes the log of the process `name`.
     pub(super) async fn wait_for<T>(&self, ready: impl Future<Output = T>, name: &str) -> Result<T> {
         tokio::select! {
             ready = ready => Ok(ready),

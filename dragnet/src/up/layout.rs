@@ -77,7 +77,8 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) const FORMAT: u32 = 1;
-    /// The format of a site, which releases without cells must not start as a cluster.
+    /// The format version of a site's settings. It differs from a cluster's, so that releases without cell support
+    /// refuse to start the directory as a standalone cluster.
     pub(crate) const SITE_FORMAT: u32 = 2;
 
     /// Merges command-line options with the stored settings. Fails if they conflict with an existing cluster.

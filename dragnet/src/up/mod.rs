@@ -306,7 +306,8 @@ fn dataset_names(kv: &KvConfig) -> Vec<String> {
 /// Returns suggested commands, preceded by an `export` line if the addresses are not the default.
 pub(crate) fn hints(addresses: &[String]) -> Vec<String> {
     let mut hints = Vec::new();
-    // A prefix of the 3 default addresses also works, since trying an unused one costs nothing.
+    // No export is needed if the addresses are a prefix of the 3 default addresses. Clients then also try the unused
+    // defaults, which costs nothing.
     if !DEFAULT_CLUSTER.starts_with(&addresses.join(",")) {
         hints.push(format!("export DRAGNET_CLUSTER={}", addresses.join(",")));
     }

@@ -47,7 +47,7 @@ pub(super) fn create_dirs(layout: &Layout, settings: &Settings) -> Result<()> {
         true => 0,
         false => settings.kv_servers.max(1),
     };
-    // Servers of earlier runs may have left copies of datasets behind.
+    // Also restrict the directories of servers that no longer run, because they may still hold copies of datasets.
     let unused = (servers + 1..=MAX_SERVERS).map(|server| layout.kv_server(server)).filter(|dir| dir.is_dir());
     let servers = (1..=servers).map(|server| layout.kv_server(server)).chain(unused);
     let shared = [layout.objects(), layout.logs()];

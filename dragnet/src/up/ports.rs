@@ -34,8 +34,8 @@ pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout
     }
 }
 
-/// Returns the first usable base port, starting the search at the port `from`. A base port is usable if one consecutive
-/// port per member is free from there on, and so is the port at each of the given offsets.
+/// Returns the first usable base port, searching from the port `from`. A base port is usable if the `members`
+/// consecutive ports that start at it are free, and so is the base port plus each of `offsets`.
 pub(crate) fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
     let span = offsets.iter().copied().max().unwrap_or(0).max(members);
     let bases = (from..u16::MAX - span).step_by(STEP.into());

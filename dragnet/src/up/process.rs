@@ -144,7 +144,8 @@ fn start(spec: &ProcessSpec) -> Result<Child> {
         .stdout(log)
         .stderr(err)
         .kill_on_drop(true)
-        // These would belong to another cluster. Local processes authenticate by Unix user.
+        // If the user has set these variables, they are meant for another cluster. Local processes authenticate by Unix
+        // user.
         .env_remove("DRAGNET_IDENTITY")
         .env_remove("DRAGNET_ACCESS")
         // Default to human-readable logs.

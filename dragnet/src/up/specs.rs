@@ -92,7 +92,8 @@ pub(super) fn worker(config: &ClusterConfig, worker: Worker<'_>) -> ProcessSpec 
     let mut flag = |name: &str, value: OsString| args.extend([name.into(), value]);
     flag("--orchestrators", addresses.join(",").into());
     flag("--exclude-dir", layout.root().into());
-    // A corpus may be inside the data directory, as uploads are, but must not expose any key.
+    // Exclude the key directories explicitly. A corpus may be inside the data directory, as the uploads corpus is, but
+    // it must never expose a key.
     flag("--exclude-dir", layout.keyring().into());
     flag("--exclude-dir", web::StateDir::of_local_cluster(layout.root()).path().into());
     flag("--cache-dir", home.ruleset_cache().into());

@@ -60,7 +60,7 @@ impl LocalWeb {
     /// Call this before starting the orchestrators. They need the URL, and the server may choose another port.
     pub(crate) async fn start(&mut self, config: &ClusterConfig) -> Option<Url> {
         let dir = StateDir::of_local_cluster(config.layout.root());
-        // The file would otherwise name the server of an earlier run.
+        // Remove the URL file of an earlier run, so that its URL is not mistaken for the new server's.
         _ = fs::remove_file(dir.url_file());
         if self.args.no_web {
             return None;
@@ -99,7 +99,7 @@ impl LocalWeb {
         Ok(url)
     }
 
-    /// Reports it if the server fails permanently. Never completes.
+    /// Prints a warning if the server fails permanently. Never completes.
     pub(crate) async fn monitor(&self) -> std::convert::Infallible {
         loop {
             self.warn(&self.processes.failed().await);
@@ -117,7 +117,7 @@ impl LocalWeb {
 
 fn spec(config: &ClusterConfig, dir: &StateDir, port: u16) -> Result<ProcessSpec> {
     let ClusterConfig { layout, settings, .. } = config;
-    // Both are private even with --group, because the key allows logging in under any name.
+    // Both directories are private even with `--group`, because the server's key allows logging in as any user.
     for path in [dir.path(), &layout.uploads()] {
         let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(path);
         created.with_context(|| format!("failed to create {}", path.display()))?;

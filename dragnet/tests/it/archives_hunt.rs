@@ -10,7 +10,8 @@ use crate::{
     enrichment,
 };
 
-/// The spaces keep the rule from matching the name `needle.txt` in an archive's headers.
+/// A rule that matches `needle` between spaces. The spaces keep it from matching the name `needle.txt` in an archive's
+/// headers.
 const NEEDLE: &str = r#"rule needle { strings: $a = " needle " condition: $a }"#;
 const PASSWORD: &str = "correct-horse-battery";
 const OUTCOMES: [&str; 8] =
@@ -136,7 +137,7 @@ fn hunt_finds_members_and_follows_changes_of_rules() {
     let member = json!({"path": ["needle.txt"], "size": needle().len(), "sha256": Digest::of(needle().as_bytes())});
     assert_eq!(before["member"], member);
 
-    // No stored file is an ELF file.
+    // This rule can match only an archive member, because no stored file is an ELF file.
     let elf = r#"rule elf { condition: uint32be(0) == 0x7f454c46 and filename == "program" }"#;
     let receipt = hunt(&cluster, &format!("{NEEDLE}\n{elf}"));
     let program = "nested.bin!/inner.zip!/program elf";
@@ -145,7 +146,7 @@ fn hunt_finds_members_and_follows_changes_of_rules() {
     assert!(before["rules"][0]["first_found"].is_string(), "{before}");
     assert_eq!(sample()["rules"][0]["first_found"], before["rules"][0]["first_found"]);
 
-    // `half.zip` loses its only finding, but it is not clean.
+    // `half.zip` loses its only finding. It must not count as clean, because it was not fully scanned.
     let receipt = hunt(&cluster, elf);
     assert_eq!(found(&cluster), [program]);
     assert_eq!(counts(&receipt, ["matched", "clean", "unreadable"]), [1, 3, 2]);
@@ -194,7 +195,7 @@ fn new_password_and_higher_limit_rescan_only_the_affected_archives() {
     ];
     assert_eq!(found(&cluster), members.map(|member| format!("{member} needle")));
 
-    // The file is remembered, and on-demand scans use it too.
+    // The password file is remembered across a restart, and on-demand scans use it too.
     cluster.stop();
     cluster.up(&["--scanners", "1"]);
     let lines = cluster.objects(&["scan", "--on-cluster", &path(&cluster, "files/locked.zip")]);
@@ -252,7 +253,7 @@ fn dataset_lookups_describe_the_member() {
         (summarize(&lines), states)
     };
 
-    // Without variables in the rules, members are looked up after the scan.
+    // If no rule uses dataset variables, archive members are looked up in the dataset after the scan.
     hunt(&cluster, NEEDLE);
     let states = ["a.zip!/changed.txt missing", "a.zip!/needle.txt found"];
     assert_eq!(lookups(cluster.objects(&["findings"])).1, states);

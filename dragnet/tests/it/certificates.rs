@@ -192,7 +192,7 @@ fn tenant_scoped_worker_scans_only_its_tenant() {
         cluster.ok(&format!("rules push text.yar --identity {curator}"));
     }
     cluster.start_worker("redpool", "--tenant red");
-    // Blue's listing has been due for longer, so it would have been assigned first.
+    // Blue's listing has been due for longer than red's. If this worker served blue, that listing would have run first.
     wait_for("red's file is found", || cluster.matched_files("--identity cora") == ["of-red"]);
     assert_eq!(cluster.column("corpus list --identity bert", "/last_listed_at_ms"), [Value::Null]);
     assert!(cluster.ok("hunt list --tenant blue --identity boss").contains("no worker is connected"));

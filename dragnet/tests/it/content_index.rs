@@ -61,7 +61,8 @@ fn compaction_merges_indexes_without_reading_files() {
         wait_for("the new segment is indexed", || fixture.corpus()["indexed_segments"] == number);
     }
 
-    // An index job would fail without the files.
+    // Move the files away to show that compaction merges the existing indexes. Rebuilding an index would fail without
+    // the files.
     fixture.rename("files", "away");
     fixture.ok(&["corpus", "set", "files", "--compaction"]);
     wait_for("the segments are merged", || fixture.corpus()["segments"] == 1);

@@ -65,7 +65,7 @@ impl CorpusFixture {
         self.start_worker(name, command)
     }
 
-    /// Starts a worker that alone sees the directory `volume` mounted at `mount_point`.
+    /// Starts a worker with the directory `volume` mounted at `mount_point`. No other process sees the mount.
     pub(crate) fn worker_with_mount(&self, name: &str, mount_point: &str) -> ChildGuard {
         let mut command = Command::new("unshare");
         let script = r#"mount --bind volume "$0" && exec "$@""#;

@@ -155,7 +155,7 @@ fn cursor_prints_each_finding_once(hunt: &mut Hunt) {
     assert_eq!(follower.0.wait().unwrap().code(), Some(143), "{}", fs::read_to_string(&errors).unwrap());
     printed.extend(followed());
 
-    // A later age does not skip what was found while nothing followed.
+    // An existing cursor ignores a new `--since`, so findings that arrived between two runs are not skipped.
     hunt.add_file("d", "needle four");
     let all = hunt.wait_findings(5);
     printed.extend(ids(&hunt.0.ok(&[&resume[..], &["--since", "1ms"]].concat())));

@@ -91,7 +91,7 @@ fn worker_with_the_volume_scans_files_that_another_cannot_see() {
     for mount_point in ["files", "files/nested"] {
         let fixture = with_needles("volume", 1_500);
         fs::create_dir_all(fixture.path(mount_point)).unwrap();
-        // The first worker is the first to be offered each job.
+        // Start the worker without the mount first, so that each job is offered to it first.
         let _blind = fixture.worker("worker-blind");
         let _mounted = fixture.worker_with_mount("worker-mounted", mount_point);
         fixture.list_every("500ms");

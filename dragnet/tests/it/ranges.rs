@@ -18,7 +18,7 @@ fn worker(fixture: &CorpusFixture, name: &str, mut env: Vec<(&str, String)>) -> 
     fixture.worker_with_env(name, &env)
 }
 
-/// Writes files that match, with keys that sort differently by name and by byte.
+/// Writes files that match the rule. Their paths sort differently by component than by raw bytes.
 fn write_files(root: &Path, numbers: std::ops::Range<u32>) {
     for number in numbers {
         let dir = ["a/", "a.", "a-b/c/", "é "][number as usize % 4];
@@ -65,7 +65,7 @@ fn growing_directory_is_split_and_every_file_is_stored_once() {
     fixture.hunt("first");
     assert_eq!(fixture.counts("first"), [80, 80, 0]);
 
-    // One deleted file, one changed file, one rewrite that keeps the etag, and one new change time.
+    // Delete one file, replace one, rewrite one without changing its ETag, and change only the ctime of another.
     let modified = fs::metadata(fixture.path("files/a.001")).unwrap().modified().unwrap();
     fixture.write("replacement", "changed");
     fixture.rename("replacement", "files/é 003");
@@ -75,7 +75,7 @@ fn growing_directory_is_split_and_every_file_is_stored_once() {
     fixture.write("away/a.001", "clean!");
     File::options().write(true).open(fixture.path("away/a.001")).unwrap().set_modified(modified).unwrap();
 
-    // Meanwhile the volume is not mounted, which must not make any range report its files as gone.
+    // Simulate an unmounted volume with an empty directory. No key range may report its files as gone.
     fs::create_dir(fixture.path("files")).unwrap();
     wait_for("a range fails", || fixture.corpus()["listing_error"].as_str().is_some_and(|it| it.contains("mount its")));
     fixture.rename("away", "files");
@@ -141,7 +141,8 @@ fn bucket_is_listed_by_range() {
     assert_stored_after_listing(&fixture, [80, 0]);
     assert!(fixture.corpus()["ranges"].as_u64().unwrap() >= 5);
 
-    // The second time, the restored object would form a segment that already exists.
+    // Remove and restore an object twice. The second restore would produce a segment identical to the one from the
+    // first.
     for restored in 1..=2 {
         fs::rename(root.join("a/040"), server.bucket().join("away")).unwrap();
         assert_stored_after_listing(&fixture, [79 + restored, restored]);

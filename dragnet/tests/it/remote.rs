@@ -130,7 +130,8 @@ fn findings_and_exceptions_come_through_the_leader() {
         "{direct:?}"
     );
 
-    // The leader repairs a lost manifest within a second of noticing it. If it wins that race, lose the new one too.
+    // The leader repairs a lost manifest within 1 s of noticing it. If the repair finishes before the commands run,
+    // delete the manifests again and retry.
     let exceptions = "--identity admin receipt --exceptions";
     wait_for("both commands run before the repair", || {
         if !stdout(&remote(exceptions)).contains("too_large   files/large") {

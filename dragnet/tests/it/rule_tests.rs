@@ -112,7 +112,7 @@ fn test_reports_matches_and_false_positives_and_stores_nothing() {
 #[test]
 fn large_corpus_is_sampled_and_a_slow_rule_does_not_block_the_worker() {
     let mut cluster = Cluster::unstarted(free_port(3));
-    // Only the end of a test can then stop a slow rule.
+    // With this long file timeout, only the rule test's own time limit can stop a slow rule.
     cluster.env.push(("DRAGNET_FILE_TIMEOUT", "1h"));
     cluster.up(&["--port", &cluster.port.to_string(), "--scanners", "1"]);
     let files = cluster.write_dir("files", &[]);

@@ -217,7 +217,7 @@ fn recorded_by_yara_x(dir: &Path) -> (PathBuf, Vec<Value>) {
     (recording.join("rules"), found.lines().map(|line| serde_json::from_str(line).unwrap()).collect())
 }
 
-/// Our output is a superset of that of YARA-X.
+/// The output of `dragnet scan --json` is a superset of the output of YARA-X.
 #[test]
 fn scan_output_is_compatible_with_yara_x() {
     let dir = tempfile::tempdir().unwrap();
@@ -232,7 +232,7 @@ fn scan_output_is_compatible_with_yara_x() {
     }
 }
 
-/// The same holds for findings that a worker has stored.
+/// The findings that a worker has stored are also a superset of the output of YARA-X.
 #[test]
 fn hunt_findings_are_compatible_with_yara_x() {
     let cluster = Cluster::start();

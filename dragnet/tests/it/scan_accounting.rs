@@ -27,7 +27,7 @@ use crate::cluster::{Cluster, PROGRAM, dragnet, stderr, stdout};
 const RULE: &str = "rule marker { strings: $a = \"tiger-beetle\" condition: $a }";
 const OLD_ATIME: u32 = 1_500_000_000;
 
-/// Creates `marker.yar` and the files. Those with `bad` in their path match it.
+/// Creates the rule file `marker.yar` and the given files. Files with `bad` in their path match the rule.
 fn setup(files: &[&str]) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("marker.yar"), RULE).unwrap();
@@ -268,7 +268,7 @@ fn files_of_other_owners_are_scanned_without_o_noatime() {
     assert_eq!(as_nobody(&["--exclude", "closed/**"]), (1, Some(0), Some(0)));
 }
 
-/// No rule is known to defeat the prefilter, so the test corrupts the prefilter's condition for one.
+/// No rule is known to cause a prefilter false negative, so the test forces one by corrupting a rule's precondition.
 #[test]
 fn a_false_negative_of_the_prefilter_is_reported_with_its_file() {
     let dir = setup(&["bad"]);

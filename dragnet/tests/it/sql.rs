@@ -155,7 +155,8 @@ fn ctrl_c_ends_the_query_and_not_the_shell() {
     let sql = cluster.command(&[]);
     let addresses = sql.get_envs().find_map(|(name, value)| value.filter(|_| name == "DRAGNET_CLUSTER")).unwrap();
     let screen = tempfile::NamedTempFile::new().unwrap();
-    // `script` gives the shell a terminal. Tests that run in the background inherit an ignored SIGINT.
+    // `script` gives the shell a terminal. `env` restores the default SIGINT handling, because a test that runs in the
+    // background inherits an ignored SIGINT.
     let mut terminal = Command::new("script")
         .args(["-qec", "exec env --default-signal=INT \"$PROGRAM\" sql --json", "/dev/null"])
         .envs(sql.get_envs().filter_map(|(name, value)| Some((name, value?))))

@@ -1,4 +1,5 @@
-//! The systemd services run as fixed users, which take over the state that `DynamicUser=yes` left.
+//! Tests that the systemd services run as static users, and that those users take ownership of state created under
+//! `DynamicUser=yes`.
 
 use std::{
     fs,
@@ -11,14 +12,14 @@ use testcluster::{Checkout, skip};
 
 use crate::cluster::{Cluster, stderr};
 
-/// In the range from which systemd takes dynamic users.
+/// A UID and GID in the range that systemd uses for dynamic users.
 const DYNAMIC_OWNER: &str = "61234:61234";
 
 /// A temporary system with the setup script and its users' definitions, laid out as they are installed.
 struct Root(tempfile::TempDir);
 
 impl Root {
-    /// `None`: the test cannot run here, and has been reported as skipped.
+    /// Creates the temporary system. If the test cannot run here, reports it as skipped and returns `None`.
     fn new(test: &str) -> Option<Self> {
         if !rustix::process::geteuid().is_root() || Command::new("systemd-sysusers").arg("--version").output().is_err()
         {
@@ -91,7 +92,7 @@ fn migration_from_the_private_directory_keeps_findings() {
 #[ignore = "needs root and systemd-sysusers; run by `make e2e`"]
 fn an_interrupted_migration_is_completed_and_follows_no_link() {
     let Some(root) = Root::new("systemd::an_interrupted_migration_is_completed_and_follows_no_link") else { return };
-    // The link from the public directory is gone already.
+    // Simulate a migration that was interrupted after it removed the public symbolic link to this directory.
     let private = root.path("var/cache/private/dragnet-worker");
     fs::create_dir(&private).unwrap();
     fs::set_permissions(&private, fs::Permissions::from_mode(0o700)).unwrap();

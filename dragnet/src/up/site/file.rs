@@ -34,7 +34,7 @@ pub(super) fn update(layout: &Layout, cells: &[LocalCell]) -> Result<()> {
         .with_context(|| format!("failed to write {}", path.display()))
 }
 
-/// Inserts the cells that `text` lacks at the start of its map of cells.
+/// Adds any missing cells to the site file `text`, at the start of its `cells` map.
 fn add_cells(text: &str, dir: &Path, cells: &[LocalCell]) -> Result<String> {
     let file = SiteFile::parse(text, dir).map_err(|error| anyhow!(error))?;
     let is_listed = |file: &SiteFile, cell: &LocalCell| file.cells.keys().any(|name| name.as_str() == cell.name);

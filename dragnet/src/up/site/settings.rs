@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::up::layout::Settings;
 
-/// The maximum number of cells, for which the ranges of ports leave room.
+/// The maximum number of cells. The reserved port ranges have room for this many.
 pub(crate) const MAX_CELLS: u16 = 8;
 /// Offset of the first cell's port from the router's. Clients try the 2 ports after the router's by default, and must
 /// not find a cell there.
@@ -44,7 +44,8 @@ impl Settings {
         let refuse = |message: String| Err(UsageError(message).into());
         let counts = match (self.cells, requested) {
             (None, None) => return Ok(self),
-            // Its members are known by their addresses, and the router needs the first one.
+            // A standalone cluster cannot become a site. The router would need the first member's port, and members
+            // cannot change their addresses.
             (None, Some(_)) if self.bootstrapped => {
                 return refuse(
                     "this directory has a standalone cluster, which `dragnet up` cannot turn into a cell; nothing \

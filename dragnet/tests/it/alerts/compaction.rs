@@ -59,7 +59,7 @@ fn merge_keeps_results_and_retention_drops_deleted_files() {
     wait_for("the segments are merged", || corpus(&fixture)["segments"] == 1);
     assert_eq!(results(&fixture), before);
 
-    // Listings know the merged files, and a new version alerts only about its new rule.
+    // Listings must not treat the merged files as new, and a new ruleset version must alert only for its new rule.
     fixture.add_files("new", 1, "needle");
     fixture.wait_scanned(SEGMENTS + 1);
     fixture.push("words", &[NEEDLE, THREAD]);

@@ -24,7 +24,7 @@ fn each_finding_alerts_once() {
     fixture.wait_scanned(2);
     let old = fixture.finding_ids("");
 
-    // A new destination starts from now.
+    // A new destination receives only the findings that arrive after it is added.
     fixture.ok(&format!("alerts add hook --url {}/hook", receiver.origin()));
     fixture.add_files("new", 3, "needle and thread");
     fixture.wait_receipt("hook", [3, 0, 0, 0]);
@@ -42,7 +42,7 @@ fn each_finding_alerts_once() {
     assert_eq!((alerts.len(), discovered(&alerts, "live")), (8, live));
     assert_eq!(discovered(&alerts, "retroactive"), fixture.finding_ids("--rule thread"));
 
-    // A false positive is held back while it is pending, and in a replay.
+    // A pending alert is held back once its finding is marked as a false positive. A replay holds it back too.
     fixture.ok("alerts pause hook");
     let before = fixture.finding_ids("");
     fixture.add_files("benign", 1, "thread");

@@ -49,7 +49,7 @@ fn every_finding_is_delivered_although_the_leader_and_the_receiver_fail_during_a
     fixture.wait_scanned(200);
     wait_for("a request is in flight", || receiver.requests("/hook").len() > 3);
 
-    // The stopped worker keeps the second hunt unfinished, and the stopped supervisor keeps the leader down.
+    // Suspend the worker so that the second hunt cannot finish, and suspend `up` so that it cannot restart the leader.
     let worker = Suspended::new(processes_using(&cluster.data().join("worked-out"))[0]);
     fixture.push("threads", &[THREAD]);
     assert_eq!(fixture.objects("receipt threads")[0]["pending_files"], 200);
@@ -84,7 +84,7 @@ fn pending_alerts_and_their_secret_survive_a_restart_and_a_move() {
     fixture.add_files("delivered", 5, "needle");
     fixture.wait_receipt("hook", [5, 0, 0, 0]);
 
-    // Only the outbox still refers to the findings of the first version once the second has replaced them.
+    // Replace version 1 while its alerts are pending. After that, only the alert outbox refers to its findings.
     fixture.ok("alerts pause hook");
     fixture.add_files("pending", 7, "needle and thread");
     fixture.wait_scanned(12);

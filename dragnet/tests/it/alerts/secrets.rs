@@ -93,7 +93,8 @@ fn assert_keyring_is_private(fixture: &Fixture) {
     wait_for("the keyring is refused as a corpus", || fixture.ok("corpus list --json").contains("Dragnet's own state"));
 }
 
-/// Restarts the cluster without its key, as after a restore on another machine, and then returns the key.
+/// Restarts the cluster without its encryption key, as after a restore on another machine. Then puts the key back, and
+/// checks that the pending alert is delivered.
 fn deliver_after_restoring_the_key(fixture: &mut Fixture, receiver: &mut Receiver) {
     let (keyring, saved) = (fixture.cluster.data().join("keyring"), fixture.cluster.dir.path().join("saved.key"));
     assert!(fixture.cluster.stop().success());

@@ -23,7 +23,7 @@ fn sql(site: &Site, query: &str) -> Vec<Value> {
 #[test]
 fn commands_follow_a_tenant_to_its_new_cell() {
     let site = Site::start(1, "", "");
-    // Both corpora get the ID 1, so that of red changes in the move.
+    // Each corpus gets the ID 1 in its own cell, so red's corpus must get a new ID when it moves to blue's cell.
     let (mut red, blue) = (Hunt::start(&site, "red", "a", 10), Hunt::start(&site, "blue", "b", 10));
     red.assert_complete(&site);
     blue.assert_complete(&site);

@@ -18,7 +18,8 @@ fn moves_with_killed_leaders_lose_and_duplicate_nothing() {
     let neighbour = Hunt::start(&site, "blue", "b", 20);
     let mut hunt = Hunt::start(&site, "red", "a", 300);
 
-    // Over the two moves, a source's and a target's leader each die once while copying and once around the cut-over.
+    // Cell a's leader is killed during the copy, and cell b's leader around the cut-over. Moving in both directions
+    // tests each case for both the source and the target.
     for (to, controller, new_rule) in [("b", "controller-1", "needle1"), ("a", "controller-2", "needle33")] {
         let [first, second] = ["a", "b"].map(|cell| site.leader(cell));
         site.objects(&["tenant", "move", "red", "--to", to, "--hold", "--no-wait"]);

@@ -27,7 +27,8 @@ struct Program {
 }
 
 impl Site {
-    /// Starts the cells `a` and `b`. `settings` are more lines of the site file, and `b_settings` more fields of `b`.
+    /// Starts the cells `a` and `b`. `settings` holds extra lines for the site file, and `b_settings` holds extra
+    /// fields for cell `b`.
     pub(super) fn start(members: u16, settings: &str, b_settings: &str) -> Self {
         let (dir, router) = (tempfile::tempdir().unwrap(), format!("127.0.0.1:{}", free_port(1)));
         let mut site = Self { programs: BTreeMap::new(), cells: BTreeMap::new(), router, dir };

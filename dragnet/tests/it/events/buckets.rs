@@ -60,7 +60,7 @@ impl Server {
         stdout(&output).trim().to_owned()
     }
 
-    /// Changes objects in `s3://samples`, and checks that the corpus of its prefix `in/` follows.
+    /// Changes objects in `s3://samples`, and checks that the corpus at the prefix `in/` picks up the changes.
     fn assert_corpus_follows(&self, cluster: &Cluster, events: &str) {
         add_corpus(cluster, "samples", "s3://samples/in", events);
         wait_until_listed(cluster, "samples");

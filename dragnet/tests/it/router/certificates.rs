@@ -162,7 +162,8 @@ fn misconfigured_router_grants_nothing_and_loses_nothing() {
     }
     assert!(!site.ok("tenant list --identity boss").contains("pink"));
 
-    // Cell a would report that the tenant of cell b is empty.
+    // Swap the cells' names in the site file. If the router trusted the file, it would ask the wrong cell, which would
+    // report the tenant as empty.
     let file = fs::read_to_string(site.dir.path().join("site.yaml")).unwrap();
     let swapped = file.replace(" a:", " x:").replace(" b:", " a:").replace(" x:", " b:");
     fs::write(site.dir.path().join("swapped.yaml"), swapped).unwrap();

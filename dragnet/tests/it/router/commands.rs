@@ -21,7 +21,7 @@ fn tenant_commands_give_the_same_results_before_and_after_a_move() {
     hunt(&site, "default");
     assert_eq!(placement(&site)["default"], "b", "a new tenant goes to the smallest cell");
 
-    // Larger than the part of an upload that the router keeps.
+    // This upload is larger than the 4 MiB that the router buffers for retries.
     let upload = site.write_dir("sent", &[("large.txt", &("hay ".repeat(2 << 20) + "needle"))]).join("large.txt");
     let stored = site.dir.path().join("default/default.txt");
     let results = || {

@@ -76,7 +76,7 @@ fn batches_and_reads_of_all_tenants_span_cells() {
             ReceiptsClient::new(channel.clone()).read_exceptions(v1::ReadExceptionsRequest::default()).await;
         assert_eq!(collect(exceptions.unwrap().into_inner()).await.len(), 1, "the stream has a single header");
 
-        // Both cells have numbered their first corpus alike.
+        // The first corpus has the same ID in both cells.
         let by_id = v1::ListSegmentsRequest { corpus_id: findings[0].corpus_id, ..Default::default() };
         assert_eq!(scan.list_segments(by_id.clone()).await.unwrap_err().code(), Code::InvalidArgument);
         let of_red = scan.list_segments(v1::ListSegmentsRequest { tenant: "red".to_owned(), ..by_id }).await;

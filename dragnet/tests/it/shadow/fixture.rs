@@ -113,7 +113,7 @@ impl Proxy {
         let mut command = dragnet(&["shadow", "--current", current, "--dark-reads", "dark.yaml"]);
         command.arg(format!("--candidate=facts={candidate}")).args(flags);
         command.args([format!("--listen=127.0.0.1:{port}"), format!("--metrics-listen=127.0.0.1:{}", port + 1)]);
-        // The metrics port opens last, and probing it does not count as a client.
+        // Wait for the metrics port, because it opens last and connections to it are not counted as clients.
         let mut server = Server::start(command, port + 1, dir);
         server.port = port;
         Self { server }
@@ -169,7 +169,8 @@ impl Client {
         self.read_line()
     }
 
-    /// Sends `requests` at once, and checks the next lines of the reply, which `expected` separates by spaces.
+    /// Sends `requests` in one batch, and checks the next lines of the reply. `expected` lists those lines, separated
+    /// by spaces.
     #[track_caller]
     pub(super) fn check(&mut self, requests: &str, expected: &str) {
         self.send(requests);

@@ -41,7 +41,8 @@ fn migration_guide_works() {
     let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE)).unwrap();
     let mut section = page.split_once(SECTION).unwrap().1.split("\n## ").next().unwrap().to_owned();
     for port in PORTS {
-        // The preceding character keeps a port from matching inside one that has already been replaced.
+        // Match the preceding character too, so that these digits are not found inside a port number that was
+        // substituted earlier.
         let free = free_port(1);
         for before in [':', ' '] {
             section = section.replace(&format!("{before}{port}"), &format!("{before}{free}"));
@@ -51,7 +52,8 @@ fn migration_guide_works() {
     let (dir, mut groups, mut checks) = (TempDir::new().unwrap(), Groups(Vec::new()), 0);
     for (index, (_, script)) in blocks.iter().enumerate().filter(|(_, (language, _))| *language == "sh") {
         if let Some(("text", expected)) = blocks.get(index + 1) {
-            // A block with output only inspects, so it can be repeated until the previous step has taken effect.
+            // In the guide, a command that is followed by its output is read-only. It can therefore be retried until
+            // the previous step has taken effect.
             let mut printed = String::new();
             let matches = poll_until(|| {
                 let output = shell(script, dir.path()).output().unwrap();

@@ -1,4 +1,5 @@
-//! Above `live: 0`, the candidate answers the live keys of clients that the current server accepts.
+//! Tests the proxy with `live` above 0. The candidate serves the live keys, but only to clients that the current server
+//! accepts.
 
 use std::process::Command;
 

@@ -104,7 +104,7 @@ impl Client {
     pub(crate) fn events(&self, path: &str) -> impl Iterator<Item = Value> + use<> {
         let response: Response = self.request(Method::GET, path).send().unwrap();
         assert_eq!(response.status(), 200, "{}", response.text().unwrap());
-        // The server's keep-alive comments prevent the client's own timeout.
+        // Enforce a deadline here, because the server's keep-alive comments keep the HTTP client from timing out.
         let started = SystemTime::now();
         let lines = BufReader::new(response).lines().map(Result::unwrap);
         let lines = lines.inspect(move |_| assert!(started.elapsed().unwrap() < TIMEOUT, "no matching event arrived"));

@@ -88,7 +88,7 @@ fn stored_files_are_read_as_the_role_and_approvals_allow() {
     web.cluster.write_dir("files", &[("a.txt", &sample()), ("b\n<i>.txt", &sample()), ("empty", "")]);
     web.cluster.write_dir("scratch", &[("member.txt", &member)]);
     shell(&web, "cd scratch; tar czf inner.tgz member.txt; zip -q -P infected ../files/outer.zip inner.tgz");
-    // Several times as many chunks as may be in flight.
+    // This file has several times more chunks than a download may have in flight.
     shell(&web, "head -c 5000000 /dev/urandom > files/large.bin");
     let (analyst, curator) = (web.login("analyst", Some("red")), web.login("curator", Some("red")));
     run(&web, &["approval", "add", &absolute(&web, "files")]);
@@ -109,7 +109,7 @@ fn stored_files_are_read_as_the_role_and_approvals_allow() {
     assert!(analyst.get(&context).ok()["unavailable_reason"].as_str().unwrap().contains("suspended"));
     run(&web, &["approval", "add", &absolute(&web, "files")]);
 
-    // Another path with the same content takes the place of a changed file.
+    // If a file has changed, the server reads another path that still has the same content.
     let first = file["findings"][0]["path"].as_str().unwrap();
     fs::write(String::from_utf8(corpus::parse_key(first)).unwrap(), sample().replace("hay", "new")).unwrap();
     assert_ne!(analyst.get(&format!("{T}/files/{sha256}/details")).ok()["location"]["path"], first);

@@ -196,7 +196,7 @@ fn check_access(web: &Web, id: &str) {
     assert_eq!(outsider.get("/tenants/blue/findings").ok()["total"], 0);
     outsider.get(&format!("/tenants/blue/findings/{id}")).error(404);
 
-    // The answer comes from the index that the analyst filled, and is audited all the same.
+    // The curator's read is audited, even though it is served from the index that the analyst's requests built.
     get(&web.login("curator", Some("red")), "");
     let records = web.cluster.objects(&["audit"]);
     let mut reads = records.iter().map(Value::to_string).filter(|record| record.contains("ListFindings"));

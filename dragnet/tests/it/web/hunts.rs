@@ -24,7 +24,8 @@ pub(super) fn start_hunt(web: &Web, curator: &Client) {
     wait_for_event(&mut curator.events(EVENTS), |hunt| hunt["state"] == "caught_up");
 }
 
-/// Returns the only hunt of the first event in which it meets the condition. Every receipt must add up.
+/// Reads events until the tenant's only hunt meets `condition`, and returns that hunt. Asserts that each receipt adds
+/// up.
 fn wait_for_event(events: &mut impl Iterator<Item = Value>, condition: impl Fn(&Value) -> bool) -> Value {
     let adds_up = |hunt: &Value| {
         let sum: u64 = hunt["outcomes"].as_object().unwrap().values().map(|files| files.as_u64().unwrap()).sum();

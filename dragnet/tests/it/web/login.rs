@@ -29,7 +29,7 @@ fn link_works_once(web: &Web) {
     assert!(cookie.contains("HttpOnly") && cookie.contains("SameSite=Strict"), "{cookie}");
     assert!(anonymous.open_link(&link).error(401).contains("already used"));
 
-    // Neither value can stand in for the other.
+    // A session cookie must not work as a login token, and a login token must not work as a cookie.
     let (name, session) = cookie.split(';').next().unwrap().split_once('=').unwrap();
     anonymous.open_link(&format!("#{session}")).error(401);
     let token = web.link(&[]).trim().split_once('#').unwrap().1.to_owned();

@@ -38,7 +38,8 @@ fn check_audit_log(web: &Web) {
         cursor = page["next_cursor"].as_str().map(|next| format!("&cursor={next}"));
     }
     assert_eq!(paged, all);
-    // The ranges that are read grow from 4,096 log entries, so these records are split between two of them.
+    // The server first reads the 4,096 log entries before the cursor. This cursor puts the boundary of that range
+    // between the records.
     let far = all[1]["index"].as_u64().unwrap() + 4_095;
     assert_eq!(items(&admin, &format!("cursor={far}.0")), all);
     admin.get(&format!("{AUDIT}?cursor=1")).error(400);

@@ -24,7 +24,7 @@ use crate::{ApiError, ErrorCode, login::Grant};
 const MAX_CLIENTS: usize = 128;
 /// The trust domain in users' identities if the cluster does not use certificates.
 const LOCAL_DOMAIN: &str = "local";
-/// The first log format of the releases that honor `dragnet-caller`.
+/// The lowest Raft log format version that implies support for the `dragnet-caller` header.
 const FORWARDING_FORMAT: u32 = 8;
 /// Time for which a check of the leader's release is trusted.
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
@@ -114,9 +114,10 @@ impl Clusters {
         Ok(cluster)
     }
 
-    /// Refuses a leader that would ignore the user's name, and give each user the web server's own full access.
+    /// Fails if the leader's release is too old to honor `dragnet-caller`. Such a leader would give every user the web
+    /// server's own full access.
     ///
-    /// With certificates, such a leader rejects the role router anyway.
+    /// The check is skipped with mTLS, because such a leader already rejects certificates with the role `router`.
     async fn check_release(&self, cluster: &Cluster) -> Result<(), ApiError> {
         let trusted_until = || self.release_trusted_until.lock().unwrap_or_else(PoisonError::into_inner);
         if cluster.dialer().has_credentials() || trusted_until().is_some_and(|until| Instant::now() < until) {
@@ -127,7 +128,8 @@ impl Clusters {
             let message = "the leader runs an older release that cannot enforce users' roles; upgrade every member";
             return Err(ApiError::new(ErrorCode::Unsupported, message));
         }
-        // A router's cells all honor the name, and its status is slow while one of them is down.
+        // Check a router less often. All cells honor `dragnet-caller`, and a router's status request is slow while a
+        // cell is down.
         *trusted_until() =
             Some(Instant::now() + if leader.router { ROUTER_CHECK_INTERVAL } else { RELEASE_CHECK_INTERVAL });
         Ok(())

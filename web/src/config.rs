@@ -30,8 +30,8 @@ pub struct Args {
     #[arg(value_delimiter = ',', value_parser = parse::address)]
     pub(crate) cluster: Vec<String>,
 
-    /// Directory with a certificate of the role router for all tenants (tls.crt, tls.key, ca.crt), if the cluster
-    /// requires certificates. It is reread when it changes
+    /// Directory with a client certificate (tls.crt, tls.key, ca.crt), if the cluster requires one. The certificate
+    /// needs the role router for all tenants. It is reread when it changes
     #[arg(long, env = "DRAGNET_IDENTITY", value_name = "DIR")]
     pub(crate) identity: Option<PathBuf>,
 

@@ -62,14 +62,14 @@ impl Scope {
 
     /// Checks that the user may call `rpc`, such as `Scan/ListFindings`.
     ///
-    /// The cluster checks each call itself. This is for answers from a cache, and for refusing a request before doing
-    /// any work for it.
+    /// The cluster authorizes every call itself. Use this check when a response comes from a cache, or to reject a
+    /// request before doing any work for it.
     pub(crate) fn require(&self, rpc: &str) -> Result<(), ApiError> {
         rbac::check(&self.identity, rpc).map(drop).map_err(ApiError::forbidden)
     }
 
-    /// Returns a future that completes when the server stops, or the user's session or token is no longer valid. A
-    /// response that has no end of its own must end then.
+    /// Returns a future that completes when the server stops, or when the user's session or token is no longer valid.
+    /// Open-ended responses, such as event streams, must end at that point.
     pub(crate) fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
         let (state, user) = (self.state.clone(), self.user.clone());
         async move {

@@ -46,7 +46,8 @@ static ASSETS: [Asset; 7] = [
     asset!("/licenses.txt", "text/plain; charset=utf-8"),
 ];
 
-/// Answers a request that matches no route. The UI has its own routes, so most paths get its one page.
+/// Handles a request that matches no route. The UI is a single-page application with client-side routing, so most paths
+/// return the same page.
 pub(crate) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
     let path = uri.path();
     if path == "/api" || path.starts_with("/api/") {
@@ -57,7 +58,7 @@ pub(crate) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Resul
         return Ok(([(header::ALLOW, "GET,HEAD")], error).into_response());
     }
     match ASSETS.iter().find(|asset| asset.path == path) {
-        // The first request for an asset compresses it.
+        // Use a blocking thread, because the first request for an asset compresses it.
         Some(asset) => Ok(tokio::task::spawn_blocking(move || asset.respond(&headers)).await?),
         None if path.starts_with("/assets/") => Err(ApiError::not_found("the UI has no such file")),
         None => page(),
@@ -77,7 +78,7 @@ fn page() -> Result<Response, ApiError> {
 
 impl Asset {
     fn respond(&'static self, request: &HeaderMap) -> Response {
-        // The tag is weak because both encodings share it.
+        // The ETag is weak because the gzip and uncompressed responses share it.
         let etag = self.etag.get_or_init(|| format!("W/\"{}\"", Digest::of(self.bytes).short())).as_str();
         let caching = [(header::ETAG, etag), (header::CACHE_CONTROL, "no-cache"), (header::VARY, "Accept-Encoding")];
         if list(request, header::IF_NONE_MATCH).any(|tag| tag == etag) {

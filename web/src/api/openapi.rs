@@ -94,7 +94,7 @@ fn complete(path: &str, operation: &mut Value) {
     if operation.get("requestBody").is_some() {
         errors.extend(BODY_ERRORS);
     }
-    // A request without a body cannot be told apart from one with an empty file.
+    // Mark the body of a file upload as optional, because an empty file is indistinguishable from a missing body.
     if operation.pointer("/requestBody/content/application~1octet-stream").is_some() {
         operation["requestBody"]["required"] = false.into();
     }

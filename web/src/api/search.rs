@@ -28,7 +28,7 @@ struct SearchFiles {
     /// Ignore the case of ASCII letters.
     #[serde(default)]
     nocase: bool,
-    /// The corpora to search. Empty means all of the tenant's.
+    /// The corpora to search. Empty means all of the tenant's corpora.
     #[serde(default)]
     #[schema(value_type = Vec<String>, max_items = 64)]
     corpora: Vec<Name>,

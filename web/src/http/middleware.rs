@@ -22,9 +22,10 @@ use crate::{
     login::{self, Authentication, LoginMethod},
 };
 
-/// Time until the response begins, for a request without valid credentials.
+/// Timeout for starting the response to a request without valid credentials.
 const ANONYMOUS_TIMEOUT: Duration = Duration::from_secs(45);
-/// Time until the response begins. Reading a file can involve waiting for a worker.
+/// Timeout for starting the response to an authenticated request. It is long because reading a file may have to wait
+/// for a worker.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
@@ -34,7 +35,7 @@ const DEFAULT_HEADERS: [(&str, &str); 7] = [
     ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
     ("cross-origin-opener-policy", "same-origin"),
     ("cross-origin-resource-policy", "same-origin"),
-    // With `no-referrer`, browsers could send `Origin: null` to this server too.
+    // `no-referrer` is not used, because browsers could then send `Origin: null` even in same-origin requests.
     ("referrer-policy", "same-origin"),
     ("x-content-type-options", "nosniff"),
     ("x-frame-options", "DENY"),
@@ -60,7 +61,8 @@ pub(super) async fn handle(
     let route = route.as_ref().map_or("other", MatchedPath::as_str);
     state.metrics.record_request(route, response.status(), started.elapsed());
     response.map(|body| {
-        // The closure owns the guards. Unlike `map_frame`, `map_err` keeps the body's length.
+        // Move the guards into a closure on the body, so that they live until the body is dropped. `map_err` is used
+        // because, unlike `map_frame`, it preserves the body's length.
         Body::new(body.map_err(move |error| {
             let _ = &guards;
             error
@@ -84,7 +86,8 @@ async fn run(
     let mut time_limit = ANONYMOUS_TIMEOUT;
     if parts.uri.path().starts_with(api::PREFIX) {
         let sender = credentials::sender_token(&parts);
-        // CloudEvents senders set `Origin`. A request that supplies its own token is not a forgery.
+        // Skip the origin check if the request carries an explicit token, because such a request cannot be CSRF.
+        // CloudEvents senders set `Origin` and would otherwise be rejected.
         if sender.as_ref().is_none_or(|token| token.is_ambient) {
             state.origins.check_origin(&parts)?;
         }
@@ -97,7 +100,8 @@ async fn run(
                 origins::check_csrf_header(&parts)?;
             }
             guards.push(Box::new(state.rate_limits.start_request(user)?));
-            // Only users' requests protect a connection from eviction, so that others cannot occupy all of them.
+            // Only authenticated requests protect a connection from eviction, so that anonymous clients cannot occupy
+            // every connection.
             guards.push(Box::new(permit.start_request()));
             let is_upload = parts.headers.get(header::CONTENT_TYPE).is_some_and(|it| it == "application/octet-stream");
             time_limit = if is_upload { UPLOAD_TIMEOUT } else { REQUEST_TIMEOUT };

@@ -23,7 +23,7 @@ pub(crate) use self::{
 };
 use crate::{AppState, api, ui};
 
-/// At this limit, the connection that has been idle longest is closed.
+/// Maximum number of open connections. At this limit, the connection that has been idle longest is closed.
 const MAX_CONNECTIONS: usize = 768;
 /// Time allowed for a request's headers, from the end of the previous request. It exceeds the 60 s for which proxies
 /// commonly reuse an idle connection.
@@ -50,7 +50,7 @@ pub(crate) async fn serve(
         .nest(api::PREFIX, api::router())
         .fallback(ui::serve)
         .layer(axum::middleware::from_fn_with_state((state.clone(), requests.clone()), middleware::handle))
-        // Load balancers probe this path with an address as the host.
+        // This route bypasses the middleware's `Host` check, because load balancers probe it by IP address.
         .route("/healthz", get(service::routes::liveness))
         .with_state(state.clone());
     let accepting = accept::run(listener, MAX_CONNECTIONS, drained.clone(), |stream, permit| {
@@ -81,7 +81,7 @@ async fn serve_connection(
 ) -> std::io::Result<()> {
     stream.set_nodelay(true)?;
     SockRef::from(&stream).set_tcp_user_timeout(Some(WRITE_TIMEOUT))?;
-    // Nesting adds the extension once, and not to each route.
+    // Wrap the routes in an outer router, so that the layer is added once instead of to each route.
     let routes = Router::new().fallback_service(routes).layer(Extension(Peer(stream.peer_addr()?)));
     match tls {
         Some(tls) => {

@@ -5,8 +5,8 @@ use url::{Host, Url};
 
 use crate::{ApiError, ErrorCode, api};
 
-/// The header that requests must have to change anything with a session cookie. A page of another origin cannot set it
-/// without a CORS preflight, which this server never allows.
+/// A header that every state-changing request must have if it is authenticated with a session cookie. A cross-origin
+/// page cannot set it without a CORS preflight, which this server never allows.
 pub(crate) const CSRF_HEADER: &str = "X-Requested-With";
 
 /// The names under which the server may be reached.
@@ -48,7 +48,8 @@ impl Origins {
                 || origin.split_once("://").map(|(_, host)| host) == text(request, header::HOST.as_str())
         };
         let path = request.uri.path().strip_prefix(api::PREFIX).unwrap_or_default();
-        // The provider redirects to the callback, and other sites may link to the rest.
+        // Allow cross-site navigation to these paths. The OpenID Connect provider redirects to the callback, and other
+        // sites may link to the login route or the OpenAPI document.
         let is_link_target = request.method.is_safe() && (path.starts_with("/auth/oidc/") || path == "/openapi.json");
         let is_foreign = text(request, header::ORIGIN.as_str()).is_some_and(|origin| !is_own(origin))
             || matches!(text(request, "sec-fetch-site"), Some("cross-site" | "same-site"));

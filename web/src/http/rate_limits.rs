@@ -25,9 +25,10 @@ const FAILURE_BURST: Duration = Duration::from_secs(60);
 const MAX_KEYS: usize = 10_000;
 
 pub(crate) struct RateLimits {
-    /// Keyed by user and API token, so that a script cannot lock its owner out of the UI.
+    /// The request rate limiter. Each API token has its own limit, so that a script cannot lock the token's owner out
+    /// of the UI.
     requests: Mutex<Limiter<(Name, Option<String>)>>,
-    /// Each request in progress holds a clone of its user's value.
+    /// Counts each user's requests in progress by reference count: every request holds a clone of its user's `Arc`.
     in_progress: Mutex<HashMap<Name, Arc<()>>>,
     failures: Mutex<Limiter<IpAddr>>,
 }
@@ -90,7 +91,8 @@ impl<K: Eq + Hash> Limiter<K> {
     fn admit(&mut self, key: K, now: Instant) -> bool {
         if self.idle_at.len() >= MAX_KEYS {
             self.idle_at.retain(|_, idle_at| *idle_at > now);
-            // Forgetting keys is better than refusing new ones, or than searching again on the next request.
+            // If most keys are still active, reset all of them. That is better than rejecting new clients, or than
+            // scanning the whole map again on the next request.
             if self.idle_at.len() > MAX_KEYS / 2 {
                 self.idle_at.clear();
             }

@@ -14,7 +14,7 @@ use types::Digest;
 use super::{Authenticated, Grant, LoginMethod, user::Credential};
 use crate::{ApiError, AppState, Time, UserRole, http::Peer};
 
-/// Time for which a look-up is reused, and so the longest time for which a revoked token still works.
+/// How long a token lookup is cached. A revoked token keeps working for at most this long.
 const CACHE_TTL: Duration = Duration::from_secs(2);
 const MAX_CACHED: usize = 10_000;
 
@@ -31,7 +31,8 @@ impl ApiTokens {
     ) -> Result<Authenticated, ApiError> {
         let refuse = || ApiError::unauthenticated("the API token is invalid, expired or revoked; create a new one");
         let secret: TokenSecret = text.parse().map_err(|_| refuse())?;
-        // Known tokens are exempt, so that other clients behind the same proxy cannot lock them out.
+        // Cached tokens are exempt from the per-address limit on login attempts. Otherwise other clients behind the
+        // same proxy could lock them out.
         if !self.cache().contains_key(&secret.digest()) {
             state.rate_limits.count_attempt(peer)?;
         }

@@ -19,8 +19,8 @@ pub(super) struct CookieSpec {
 impl CookieSpec {
     pub(super) fn new(purpose: &str, same_site: SameSite, public_url: &Url) -> Self {
         let is_secure = public_url.scheme() == "https";
-        // The prefix keeps sibling domains from setting the cookie. Servers on other ports of a host share its cookies,
-        // so the port keeps them from replacing each other's.
+        // The `__Host-` prefix stops sibling domains from setting the cookie. The name also includes the port, because
+        // browsers share cookies across a host's ports, and two servers would otherwise overwrite each other's cookies.
         let prefix = if is_secure { "__Host-" } else { "" };
         let port = public_url.port().map(|port| format!("_{port}")).unwrap_or_default();
         Self { name: format!("{prefix}dragnet_{purpose}{port}"), same_site, is_secure }

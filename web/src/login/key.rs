@@ -1,6 +1,7 @@
-//! The server's key, which encrypts and authenticates the values that it hands to browsers.
+//! The server's key, which seals (encrypts and authenticates) the values that the server hands to browsers.
 //!
-//! A sealed value is the base64url encoding of a random nonce and the AES-256-GCM ciphertext of its expiry and JSON.
+//! To seal a value, its expiry time and JSON form are encrypted with AES-256-GCM. The random nonce and the ciphertext
+//! are then encoded as base64url.
 
 use std::{
     fs::{self, File},
@@ -78,7 +79,8 @@ impl Key {
         let read = File::open(path).and_then(|file| file.take(MAX_KEY_BYTES).read_to_end(&mut bytes));
         read.map_err(|source| KeyError::Read { path: path.to_owned(), source })?;
         let secret = bytes.trim_ascii();
-        // Random binary keys may happen to start or end with whitespace.
+        // Allow trimming to remove up to 4 bytes, because a random binary key may happen to start or end with
+        // whitespace.
         if bytes.len() < MIN_KEY_BYTES || secret.len() < MIN_KEY_BYTES - 4 {
             return Err(KeyError::Short { path: path.to_owned() });
         }

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::ApiError;
 
-/// Browsers drop cookies whose name and value exceed 4,096 bytes.
+/// Maximum size of a session cookie. Browsers drop cookies whose name and value exceed 4,096 bytes.
 const MAX_COOKIE_BYTES: usize = 4000;
 
 #[derive(Serialize, Deserialize)]

@@ -17,7 +17,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A role in one tenant, or in all tenants if `tenant` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-// Tuples keep cookies and links short.
+// Serialized as a tuple, to keep cookies and links short.
 #[serde(from = "(Option<Tenant>, UserRole)", into = "(Option<Tenant>, UserRole)")]
 pub(crate) struct Grant {
     pub(crate) tenant: Option<Tenant>,

@@ -1,7 +1,7 @@
 //! Lists a tenant's audit log, newest first.
 //!
-//! The cluster streams the log oldest first from a given index. A request therefore reads ever longer ranges that end
-//! where the previous one began, and keeps only the newest matching records of each.
+//! The cluster can stream the log only oldest first, from a given index. A request therefore works backwards through
+//! the log in ranges of increasing length, and keeps only the newest matching records of each range.
 
 mod filter;
 mod types;
@@ -63,7 +63,8 @@ async fn list(scope: Scope, Query(query): Query<AuditQuery>) -> Result<Json<Page
     Ok(Json(Page { items, next_cursor }))
 }
 
-/// Returns the last index of the tenant's log. A router's status has none, but a list of hunts does.
+/// Returns the last applied index of the tenant's Raft log. It is taken from a `ListHunts` response, because a router's
+/// status does not include a log index.
 async fn applied_index(cluster: &Cluster) -> client::Result<u64> {
     let list = |channel| async move {
         let request = v1::ListHuntsRequest { tenant: cluster.tenant().to_string(), include_superseded: false };

@@ -31,7 +31,7 @@ pub(crate) struct AuditRecord {
     /// The index in the Raft log. Several records may share one.
     pub(crate) index: u64,
     pub(crate) time: Time,
-    /// The user's name, or the whole caller if it has no such name.
+    /// The user's name, or the full `caller` if that does not contain a user name.
     pub(crate) user: String,
     /// Null unless the caller is a user with a role.
     #[schema(required)]

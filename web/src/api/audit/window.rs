@@ -6,7 +6,7 @@ use protocol::v1;
 
 use super::filter::Filter;
 
-/// A record's log index, and the number of the tenant's earlier records with that index.
+/// A record's position: its Raft log index, and its ordinal among the tenant's records with the same index.
 pub(super) type Position = (u64, u64);
 
 pub(super) struct Window<'a> {
@@ -25,8 +25,8 @@ impl<'a> Window<'a> {
 
     /// Adds the next record of the log, and breaks if it is beyond the range.
     pub(super) fn push(&mut self, record: v1::AuditRecord) -> ControlFlow<()> {
-        // The cluster reports a gap only to a read that begins before the gap's end. The record that follows the gap
-        // may be in a later range.
+        // Position a gap at its last missing index, not at the next record. That record may be in a later range, and
+        // the cluster does not report the gap to a read that starts after it.
         let index = record.gap.map_or(record.index, |gap| gap.through_index);
         let position = match self.last {
             Some((last_index, number)) if last_index >= index => (last_index, number + 1),

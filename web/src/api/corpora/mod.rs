@@ -62,7 +62,7 @@ async fn get(scope: Scope, Path(CorpusPath { name }): Path<CorpusPath>) -> Resul
     responses(
         (status = 200, description = "The corpus existed and has these settings", body = Corpus),
         (status = 201, description = "The corpus was added", body = Corpus),
-        (status = 409, description = "The corpus exists and has another location, or `create_only` is set"),
+        (status = 409, description = "The corpus exists, and its location differs or `create_only` is set"),
     ))]
 async fn put(
     scope: Scope,
@@ -71,7 +71,7 @@ async fn put(
 ) -> Result<(StatusCode, Json<Corpus>), ApiError> {
     let (cluster, create_only) = (scope.cluster(), settings.create_only);
     let request = put_request(cluster.key(&name), settings)?;
-    // A user who may not add corpora continues, so that the cluster refuses and audits the call.
+    // Skip this check for a user who may not add corpora, so that the cluster rejects the call and audits it.
     if create_only && scope.require("Scan/PutCorpus").is_ok() && find(cluster, &name).await?.is_some() {
         return Err(ApiError::conflict(format!("corpus {name} already exists; choose another name")));
     }
@@ -106,7 +106,8 @@ async fn find(cluster: &Cluster, name: &Name) -> Result<Option<Corpus>, ApiError
     Ok(corpora.find(|corpus| names::has_name(corpus.key.as_ref(), name.as_str())).map(Corpus::from))
 }
 
-/// Checks what the cluster would silently adjust, and leaves the other checks to the cluster.
+/// Builds the request that saves a corpus. Rejects values that the cluster would silently adjust, and leaves all other
+/// validation to the cluster.
 fn put_request(key: v1::Key, settings: PutCorpus) -> Result<v1::PutCorpusRequest, ApiError> {
     let PutCorpus { url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives, .. } = settings;
     if listing_interval_ms.is_some_and(|ms| !LISTING_INTERVALS_MS.contains(&ms)) {
@@ -134,7 +135,7 @@ fn archive_setting(archives: CorpusArchives) -> Result<v1::ArchiveSetting, ApiEr
         max_members: limit("max_members", archives.max_members)?,
         max_total_bytes: limit("max_total_bytes", archives.max_total_bytes)?,
     });
-    // The cluster ignores the limits of a setting that is not enabled.
+    // Validate the limits as if archives were enabled, because the cluster does not check them otherwise.
     v1::ArchiveSetting { enabled: true, limits }.to_limits().map_err(|it| ApiError::invalid(telemetry::chain(&it)))?;
     Ok(v1::ArchiveSetting { enabled: archives.enabled, limits })
 }

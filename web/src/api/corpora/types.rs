@@ -76,7 +76,7 @@ pub(crate) struct CorpusDiscovery {
     pub(crate) next_listing_at: Option<Time>,
     /// The number of files that were stored because of an event.
     pub(crate) files_from_events: u64,
-    /// The number of new files that only a listing found while events were on.
+    /// The number of new files that were found by a listing instead of an event, although events were enabled.
     pub(crate) files_missed_by_events: u64,
     /// The reason why events are not arriving, if one is known.
     #[schema(required)]
@@ -101,7 +101,7 @@ pub(crate) struct SkippedEntries {
 #[derive(Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct CorpusArchives {
-    /// Changing this rescans the corpus.
+    /// Whether to scan the files inside archives. Changing this rescans the corpus.
     pub(crate) enabled: bool,
     /// Maximum nesting depth. Default: 8.
     #[schema(minimum = 1, maximum = 64)]
@@ -125,7 +125,8 @@ pub(crate) struct PutCorpus {
     /// Fail with status 409 if the corpus exists.
     #[serde(default)]
     pub(crate) create_only: bool,
-    /// Larger files get the outcome `too_large`, and keep it until they are rescanned. Default: 512 MiB.
+    /// The size limit for a file. Larger files get the outcome `too_large`, and keep it until they are rescanned.
+    /// Default: 512 MiB.
     #[schema(minimum = 1, maximum = 2_000_000_000)]
     pub(crate) max_file_bytes: Option<u64>,
     /// The time between two listings. Default: 5,000.
@@ -145,8 +146,9 @@ pub(crate) struct PutCorpus {
     pub(crate) exclude: Vec<String>,
     /// If omitted, a new corpus opens archives and an existing one keeps its setting.
     pub(crate) archives: Option<CorpusArchives>,
-    /// Lengthen the time between listings according to their cost. If omitted, it is true for a new corpus without
-    /// `listing_interval_ms`, and an existing corpus keeps its setting unless that interval changes.
+    /// Wait longer between listings if they take longer. If omitted for a new corpus, it is true unless
+    /// `listing_interval_ms` is set. If omitted for an existing corpus, the setting is kept unless
+    /// `listing_interval_ms` changes.
     pub(crate) adaptive_listing: Option<bool>,
     /// If omitted, a new corpus takes no events and an existing one keeps its setting.
     pub(crate) events: Option<CorpusEvents>,
@@ -162,6 +164,6 @@ pub(crate) struct PutCorpus {
 /// The effect of removing a corpus.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DeletedCorpus {
-    /// Analysts' corpora that are now suspended, because the removed corpus was their only approval.
+    /// Analysts' corpora that are now suspended, because their location was approved only through the removed corpus.
     pub(crate) suspended: Vec<String>,
 }

@@ -16,7 +16,7 @@ use crate::{ApiError, Json, Path, Scope};
     responses(
         (status = 200, description = "The approved destination", body = Destination),
         (status = 404, description = "There is no such destination"),
-        (status = 409, description = "The destination has another origin; nothing was approved"),
+        (status = 409, description = "The destination has a different origin; nothing was approved"),
     ))]
 pub(super) async fn approve(
     scope: Scope,
@@ -28,7 +28,7 @@ pub(super) async fn approve(
 
 /// Send a test alert
 ///
-/// Makes one attempt, also if the destination is paused. A test does not count in the receipt.
+/// Makes one attempt, even if the destination is paused. Test alerts are not counted in the receipt.
 #[utoipa::path(post, path = "/tenants/{tenant}/destinations/{name}/test", operation_id = "test_destination",
     tag = "alerts", params(DestinationPath),
     responses(
@@ -47,8 +47,8 @@ pub(super) async fn send_test(
 
 /// Replay findings
 ///
-/// Queues all current findings that pass the destination's filter, including those that it has received. They keep
-/// their IDs.
+/// Queues all current findings that pass the destination's filter, including findings that were already delivered. The
+/// alerts keep their original IDs.
 #[utoipa::path(post, path = "/tenants/{tenant}/destinations/{name}/replay", operation_id = "replay_destination",
     tag = "alerts", params(DestinationPath),
     responses(

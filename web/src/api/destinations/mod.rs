@@ -53,8 +53,9 @@ async fn get(scope: Scope, Path(path): Path<DestinationPath>) -> Result<Json<Des
 
 /// Add a destination or replace its settings
 ///
-/// A new destination starts with the next finding. Nothing is sent to it until it is approved. An admin's request
-/// approves it. Another user's change of the origin, `ca_pem` or `include_matches` withdraws the approval.
+/// A new destination receives only future findings. Nothing is sent until it is approved, which happens automatically
+/// when an admin saves it. If any other user changes the origin, `ca_pem` or `include_matches`, the approval is
+/// withdrawn.
 #[utoipa::path(put, path = "/tenants/{tenant}/destinations/{name}", operation_id = "put_destination", tag = "alerts",
     params(DestinationPath), request_body = PutDestination,
     responses(

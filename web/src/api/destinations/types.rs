@@ -58,7 +58,7 @@ pub(super) struct Destination {
     pub(super) filter: AlertFilter,
     pub(super) unscanned: bool,
     pub(super) include_matches: bool,
-    /// 0 means no cap.
+    /// Maximum number of alerts per rule per hour, or 0 for no limit.
     #[schema(value_type = u64)]
     pub(super) max_per_rule_per_hour: u32,
     pub(super) batch_size: u32,
@@ -105,7 +105,7 @@ pub(super) struct DeliveryStatus {
     /// The time of the oldest scan result that is not fully delivered.
     #[schema(required)]
     pub(super) oldest_pending_at: Option<Time>,
-    /// The reason why an alert was last counted as failed.
+    /// The reason for the most recent alert that was counted as `failed`.
     #[schema(required)]
     pub(super) last_loss: Option<String>,
 }
@@ -128,8 +128,8 @@ pub(super) struct PutDestination {
     /// The receiver's HTTP or HTTPS URL, which is stored encrypted. If omitted, an existing destination keeps its URL.
     #[schema(example = "https://siem.example/hooks/dragnet")]
     pub(super) url: Option<String>,
-    /// A webhook's signing secret (`whsec_` and Base64), or a Splunk HEC token. If omitted, the stored one is kept,
-    /// unless the origin changes. A webhook that would have no secret gets a generated one.
+    /// A webhook's signing secret (`whsec_` followed by Base64), or a Splunk HEC token. If omitted, the stored secret
+    /// is kept, unless the origin changes. If that leaves a webhook without a secret, one is generated.
     pub(super) secret: Option<String>,
     /// Default: all findings.
     pub(super) filter: Option<AlertFilter>,
@@ -139,7 +139,8 @@ pub(super) struct PutDestination {
     /// Include the matched bytes in alerts.
     #[serde(default)]
     pub(super) include_matches: bool,
-    /// A rule's further findings are held back; 0 means no cap. Default: 10 for Slack, and otherwise 0.
+    /// Maximum number of alerts per rule per hour, or 0 for no limit. Further findings are held back. Default: 10 for
+    /// Slack, and otherwise 0.
     #[schema(value_type = Option<u64>, maximum = 4_294_967_295_u64)]
     pub(super) max_per_rule_per_hour: Option<u32>,
     /// Maximum number of alerts in one request. Default: 1 for Slack, and otherwise 100.
@@ -155,7 +156,7 @@ pub(super) struct PutDestination {
     /// Fail with status 409 instead of changing an existing destination.
     #[serde(default)]
     pub(super) create_only: bool,
-    /// Treat an admin's request like an analyst's, which grants no approval.
+    /// Do not approve the destination, even if the user is an admin.
     #[serde(default)]
     pub(super) request_approval: bool,
 }

@@ -1,4 +1,7 @@
-//! Finds the API token of an event sender. Many can be configured with only a URL, and cannot set a bearer token.
+//! Extracts the API token from a storage event notification.
+//!
+//! Many senders can be configured with only a URL and cannot set a bearer token. The token may therefore also be a
+//! query parameter or a Basic authentication password.
 
 use axum::{
     extract::MatchedPath,
@@ -14,7 +17,8 @@ const ROUTE: &str = "/tenants/{tenant}/corpora/{name}/events";
 
 pub(crate) struct SenderToken {
     pub(crate) secret: String,
-    /// Whether a browser could have added it on its own, as it does with a saved password.
+    /// Whether a browser could have added the token automatically, as it does with a saved password. Such requests need
+    /// CSRF protection.
     pub(crate) is_ambient: bool,
 }
 
@@ -27,7 +31,8 @@ pub(crate) fn sender_token(request: &Parts) -> Option<SenderToken> {
     is_events_route(request.extensions.get()).then(|| find_token(request)).flatten()
 }
 
-/// The query takes precedence, because Pub/Sub and Event Grid may send bearer tokens of their own.
+/// Finds the token in the query string or the `Authorization` header. The query takes precedence, because Pub/Sub and
+/// Event Grid may send bearer tokens of their own.
 fn find_token(request: &Parts) -> Option<SenderToken> {
     let mut query = url::form_urlencoded::parse(request.uri.query().unwrap_or_default().as_bytes());
     if let Some((_, secret)) = query.find(|(name, _)| name == "token") {

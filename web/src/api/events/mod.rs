@@ -67,7 +67,8 @@ async fn receive(
     let v1::NotifyChangesResponse { accepted, ignored } = notify(&scope, &name, notification.changes).await?;
     let validation_response = match notification.handshake {
         Some(Handshake::EventGrid { code }) => Some(code),
-        // SNS discards the response, so the log is the only way to pass the code on.
+        // Log the confirmation code for the administrator. Returning it would not help, because SNS discards the
+        // response.
         Some(Handshake::Sns { topic, code }) => {
             tracing::warn!(tenant = %scope.tenant(), corpus = %name, topic, code, "SNS subscription needs confirmation");
             None
@@ -79,7 +80,8 @@ async fn receive(
 
 /// Validate a CloudEvents subscription
 ///
-/// Answers the handshake of the CloudEvents webhook specification, which Event Grid uses for that schema.
+/// Answers the validation handshake of the CloudEvents webhook specification. Event Grid sends it for subscriptions
+/// that use the CloudEvents schema.
 #[utoipa::path(options, path = "/tenants/{tenant}/corpora/{name}/events", operation_id = "validate_events_subscription",
     tag = "corpora", params(EventsPath),
     responses(

@@ -51,8 +51,9 @@ async fn get(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<Feed>, Api
 
 /// Add a feed or replace its settings
 ///
-/// The first update creates the ruleset, or replaces its rules. Nothing is fetched until the feed is approved. An
-/// admin's request approves it. Another user's change of the source or `ca_pem` withdraws the approval.
+/// The feed's first update creates the ruleset, or replaces its rules. Nothing is fetched until the feed is approved,
+/// which happens automatically when an admin saves it. If any other user changes the source or `ca_pem`, the approval
+/// is withdrawn.
 #[utoipa::path(put, path = "/tenants/{tenant}/feeds/{ruleset}", operation_id = "put_feed", tag = "feeds",
     params(FeedPath), request_body = PutFeed,
     responses(
@@ -94,7 +95,7 @@ async fn delete(scope: Scope, Path(path): Path<FeedPath>) -> Result<StatusCode, 
     responses(
         (status = 200, description = "The approved feed", body = Feed),
         (status = 404, description = "The ruleset has no feed"),
-        (status = 409, description = "The feed has another source; nothing was approved"),
+        (status = 409, description = "The feed has a different source; nothing was approved"),
     ))]
 async fn approve(
     scope: Scope,
@@ -121,7 +122,7 @@ async fn poll(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<FeedPoll>
 
 /// Accept a held update
 ///
-/// Polls the feed, and applies the held revision although it loses many rules or matches the known-good corpus.
+/// Polls the feed and applies the held revision, even though it removes many rules or matches the known-good corpus.
 #[utoipa::path(post, path = "/tenants/{tenant}/feeds/{ruleset}/accept", operation_id = "accept_feed_revision",
     tag = "feeds", params(FeedPath), request_body = AcceptRevision,
     responses(
@@ -136,7 +137,7 @@ async fn accept(
 ) -> Result<Json<FeedPoll>, ApiError> {
     // The cluster would treat an empty revision as an ordinary poll.
     if !(7..=64).contains(&revision.len()) {
-        return Err(ApiError::invalid("revision must be the held revision, or at least 7 of its first digits"));
+        return Err(ApiError::invalid("revision must be the held revision, or at least its first 7 digits"));
     }
     poll_now(&scope, &path.ruleset, Some(&revision)).await
 }

@@ -63,7 +63,8 @@ pub(super) struct BlockedRevision {
     pub(super) revision: String,
     /// True if the revision can be accepted. False if it was rejected, for example because it does not compile.
     pub(super) held: bool,
-    /// Viewers get only a summary, because the reason may quote rules.
+    /// The reason why the revision was not applied. Viewers get only a summary, because the full reason may quote
+    /// rules.
     pub(super) reason: String,
     pub(super) at: Time,
 }
@@ -121,14 +122,14 @@ pub(super) struct PutFeed {
     /// The time between polls. Default: 900,000 (15 minutes).
     #[schema(minimum = 1000, maximum = 2_592_000_000_u64)]
     pub(super) interval_ms: Option<u64>,
-    /// The corpora to hunt in. Default: all of the tenant's.
+    /// The corpora to hunt in. Default: all of the tenant's corpora.
     #[serde(default)]
     #[schema(value_type = Vec<String>, max_items = 1000)]
     pub(super) corpora: Vec<Name>,
-    /// A corpus of harmless files. An update whose rules match one is held.
+    /// A corpus of harmless files. An update is held if its rules match any of these files.
     #[schema(value_type = Option<String>)]
     pub(super) known_good: Option<Name>,
-    /// An update that loses a larger share of the rules is held. Default: 50.
+    /// Maximum percentage of the rules that an update may remove without being held. Default: 50.
     #[schema(maximum = 100)]
     pub(super) max_loss_percent: Option<u32>,
     /// Skip the rules that do not compile, instead of rejecting the update.
@@ -141,7 +142,7 @@ pub(super) struct PutFeed {
     /// Fail with status 409 instead of changing an existing feed.
     #[serde(default)]
     pub(super) create_only: bool,
-    /// Treat an admin's request like an analyst's, which grants no approval.
+    /// Do not approve the feed, even if the user is an admin.
     #[serde(default)]
     pub(super) request_approval: bool,
 }
@@ -156,7 +157,7 @@ pub(super) struct ApproveFeed {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AcceptRevision {
-    /// The feed's `blocked.revision`, or at least 7 of its first digits.
+    /// The feed's `blocked.revision`, or a prefix of it with at least 7 digits.
     #[schema(min_length = 7, max_length = 64)]
     pub(super) revision: String,
 }

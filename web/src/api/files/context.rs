@@ -14,7 +14,7 @@ use crate::{ApiError, ErrorCode, Json, Path, Scope, api::findings};
 
 /// Minimum number of bytes before and after a match.
 const MARGIN_BYTES: u64 = 48;
-/// Windows consist of whole rows of a hex dump.
+/// Number of bytes in one row of a hex dump. The byte range around a match is aligned to whole rows.
 const ROW_BYTES: u64 = 16;
 
 /// Get the bytes around a finding's matches

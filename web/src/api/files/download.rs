@@ -39,7 +39,7 @@ const PASSWORD: &[u8] = b"infected";
     params(FilePath, LocationQuery),
     responses(
         (status = 200, description = "The archive", body = FileContent, content_type = "application/zip"),
-        (status = 404, description = "No stored file has this content any more, or only an archive member has"),
+        (status = 404, description = "The content is no longer stored, or exists only inside an archive"),
         (status = 409, description = "The corpus is suspended, or no connected worker can read files"),
     )
 )]

@@ -12,7 +12,7 @@ use crate::{ApiError, ErrorCode, Scope, api::findings};
 /// Maximum number of stored files that one request tries to read.
 const MAX_ATTEMPTS: usize = 5;
 
-/// A place that may have the content.
+/// A stored file or archive member that may have the requested content.
 pub(super) struct Candidate {
     pub(super) location: FileLocation,
     source: Source,
@@ -24,7 +24,8 @@ enum Source {
     Finding(String),
 }
 
-/// Returns the place that `query` names, or else the places in the hash's findings, the most promising first.
+/// Returns the locations from which to try reading the content, best first. If `query` names a file, that is the only
+/// candidate. Otherwise the candidates come from the findings with this hash.
 pub(super) async fn candidates(
     scope: &Scope,
     sha256: Digest,
@@ -60,8 +61,10 @@ fn named(corpus: Name, path: &str, sha256: Digest) -> Candidate {
     Candidate { location, source: Source::Named(file) }
 }
 
-/// Calls `read` with one candidate after another while their files are gone or their corpora are suspended. The second
-/// argument of `read` is true if the content is a member of the file. If all fail, returns the first error.
+/// Calls `read` on each candidate until one succeeds. Moves on to the next candidate only if the file is gone or its
+/// corpus is suspended. If all fail, returns the first error.
+///
+/// The second argument of `read` is true if the content is an archive member inside the stored file.
 pub(super) async fn read_first<T, Fut: Future<Output = client::Result<T>>>(
     scope: &Scope,
     candidates: Vec<Candidate>,

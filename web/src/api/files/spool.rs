@@ -1,7 +1,7 @@
-//! Temporary files for transfers, and limits on the number and rate of transfers.
+//! Temporary files for uploads and downloads, and limits on their number and rate.
 //!
-//! A transfer between the server and a cluster reserves a worker. The temporary file keeps a slow HTTP client from
-//! prolonging that.
+//! A worker is reserved while a file is transferred between this server and the cluster. Buffering the file on disk
+//! keeps a slow HTTP client from tying up that worker.
 
 use std::{
     collections::BTreeMap,
@@ -38,7 +38,7 @@ pub(super) struct Spool {
     users: Users,
 }
 
-/// The users that have a transfer in progress or an open rate window.
+/// The usage of each user who has a transfer in progress, or whose rate limit window has not expired.
 #[derive(Clone, Default)]
 struct Users(Arc<Mutex<BTreeMap<String, Usage>>>);
 

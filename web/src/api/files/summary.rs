@@ -48,7 +48,7 @@ pub(super) async fn get_file(scope: Scope, Path(path): Path<FilePath>) -> Result
     Ok(Json(FileSummary { sha256: hex, size, locations, datasets, findings: items, total_findings }))
 }
 
-/// Returns the newest findings for a hash, of which there is at least one, and the number of all its findings.
+/// Returns the newest findings for a hash, and the total number of its findings. Fails if there are none.
 pub(super) async fn findings_of(scope: &Scope, sha256: Digest) -> Result<(Vec<FindingSummary>, u64), ApiError> {
     let page = findings::by_sha256(scope, &sha256, MAX_FINDINGS).await?;
     match (page.items.is_empty(), page.coverage.pending) {
@@ -58,7 +58,7 @@ pub(super) async fn findings_of(scope: &Scope, sha256: Digest) -> Result<(Vec<Fi
     }
 }
 
-/// Returns the place at which a finding has the content with the hash `sha256`.
+/// Returns the location of the content with the hash `sha256`: either the finding's stored file or its archive member.
 pub(super) fn location(finding: &FindingSummary, sha256: &str) -> FileLocation {
     let member = finding.member.as_ref().filter(|_| finding.sha256 != sha256);
     FileLocation {

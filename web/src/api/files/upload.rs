@@ -33,7 +33,7 @@ impl Uploads {
         format!("{}/{tenant}", self.0.url().trim_end_matches('/'))
     }
 
-    /// Adds the tenant's corpus as the user, unless it exists.
+    /// Creates the tenant's `uploads` corpus on behalf of the user, unless it exists.
     async fn ensure_corpus(&self, scope: &Scope) -> Result<(), ApiError> {
         let url = self.url_of(scope.tenant());
         let corpora = scope.cluster().corpora().await?;
@@ -50,7 +50,7 @@ impl Uploads {
             spawn_blocking(|| std::fs::create_dir_all(dir)).await?.map_err(|error| storage_error(&error))?;
         }
         let key = Some(scope.cluster().key(&Name::new(CORPUS)?));
-        // Only files that are still being written have `#` in their name.
+        // Exclude partial uploads. Only files that are still being written have `#` in their name.
         let request = v1::PutCorpusRequest { key, url, exclude: vec!["**#*".to_owned()], ..Default::default() };
         match scope.cluster().put_corpus(request).await.map_err(ApiError::from) {
             Err(error) if error.code == ErrorCode::PermissionDenied => {
@@ -62,7 +62,8 @@ impl Uploads {
 
     async fn store(&self, tenant: &Tenant, key: &str, received: &Received) -> Result<(), store::Error> {
         let key = format!("{tenant}/{key}");
-        // The key contains the hash. Writing the file again would only make hunts scan it again.
+        // Skip a file that is already stored. The key contains the hash, so the content is the same, and rewriting it
+        // would only make hunts scan it again.
         if self.0.size(&key).await? == Some(received.size) {
             return Ok(());
         }
@@ -91,7 +92,7 @@ fn storage_error(error: &dyn std::error::Error) -> ApiError {
     responses(
         (status = 201, description = "The file is stored", body = StoredUpload),
         (status = 404, description = "There is no such ruleset"),
-        (status = 409, description = "Uploads are not configured, the corpus is suspended or elsewhere, no ruleset is active, or no worker is connected"),
+        (status = 409, description = "Uploads are not configured, the corpus is suspended or has a different location, no ruleset is active, or no worker is connected"),
     )
 )]
 pub(super) async fn upload_file(
@@ -108,7 +109,8 @@ pub(super) async fn upload_file(
     let received = files.spool.receive(&scope, body, files.max_upload_bytes).await?;
     uploads.ensure_corpus(&scope).await?;
 
-    // The leader checks the corpus and audits the upload, so the scan must come first.
+    // Scan the file before storing it, because the leader checks the corpus and audits the upload as part of the scan
+    // request.
     let name = safe_name(&query.name);
     let key = format!("{}/{name}", received.sha256);
     let response = scan::scan(&scope, parameters, &key, &received).await?;
@@ -125,7 +127,8 @@ fn safe_name(name: &str) -> String {
     let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
     let is_unsafe = |c| corpus::is_deceptive(c) || matches!(c, '#' | '?' | '%' | ':' | '*' | '"' | '<' | '>' | '|');
     let replaced = last.replace(is_unsafe, "_");
-    // The end is kept, because rules test the extension. A leading dot would hide the file, or name a directory.
+    // Shorten a long name from the start, because rules test the extension. Avoid a leading dot, which would hide the
+    // file or, as in `..`, refer to a directory.
     let end = &replaced[replaced.ceil_char_boundary(replaced.len().saturating_sub(MAX_NAME_BYTES))..];
     match end.strip_prefix('.') {
         Some(rest) => format!("_{rest}"),

@@ -22,10 +22,11 @@ use crate::{ApiError, Scope};
 
 /// Maximum time for which hunts are assumed to be unchanged.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which objects are listed although no hunt has changed, unreadable ones are retried, and each reader is
-/// reported to the audit log.
+/// Interval for three periodic tasks: listing the findings objects even if no hunt has changed, retrying unreadable
+/// objects, and recording each active reader in the audit log.
 const SLOW_INTERVAL: Duration = Duration::from_secs(60);
-/// Number of open tenants from which the least recently used one is closed. Its files remain.
+/// Maximum number of open tenant indexes. At this limit, the least recently used idle index is closed. Its files stay
+/// on disk.
 const MAX_OPEN_TENANTS: usize = 32;
 /// Maximum number of queries that run at once, which bounds their threads and memory.
 const MAX_QUERIES: usize = 8;
@@ -80,7 +81,8 @@ struct Listing {
     check: Timer,
     relist: Timer,
     retry: Timer,
-    /// The users who were recently named in the audit log.
+    /// The users whose reads were recently recorded in the audit log, each with the time at which another record is
+    /// due.
     readers: HashMap<String, Timer>,
 }
 
@@ -91,7 +93,7 @@ struct Progress {
     gone_files: Vec<u64>,
 }
 
-/// A deadline that is initially due.
+/// A deadline. The default value has already expired.
 #[derive(Default)]
 struct Timer(Option<Instant>);
 
@@ -131,7 +133,8 @@ impl TenantCache {
         let reader = format!("{:?}", scope.identity());
         let has_listed = listing.check.is_due() && self.check(scope, listing).await?;
         if listing.readers.get(&reader).is_none_or(Timer::is_due) {
-            // The leader writes the audit record before it responds, so the stream itself is not needed.
+            // Make a listing request only so that the leader audits this user's read. The leader writes the audit
+            // record before it responds, so the response can be dropped.
             if !has_listed {
                 scope.cluster().findings(String::new(), String::new()).await?;
             }
@@ -180,7 +183,8 @@ impl TenantCache {
             }
             (listing.progress, listing.relist) = (progress, Timer::after(SLOW_INTERVAL));
         }
-        // Checks take at most about 10% of the time, so nearly every request of a small tenant sees the latest results.
+        // Wait 10 times as long as the check took, so that checks use about 10% of the time. Checks are fast for a
+        // small tenant, so nearly all of its requests see the latest results.
         listing.check = Timer::after((started.elapsed() * 10).min(MAX_CHECK_INTERVAL));
         Ok(must_list)
     }

@@ -81,7 +81,8 @@ async fn read(scope: &Scope, entry: Entry) -> Result<client::Result<Option<Findi
     Ok(spawn_blocking(decode).await?)
 }
 
-/// Returns the error for an ID that is not in an index that lacks `unreadable` findings.
+/// Returns the error for an unknown finding ID. `unreadable` is the number of findings that could not be indexed, which
+/// may include this one.
 pub(super) fn not_found(id: FindingId, unreadable: u64) -> ApiError {
     let hint = match unreadable {
         0 => "its rule or corpus may have been changed or removed",

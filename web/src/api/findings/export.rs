@@ -21,7 +21,8 @@ use crate::{ApiError, ErrorCode, Scope, Time};
 
 /// Number of findings in each chunk of the response.
 const CHUNK_FINDINGS: usize = 500;
-/// Maximum number of scans of the index. Fewer scans would need more memory.
+/// Maximum number of passes over the index in one export. Each pass holds one page of findings in memory, so fewer
+/// passes would need more memory.
 const MAX_SCANS: u64 = 32;
 const MIN_SCAN_FINDINGS: u64 = 10_000;
 

@@ -100,7 +100,8 @@ impl Indexer {
             (batch, result) = push(batch, object.clone(), download).await?;
             match result {
                 Ok(()) => {}
-                // An object of a newer format must not keep the others from being indexed either.
+                // Also skip an object that cannot be decoded, such as one in a newer format, so that the others are
+                // still indexed.
                 Err(error) if is_lost_object(&error) || matches!(error, client::Error::DecodeFindings { .. }) => {
                     self.index.mark_unreadable(&object);
                     unreadable += 1;

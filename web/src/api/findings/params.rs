@@ -18,7 +18,7 @@ const MAX_VALUE_BYTES: usize = 4096;
 const DEFAULT_LIMIT: u32 = 50;
 const MAX_LIMIT: u32 = 1000;
 
-/// The parameters in a query string, from which a handler takes its own before it parses the rest as a filter.
+/// The parameters in a query string. A handler first removes its own parameters, and then parses the rest as a filter.
 pub(super) struct Params(Map<String, Value>);
 
 impl<S: Send + Sync> FromRequestParts<S> for Params {
@@ -89,7 +89,7 @@ impl FindingFilter {
             until: until.map(|time| Timestamp(time.as_ms())),
             sha256: sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
             file_sha256: file_sha256.map(|text| text.parse()).transpose().map_err(ApiError::invalid)?,
-            // Users paste paths as the API shows them.
+            // Unescape the path, because users paste paths in the escaped form that the API returns.
             path: path.map(|path| corpus::parse_key(&path)),
             id: None,
             gone,

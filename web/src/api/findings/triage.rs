@@ -18,8 +18,8 @@ use crate::{ApiError, Json, Scope};
 
 /// Triage findings
 ///
-/// Sets the state and note of the findings with the given IDs, or of all findings that match a filter. Each 10,000
-/// findings are changed atomically, and a request that fails can be repeated.
+/// Sets the state and note of the findings with the given IDs, or of all findings that match a filter. Findings are
+/// changed in atomic batches of 10,000. A failed request is safe to repeat.
 #[utoipa::path(
     post,
     path = "/tenants/{tenant}/findings/triage",
@@ -27,8 +27,8 @@ use crate::{ApiError, Json, Scope};
     tag = "findings",
     request_body = TriageRequest,
     responses(
-        (status = 200, description = "The findings have the state.", body = TriageResponse),
-        (status = 404, description = "An ID is not that of a current finding. Nothing was changed."),
+        (status = 200, description = "The findings were set to the requested state.", body = TriageResponse),
+        (status = 404, description = "An ID matches no current finding. Nothing was changed."),
         (status = 409, description = "The number of findings is not `expected`, or some are still being indexed."),
     ),
 )]

@@ -16,8 +16,8 @@ pub(crate) enum TriageState {
     FalsePositive,
 }
 
-/// Selects findings. A finding must match every field, and any one value of a list. A list has at most 100
-/// values, and a value at most 4,096 bytes.
+/// Selects findings. A finding must match every field. A list field matches if any of its values matches. A list has at
+/// most 100 values, each of at most 4,096 bytes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, ToSchema, IntoParams)]
 #[serde(default, deny_unknown_fields)]
 #[into_params(parameter_in = Query)]
@@ -25,7 +25,8 @@ pub(crate) struct FindingFilter {
     /// Rule names. `*` matches any characters and `?` matches one.
     #[param(required = false)]
     pub(crate) rule: Vec<String>,
-    /// Severities as the rules state them, in any case. `none` also selects rules that state no severity.
+    /// Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
+    /// severity.
     #[param(required = false)]
     pub(crate) severity: Vec<String>,
     /// Rule tags.
@@ -48,7 +49,8 @@ pub(crate) struct FindingFilter {
     #[param(pattern = "^[0-9a-fA-F]{4,64}$")]
     #[schema(pattern = "^[0-9a-fA-F]{4,64}$")]
     pub(crate) sha256: Option<String>,
-    /// The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file.
+    /// The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
+    /// grouping by file.
     #[param(pattern = "^[0-9a-fA-F]{4,64}$")]
     #[schema(pattern = "^[0-9a-fA-F]{4,64}$")]
     pub(crate) file_sha256: Option<String>,
@@ -132,7 +134,7 @@ pub(crate) struct FindingTriage {
     pub(crate) time: Option<Time>,
 }
 
-/// Describes the findings that a response could not consider.
+/// Reports whether a response is based on all findings, and how many were unavailable.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FindingsCoverage {
     /// True if the response considers every finding that the cluster has recorded.
@@ -159,7 +161,8 @@ pub(crate) struct FindingPage {
     pub(crate) coverage: FindingsCoverage,
 }
 
-/// Counts of findings. Each facet ignores the filter on its own field, so that it also counts the alternatives.
+/// Counts of findings by field. Each facet ignores the filter on its own field. For example, when filtering by one
+/// corpus, the corpus facet still has counts for the other corpora.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FindingFacets {
     /// Number of findings that match the whole filter.
@@ -228,8 +231,8 @@ pub(crate) struct FindingGroupPage {
     pub(crate) coverage: FindingsCoverage,
 }
 
-/// The findings of one rule or one file. To list them, filter by the `ruleset` and `rule`, or the `sha256`, of
-/// `latest`.
+/// The findings of one rule or one file. To list a rule's findings, filter by `latest.ruleset` and `latest.rule`. To
+/// list a file's findings, pass `latest.sha256` as `file_sha256`.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FindingGroup {
     /// The group's newest finding.

@@ -15,9 +15,10 @@ use tracing::warn;
 use super::types::FindingsCoverage;
 use crate::{ApiError, Scope};
 
-/// Number of pending findings up to which a request waits for the indexer. They take under 1 s.
+/// A request waits for the indexer if at most this many findings are pending. Indexing them takes under 1 s.
 ///
-/// This covers the output of a compaction, whose findings would otherwise leave the lists until they are indexed again.
+/// The limit is high enough for the output of a compaction. Without the wait, the compacted findings would disappear
+/// from lists until they are indexed again.
 const FEW_PENDING: u64 = 60_000;
 const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum wait of a request that needs every finding.
@@ -68,7 +69,8 @@ async fn query_with_retries<T: Send + 'static>(
 }
 
 impl View {
-    /// Checks the user's permission, names the user in the audit log, and catches up with the cluster.
+    /// Opens a view for a request. Checks the user's permission, records the read in the audit log, and updates the
+    /// index from the cluster.
     async fn open(scope: &Scope) -> Result<Self, ApiError> {
         scope.require("Scan/ListFindings")?;
         let indexes = &scope.state().features.findings;

@@ -30,12 +30,14 @@ const BUSY_INTERVAL: Duration = Duration::from_millis(500);
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 /// Time for which a stream waits for an unavailable cluster.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// The interval between comments, which keep proxies from closing an idle stream and reveal clients that are gone.
+/// Interval between keep-alive comments. They stop proxies from closing an idle stream, and detect disconnected
+/// clients.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// Well below a user's limit on concurrent requests, so that streams cannot block the user's other requests.
+/// Maximum number of open event streams per user. It is well below the limit on concurrent requests, so that streams
+/// cannot block the user's other requests.
 const MAX_STREAMS_PER_USER: usize = 32;
 
-/// Counts each user's open streams. Every stream holds a clone of its user's value.
+/// Counts each user's open streams by reference count: every stream holds a clone of its user's `Arc`.
 #[derive(Default)]
 pub(super) struct Streams(Mutex<HashMap<Name, Arc<()>>>);
 
@@ -63,7 +65,7 @@ pub(super) async fn watch(scope: Scope) -> Result<impl IntoResponse, ApiError> {
     let permit = scope.state().features.hunts.streams.open(&scope.identity().name)?;
     let ended = scope.ended();
     let mut watch = Watch { viewer: Viewer::new(scope), last: String::new(), interval: IDLE_INTERVAL, _permit: permit };
-    // The first poll precedes the response, so that its error has a status.
+    // Poll once before starting the response, so that a failure can be reported with an HTTP status.
     let first = watch.poll().await?;
     let changes = stream::unfold(Some(watch), |watch| async move {
         let mut watch = watch?;

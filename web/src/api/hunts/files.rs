@@ -48,7 +48,8 @@ pub(super) async fn list(
         tenant: scope.tenant().to_string(),
         ruleset: path.ruleset.to_string(),
         corpus: path.corpus.to_string(),
-        // This makes the leader examine every segment that has findings.
+        // Request partially scanned files only if there are any, because the leader must then examine every segment
+        // that has findings.
         with_gaps: partial_files(&receipt) > 0,
     };
     let mut segments = Exceptions::read(scope.cluster(), request).await?;

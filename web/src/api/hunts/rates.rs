@@ -9,12 +9,14 @@ use std::{
 use client::receipt::Receipt;
 use tokio::time::Instant;
 
-/// Progress advances by whole segments, so a shorter window would make the rate jump.
+/// The period over which throughput is measured. Progress advances by whole segments, so a shorter period would make
+/// the rate fluctuate.
 const WINDOW: Duration = Duration::from_secs(15);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Age at which a sample says too little about the current rate.
+/// If a hunt's latest sample is older than this, its samples are discarded because they no longer reflect the current
+/// rate.
 const MAX_AGE: Duration = Duration::from_secs(5 * 60);
-/// Number of tracked hunts at which all are forgotten.
+/// Maximum number of tracked hunts. At this limit, all samples are discarded.
 const MAX_HUNTS: usize = 20_000;
 
 /// Throughput per second.

@@ -49,8 +49,8 @@ pub(crate) struct Hunt {
     /// The time at which the last pending file got its outcome. Null while files are pending.
     #[schema(required)]
     pub(crate) caught_up_at: Option<Time>,
-    /// The progress between the server's recent readings. Null unless the hunt is running and was read at least 1 s
-    /// and at most 5 minutes earlier.
+    /// Recent throughput, measured between requests to this server. Null unless the hunt is running and was also
+    /// requested between 1 s and 5 minutes ago.
     #[schema(required)]
     pub(crate) bytes_per_second: Option<f64>,
     /// Measured like `bytes_per_second`.

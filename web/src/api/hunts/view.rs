@@ -17,7 +17,8 @@ use super::{
 };
 use crate::{ApiError, Scope, Time};
 
-/// Time for which the statistics behind the estimates are reused. They cost the leader more than a list of hunts.
+/// How long the cluster statistics for time estimates are cached. They are more expensive for the leader to compute
+/// than the list of hunts.
 const ESTIMATOR_LIFETIME: Duration = Duration::from_secs(3);
 
 /// Reads hunts as one user.

@@ -27,7 +27,8 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
     responses((status = 200, description = "The overview", body = Overview)))]
 async fn get(scope: Scope) -> Result<Json<Overview>, ApiError> {
     let (cluster, tenant) = (scope.cluster(), scope.tenant().0.as_str());
-    // Followers also answer a request for the status, so the call that only the leader answers comes first.
+    // List the corpora first, which makes the client find the leader. The status request alone would not, because
+    // followers answer it too.
     let corpora = cluster.corpora().await?;
     let status = cluster.leader_status().await?;
     let mut overview = Overview {

@@ -85,6 +85,6 @@ pub(crate) struct OverviewCell {
     /// The reason why the cell is unreachable, or null if it responds.
     #[schema(required)]
     pub(crate) error: Option<String>,
-    /// Its tenants. A user of one tenant sees only that tenant.
+    /// The cell's tenants. A user who is limited to one tenant sees only that tenant.
     pub(crate) tenants: Vec<String>,
 }

@@ -61,7 +61,8 @@ impl Compiler {
     }
 }
 
-/// Attributes a failure that has no location to the file `path`. Fails if the rules are not its cause.
+/// Converts an error to compile errors. An error without a location is attributed to the file `path`. Returns an
+/// internal error if the rules did not cause the failure.
 fn into_compile_errors(error: Error, path: &str) -> Result<CompileErrors, ApiError> {
     let message = match error {
         Error::Rules(errors) => return Ok(errors),

@@ -98,7 +98,8 @@ pub(super) async fn save(
     let corpora = corpora.or_else(|| Some(before.as_ref()?.corpora.clone())).unwrap_or_default();
     let names = corpora.iter().map(Name::new).collect::<Result<Vec<_>, _>>()?;
     let base = match before.filter(|before| before.version == base_version) {
-        // Saving is also how a ruleset whose stored sources are lost is repaired.
+        // Ignore a failure to read the base version. If its stored sources are lost, saving again is the way to repair
+        // the ruleset.
         Some(_) => read_version(cluster, &name, base_version).await.ok().map(|(_, artifact)| artifact),
         None => None,
     };

@@ -55,7 +55,7 @@ async fn log_in_with_link(
     Ok((StatusCode::NO_CONTENT, [cookie?]))
 }
 
-/// Start to log in with OpenID Connect
+/// Start logging in with OpenID Connect
 #[utoipa::path(get, path = "/auth/oidc/start", operation_id = "start_oidc_login", tag = "session", params(OidcStart),
     responses(
         (status = 303, description = "A redirect to the provider, or to `/login?error=CODE`"),

@@ -17,7 +17,8 @@ use crate::{
     login::{Authenticated, Grant},
 };
 
-/// Time after which a session is reported without the cluster's tenants, so that the UI loads during an outage.
+/// Timeout for listing the cluster's tenants. On timeout the session is returned without them, so that the UI still
+/// loads during an outage.
 const TENANTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
@@ -26,7 +27,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 
 /// Get the current user
 ///
-/// For a user of all tenants, the list has `default` and every tenant that has a corpus or a ruleset.
+/// If the user has access to all tenants, `tenants` lists `default` and every tenant that has a corpus or a ruleset.
 #[utoipa::path(get, path = "/session", operation_id = "get_session", tag = "session",
     responses((status = 200, description = "The user and the user's roles", body = Session)))]
 async fn get_session(State(state): State<AppState>, user: Authenticated) -> Json<Session> {

@@ -19,8 +19,8 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 
 /// List API tokens
 ///
-/// Returns the user's tokens that have not expired, newest first. An admin gets all of the tenant's. A request with a
-/// token of a lower role than admin gets only that token.
+/// Returns the user's unexpired tokens, newest first. An admin gets all of the tenant's tokens. A request that is
+/// authenticated with a non-admin token gets only that token.
 #[utoipa::path(get, path = "/tenants/{tenant}/tokens", operation_id = "list_tokens", tag = "tokens",
     responses((status = 200, description = "The tokens", body = Page<Token>)))]
 async fn list_tokens(scope: Scope) -> Result<Json<Page<Token>>, ApiError> {
@@ -29,7 +29,8 @@ async fn list_tokens(scope: Scope) -> Result<Json<Page<Token>>, ApiError> {
 
 /// Create an API token
 ///
-/// The token belongs to the user and is valid only in this tenant. A request with a token cannot create another.
+/// The token belongs to the user and is valid only in this tenant. A request that is authenticated with a token cannot
+/// create tokens.
 #[utoipa::path(post, path = "/tenants/{tenant}/tokens", operation_id = "create_token", tag = "tokens",
     request_body = CreateToken,
     responses(
@@ -52,7 +53,7 @@ async fn create_token(
     params(TokenPath),
     responses(
         (status = 204, description = "The token was revoked"),
-        (status = 404, description = "The list of tokens does not have this ID")))]
+        (status = 404, description = "No token with this ID is visible to the user")))]
 async fn revoke_token(scope: Scope, Path(TokenPath { id }): Path<TokenPath>) -> Result<StatusCode, ApiError> {
     scope.cluster().revoke_token(&id).await?;
     Ok(StatusCode::NO_CONTENT)

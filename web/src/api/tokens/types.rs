@@ -52,7 +52,7 @@ impl From<client::tokens::Token> for Token {
             id: token.id,
             name: token.name,
             owner: token.owner,
-            // The client accepts only the roles of users.
+            // The fallback is never used, because the `client` crate rejects tokens whose role is not a user role.
             role: UserRole::from_role(token.role).unwrap_or(UserRole::Viewer),
             created_at: Time::from_ms(token.created_at.0),
             expires_at: Time::from_ms(token.expires_at.0),

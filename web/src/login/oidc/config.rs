@@ -55,7 +55,8 @@ pub(super) struct Config {
 struct GroupGrant {
     group: String,
     role: UserRole,
-    /// Required, so that an omission does not grant access to all tenants.
+    /// The tenant, or `None` for all tenants, which is written as `*`. The field is required, so that omitting it does
+    /// not grant access to all tenants.
     #[serde(deserialize_with = "tenant_or_all")]
     tenant: Option<Tenant>,
 }
@@ -95,7 +96,8 @@ impl Config {
         Ok(config)
     }
 
-    /// Returns a name that is readable, and unique even if users can choose the claim that it shows.
+    /// Returns a readable user name, based on a claim such as `preferred_username`. Users may be able to choose that
+    /// claim, so the issuer and subject are used to make the name unique.
     pub(super) fn user_name(&self, subject: &str, claims: &Value) -> Name {
         let candidates = self.user_claim.as_deref().into_iter().chain(["preferred_username", "email"]);
         let label = candidates.filter_map(|name| claim(claims, name)?.as_str()).next().unwrap_or(subject);
@@ -110,7 +112,8 @@ impl Config {
         }
     }
 
-    /// Returns the highest role that `groups` have in each tenant, without those that a role in all tenants covers.
+    /// Returns the highest role that `groups` have in each tenant. Omits per-tenant grants that are already covered by
+    /// a grant for all tenants.
     pub(super) fn grants(&self, groups: &[&str]) -> Vec<Grant> {
         let mut roles = BTreeMap::new();
         for grant in self.grants.iter().filter(|grant| groups.contains(&grant.group.as_str())) {

@@ -137,7 +137,7 @@ impl Oidc {
         let PendingLogin { challenge, return_to } = pending.map(|opened| opened.value).ok_or_else(|| {
             FailureKind::Expired.because("the login cookie is missing or expired; logins must start at the public URL")
         })?;
-        // Comparing digests does not reveal how much of the state matches.
+        // Compare digests, so that the comparison's timing does not reveal how much of the state matches.
         if Digest::of(state.as_bytes()) != Digest::of(challenge.state.secret().as_bytes()) {
             return Err(FailureKind::Expired.because("the state belongs to another login"));
         }
@@ -162,7 +162,8 @@ impl Oidc {
     }
 }
 
-/// Returns whether a redirect to `path` opens a page of the UI. Browsers read `\` as `/`, and skip tabs.
+/// Returns whether a redirect to `path` stays within the UI. Rejects backslashes and whitespace, because browsers read
+/// `\` as `/` and ignore tabs, which could turn the path into `//other-host`.
 fn is_local_path(path: &str) -> bool {
     path.starts_with('/')
         && !path.starts_with("//")

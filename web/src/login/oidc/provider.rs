@@ -23,7 +23,8 @@ use super::{
     transport::Transport,
 };
 
-/// Time for which the provider's metadata is reused to start logins, which needs no credentials.
+/// How long the provider's metadata is cached. Anyone can start a login without credentials, so starting one should not
+/// always cause a request to the provider.
 const METADATA_TTL: Duration = Duration::from_secs(60);
 
 type Client =
@@ -60,7 +61,7 @@ pub(super) struct Provider {
 }
 
 impl Provider {
-    /// Does not contact the provider, so that the server can start while the provider is down.
+    /// Creates the client without contacting the provider, so that the server can start while the provider is down.
     pub(super) fn new(config: Config, redirect_url: Url) -> Result<Self, ConfigError> {
         let secret = config.client_secret_file.as_deref().map(read_text).transpose()?;
         Ok(Self {
@@ -92,7 +93,7 @@ impl Provider {
         let tokens = tokens.map_err(failed("exchange the code"))?;
         let id_token = tokens.id_token().ok_or_else(|| FailureKind::Failed.because("the provider sent no ID token"))?;
 
-        // Fetching the keys for each login picks up new keys, and drops withdrawn ones, at once.
+        // Fetch the provider's signing keys for every login, so that new and withdrawn keys take effect immediately.
         let client = self.client(Duration::ZERO).await?;
         let verified = id_token.claims(&client.id_token_verifier(), &challenge.nonce);
         let subject = verified.map_err(failed("verify the ID token"))?.subject().clone();

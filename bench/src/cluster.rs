@@ -102,7 +102,7 @@ impl Cluster {
         Self::start_with_storage(scanners, options, None, &[])
     }
 
-    /// Like [`Self::start`], with the URL of the object storage and the environment that gives access to it.
+    /// Like [`Self::start`], but also takes an object storage URL and the environment variables needed to access it.
     pub(crate) fn start_with_storage(
         scanners: NonZeroUsize,
         options: &[&str],
@@ -152,8 +152,9 @@ impl Cluster {
         Ok(Corpora(vec![name.to_owned()]))
     }
 
-    /// Pushes rules for `corpora` and waits until the hunt has caught up. Prints the number of files that were not
-    /// scanned, since they would inflate the throughput.
+    /// Pushes rules for `corpora` and waits until the hunt has caught up.
+    ///
+    /// Prints the number of unscanned files, if any, because they make the throughput look higher than it is.
     pub(crate) fn sweep(&self, ruleset: &str, rules: &Path, corpora: &Corpora) -> Result<Sweep> {
         let rules = rules.to_str().context("the rules path is not UTF-8")?;
         let before = self.cpu()?;
@@ -362,7 +363,7 @@ impl ChildProcess {
 
 impl Drop for ChildProcess {
     fn drop(&mut self) {
-        // The ID of a process that has been reaped may belong to another one.
+        // Signal the child only if it is still running. Once it has been reaped, its PID may belong to another process.
         if matches!(self.child.try_wait(), Ok(None))
             && let Ok(pid) = i32::try_from(self.child.id())
             && let Some(pid) = Pid::from_raw(pid)

@@ -1,6 +1,8 @@
-//! Compares hunts over files that arrived one by one, before and after compaction, with hunts over a bulk load.
+//! Measures hunts over files that arrived one by one, before and after compaction. The baseline is a hunt over files
+//! that were loaded in bulk.
 //!
-//! Every file is announced by an event that returns once it is stored, so each gets a segment of its own.
+//! Each file is announced by an event, and the call waits until the file is stored. Each file therefore gets its own
+//! segment.
 
 use std::fs;
 use std::path::Path;
@@ -16,7 +18,7 @@ use crate::machine;
 use crate::measure::timed;
 use crate::report::{Better, Report, Row, median};
 
-/// The hunt over a compacted corpus may take this many times as long as that over a bulk load.
+/// Maximum duration of a hunt over a compacted corpus, as a multiple of the duration over a bulk-loaded corpus.
 const TARGET_SLOWDOWN: f64 = 1.5;
 const FILE_BYTES: usize = 4096;
 /// One in this many files matches.
@@ -25,12 +27,12 @@ const RULE: &str = r#"rule needle { strings: $a = "needle" condition: $a }"#;
 const ROUNDS: u32 = 5;
 const NOTIFY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// 30 minutes.
+/// Maximum number of status checks before a wait times out (about 30 minutes).
 const MAX_POLLS: u32 = 3600;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Numbers of files
+    /// Corpus sizes to measure, in files
     #[arg(long, value_name = "N", value_delimiter = ',', default_value = "1000,10000")]
     files: Vec<u32>,
 }
@@ -120,7 +122,7 @@ fn segments(cluster: &Cluster, corpus: &str) -> Result<f64> {
     shown.first().and_then(|corpus| corpus["segments"].as_f64()).context("the corpus has no count of segments")
 }
 
-/// Waits until the segments hold 1,000 files on average, or there are only 2, and returns their number.
+/// Waits until compaction leaves at most 1 segment per 1,000 files, or at most 2 segments. Returns the segment count.
 fn wait_until_compacted(cluster: &Cluster, corpus: &str, files: u32) -> Result<f64> {
     for _ in 0..MAX_POLLS {
         let segments = segments(cluster, corpus)?;

@@ -1,6 +1,6 @@
-//! Measures the time from a new file to its finding in a large corpus with inotify, and that corpus's idle cost.
+//! Benchmarks a large corpus that is watched with inotify: the time from a new file to its finding, and idle CPU use.
 //!
-//! A finding counts when its alert has arrived at a webhook, so the times include the delivery.
+//! The clock stops when the finding's alert arrives at a webhook, so the times include alert delivery.
 
 use std::fs;
 use std::path::Path;
@@ -22,7 +22,7 @@ const FILES_PER_DIR: u32 = 1000;
 const ARRIVAL_INTERVAL: Duration = Duration::from_millis(250);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const SETTLE_INTERVAL: Duration = Duration::from_secs(3);
-/// At least 1 hour.
+/// Maximum number of status checks before a wait times out (at least 1 hour).
 const MAX_POLLS: u32 = 7200;
 
 #[derive(Debug, clap::Args)]
@@ -72,14 +72,15 @@ fn start(dir: &Path, files: u32, receiver: &Receiver) -> Result<Cluster> {
     cluster.dragnet(&["rules", "push", &rules.to_string_lossy()])?;
     cluster.dragnet(&["alerts", "add", "live", "--url", &receiver.url(), "--batch-size", "1"])?;
     wait_for(&cluster, &["receipt", "live"], |receipt| receipt["clean"] == files)?;
-    // The start of the watch causes a second listing.
+    // Starting the inotify watch triggers a second listing, so wait for that listing too.
     wait_for(&cluster, &["corpus", "list"], is_quiet)?;
     wait_until_settled(&cluster)?;
     Ok(cluster)
 }
 
-/// Waits until the small segments of the first listing are merged, and the listing that this can cause has ended. Returns
-/// the corpus.
+/// Waits until compaction has merged the small segments from the first listing, and returns the corpus.
+///
+/// Compaction can trigger another listing, so this also waits until no listing is running.
 pub(crate) fn wait_until_settled(cluster: &Cluster) -> Result<Value> {
     let mut segments = Value::Null;
     for _ in 0..MAX_POLLS {
@@ -99,7 +100,7 @@ fn is_quiet(corpus: &Value) -> bool {
         && corpus["pending_ranges"] == 0
 }
 
-/// Writes one small file per directory. The others are hard links to it, which need no inodes.
+/// Creates `files` small files below `root`. To save inodes, all files in a directory are hard links to its first file.
 pub(crate) fn generate(root: &Path, files: u32) -> Result<()> {
     fs::create_dir(root)?;
     for first in (0..files).step_by(FILES_PER_DIR as usize) {

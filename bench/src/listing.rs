@@ -17,7 +17,7 @@ use crate::report::{Better, Report, Row};
 const TARGET_MEMORY_MIB: f64 = 300.0;
 const TARGET_MEMORY_GROWTH: f64 = 1.5;
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// About 1 hour.
+/// Maximum number of status checks before a wait times out (about 1 hour).
 const MAX_POLLS: u32 = 36_000;
 
 #[derive(Debug, clap::Args)]
@@ -99,7 +99,7 @@ fn find(root: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Sleeps instead of polling, which would add to the orchestrator's CPU time.
+/// Sleeps until the corpus's next listing is due. Polling instead would add to the orchestrator's CPU time.
 fn sleep_until_due(corpus: &Value) {
     let due = UNIX_EPOCH + Duration::from_millis(corpus["next_listing_at_ms"].as_u64().unwrap_or(0));
     sleep(due.duration_since(SystemTime::now()).unwrap_or_default());

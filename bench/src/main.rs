@@ -59,13 +59,13 @@ enum Bench {
     Kv(kv::Args),
     /// Compare on-demand scan latency during a sweep with the yara command
     OnDemand(on_demand::Args),
-    /// Compare searches of 1,000,000 findings over HTTP with SQLite, and measure `dragnet findings --rule`
+    /// Compare HTTP searches of 1,000,000 findings against SQLite, and measure `dragnet findings --rule`
     Findings(findings::Args),
     /// Compare the delivery of alerts with a plain HTTP client, and measure the memory of a backlog
     Alerts(alerts::Args),
-    /// Compare hunts over files that arrived one by one, before and after compaction, with a bulk load
+    /// Measure hunts over files that arrived one by one, before and after compaction, against bulk-loaded files
     Compaction(compaction::Args),
-    /// Measure the time from a new file to its finding with events, and the idle cost of a large corpus
+    /// Measure the time from a new file to its finding using inotify events, and the idle cost of a large corpus
     Events(events::Args),
     /// Measure the content index: size, build speed, and hunts of single rules on a bucket with and without it
     Index(index::Args),

@@ -17,7 +17,7 @@ pub(crate) fn timed<T>(work: impl FnOnce() -> Result<T>) -> Result<(T, Duration)
     Ok((result, started.elapsed()))
 }
 
-/// Returns the `quantile` quantile of sorted `values`.
+/// Returns the given quantile, such as 0.95, of `values`, which must be sorted.
 pub(crate) fn percentile(values: &[f64], quantile: f64) -> f64 {
     #[expect(
         clippy::cast_possible_truncation,
@@ -53,7 +53,8 @@ impl Add for Cpu {
 
 impl Sub for Cpu {
     type Output = Self;
-    /// Saturates at zero, because a process that exits between two samples is missing from the second.
+    /// Returns the CPU time used between two samples. Saturates at zero, because the later sample can be smaller if a
+    /// process exited in between.
     fn sub(self, earlier: Self) -> Self {
         Self(self.0.saturating_sub(earlier.0))
     }
@@ -104,7 +105,7 @@ pub(crate) fn peak_memory(pid: u32) -> Result<f64> {
     memory(pid, "VmHWM:")
 }
 
-/// Returns the resident memory of a process that is not backed by a file on disk, in MiB.
+/// Returns a process's resident memory in MiB, excluding pages that are backed by a file on disk.
 pub(crate) fn anonymous_memory(pid: u32) -> Result<f64> {
     Ok(memory(pid, "RssAnon:")? + memory(pid, "RssShmem:")?)
 }

@@ -1,7 +1,7 @@
 //! Measures the latency of scanning one file on demand while a sweep keeps every scanner busy.
 //!
-//! `dragnet scan --on-cluster` and the `yara` command alternate on the same file with the same rules. Each time covers
-//! the whole command.
+//! `dragnet scan --on-cluster` and the `yara` command alternate on the same file with the same rules. Each measurement
+//! covers the whole command, from start to exit.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -12,7 +12,7 @@ use serde::Serialize;
 pub(crate) struct Row {
     pub(crate) what: String,
     pub(crate) unit: String,
-    /// `None` if it was not measured, in which case `what` gives the reason.
+    /// Dragnet's result, or `None` if the measurement was skipped. In that case, the `what` field gives the reason.
     pub(crate) ours: Option<f64>,
     pub(crate) peer: Option<f64>,
     /// Dragnet's advantage over the peer. Above 1 always means that Dragnet is better.
@@ -44,7 +44,7 @@ impl Row {
         Self { unit: unit.to_owned(), ours: Some(ours), ..Self::skipped(label) }
     }
 
-    /// Creates a placeholder that shows `reason` a measurement was skipped.
+    /// Creates a placeholder row for a skipped measurement. The row shows `reason`.
     pub(crate) fn skipped(reason: &str) -> Self {
         let unit = "-".to_owned();
         Self { what: reason.to_owned(), unit, ours: None, peer: None, ratio: None, target: None, met: None }

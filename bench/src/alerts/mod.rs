@@ -1,6 +1,7 @@
-//! Measures the latency and throughput of alerts against a plain HTTP client, and the memory of undelivered ones.
+//! Measures the latency and throughput of alert delivery, and the memory that undelivered alerts use.
 //!
-//! The peer posts the bodies that Dragnet has sent. It reads, formats, signs and commits nothing.
+//! The baseline (the peer) is a plain HTTP client that resends the request bodies that Dragnet sent. Unlike Dragnet, it
+//! does not read findings, format or sign alerts, or commit its progress.
 
 pub(crate) mod receiver;
 
@@ -27,14 +28,14 @@ const TARGET_MEMORY_RATIO: f64 = 1.0 / 1.1;
 /// The formats and batch sizes whose throughput is measured.
 const DELIVERIES: [(&str, u32); 5] = [("json", 100), ("ocsf", 100), ("ecs", 100), ("splunk-hec", 100), ("json", 1)];
 const ARRIVAL_INTERVAL: Duration = Duration::from_millis(100);
-/// Long enough that the polling commands take little CPU time from the delivery.
+/// Interval between status checks. It is long enough that polling takes little CPU time away from alert delivery.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// 10 minutes.
+/// Maximum number of status checks before a wait times out (about 10 minutes).
 const MAX_POLLS: u32 = 1200;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Numbers of undelivered findings, each a multiple of the first. Throughput is measured with the first
+    /// Backlog sizes in findings, each a multiple of the first. Throughput is measured at the first size
     #[arg(long, value_name = "N", value_delimiter = ',', default_value = "100000,1000000")]
     findings: Vec<u32>,
     /// Number of findings whose latency is measured
@@ -55,7 +56,8 @@ pub(crate) fn run(args: &Args) -> Result<()> {
 
     let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
     let (rules, dirs) = corpus::generate(dir.path(), first)?;
-    // Larger hunts add the same directories again as other corpora, so that all have segments of the same size.
+    // To build a larger backlog, add the same directories several times as separate corpora. This keeps the segment
+    // size the same for every backlog.
     let backlog = |findings: u32| {
         let copies = vec![dirs.as_slice(); (findings / first) as usize];
         start_with_backlog(&receiver, &rules, &copies.concat(), findings)
@@ -160,7 +162,7 @@ fn measure_throughput(cluster: &Cluster, receiver: &Receiver, findings: u32, for
     Ok(if batch > 1 { row.with_ours_at_least(TARGET_FINDINGS_PER_SECOND) } else { row })
 }
 
-/// Counts the findings to which the requests link, which works for every format.
+/// Counts the distinct findings in the requests. Takes the IDs from the links to findings, which every format includes.
 fn distinct_findings(requests: &[Request]) -> Result<usize> {
     let mut ids = BTreeSet::new();
     for request in requests {
@@ -169,7 +171,7 @@ fn distinct_findings(requests: &[Request]) -> Result<usize> {
     Ok(ids.len())
 }
 
-/// Waits until a term of a destination's receipt has the expected value.
+/// Waits until the counter named `term` in a destination's receipt equals `expected`.
 fn wait_for(cluster: &Cluster, destination: &str, term: &str, expected: u32) -> Result<()> {
     let mut shown = Value::Null;
     for _ in 0..MAX_POLLS {

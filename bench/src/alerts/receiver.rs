@@ -1,4 +1,4 @@
-//! An HTTP receiver that records each request, and the plain client that is Dragnet's peer.
+//! An HTTP receiver that records each request, and a plain HTTP client that serves as the baseline for alert delivery.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard};

@@ -1,4 +1,4 @@
-//! Measures an unthrottled move of a large tenant to a cell that has none of its objects.
+//! Measures an unthrottled move of a large tenant. The target cell starts without any of the tenant's objects.
 
 use std::time::{Duration, Instant};
 

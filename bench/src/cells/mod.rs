@@ -28,13 +28,13 @@ pub(crate) struct Args {
     /// Run only these parts [default: all]
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Part>,
-    /// Segments of the tenant that moves. Each has 4,000 files, or 16 in the part `fence`
+    /// Number of segments in the moved tenant. Each has 4,000 files, or 16 in the `fence` benchmark
     #[arg(long, default_value_t = 2_500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     segments: u32,
     /// Number of moves under load
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     moves: u32,
-    /// Measured seconds per latency
+    /// Duration of each latency measurement, in seconds
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=60))]
     seconds: u64,
     /// Limit of the throttled backfill, in KiB per second

@@ -1,4 +1,5 @@
-//! Measures how a throttled backfill delays the grants of other tenants, in the source and in the target.
+//! Measures how much the throttled backfill of a tenant move delays job grants for other tenants, in both the source
+//! cell and the target cell.
 
 use std::time::{Duration, Instant};
 
@@ -21,7 +22,7 @@ use crate::{
 
 const WORKERS: usize = 50;
 const JOBS_PER_SECOND: f64 = 200.0;
-/// Enough segments for two loads of the longest duration.
+/// Number of segments per neighbouring tenant. This is enough for two load runs with the maximum `--seconds`.
 const SEGMENTS: u32 = 30_000;
 const WARM_UP: Duration = Duration::from_secs(1);
 const START_TIMEOUT: Duration = Duration::from_secs(60);

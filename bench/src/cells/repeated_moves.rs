@@ -25,7 +25,8 @@ use crate::{
 };
 
 const JOBS_PER_SECOND: u32 = 200;
-/// Few files, so that copying is quick. The size of the state depends only on the number of segments.
+/// Number of files per segment, kept small so that copying is quick. This does not shrink the tenant's replicated
+/// state, whose size depends only on the number of segments.
 const FILES_PER_SEGMENT: u32 = 16;
 /// Time for which jobs run before each move.
 const RUN_UP: Duration = Duration::from_millis(500);

@@ -55,7 +55,7 @@ impl Cell {
 }
 
 impl Drop for Cell {
-    /// Kills the members, because those that stop gracefully would wait to hand over leadership.
+    /// Kills the members. In a graceful shutdown, they would wait to hand over leadership.
     fn drop(&mut self) {
         for address in self.members.addresses.clone() {
             _ = self.members.kill(&address); // it may have exited
@@ -109,7 +109,7 @@ impl Site {
         Ok(last)
     }
 
-    /// Returns a tenant's open or last move.
+    /// Returns the tenant's move in progress, or else its most recent move.
     pub(super) async fn move_of(&self, tenant: &str) -> Result<Move> {
         let objects = self.dragnet(&["tenant", "list"]).await?;
         let found = objects.iter().map(|object| &object["tenant"]).find(|listed| listed["name"] == tenant);

@@ -22,7 +22,7 @@ use super::{site::Cell, tenant};
 
 /// Number of jobs that run at once.
 const SLOTS: u32 = 20;
-/// Each ruleset has findings in one of this many segments.
+/// Each ruleset has findings in 1 of every `FINDINGS_EVERY` segments.
 const FINDINGS_EVERY: u32 = 10;
 const FINDINGS_BYTES: usize = 8 << 10;
 const HEARTBEAT: Duration = Duration::from_secs(1);
@@ -35,7 +35,7 @@ pub(super) struct Workers<'a> {
     finished: Counter<u32>,
 }
 
-/// Runs `work` while `background` runs, which ends only if it fails.
+/// Runs `work` and `background` concurrently. Returns the result of `work`, or the error if `background` fails first.
 pub(super) fn beside<T>(
     background: impl Future<Output = Result<Infallible>>,
     work: impl Future<Output = Result<T>>,
@@ -95,7 +95,7 @@ impl<'a> Workers<'a> {
         }
     }
 
-    /// Stores a job's findings, and returns the message that settles it and requests another.
+    /// Stores a job's findings. Returns the message that reports the job's result and requests the next job.
     fn finish(&self, grant: v1::Grant) -> Result<Message> {
         let (Some(lease), Some(v1::grant::Job::Scan(job))) = (grant.lease, grant.job) else {
             bail!("expected a scan job")
@@ -124,7 +124,8 @@ impl<'a> Workers<'a> {
     }
 }
 
-/// Reports success whenever the cell checks that its workers can read the files of an arriving tenant.
+/// Responds to every probe scan with success. A cell uses probes to check that its workers can read the files of a
+/// tenant that is moving in.
 async fn confirm_probes(leader: &str) -> Result<Infallible> {
     let (outbox, reports) = mpsc::channel(4);
     let send = async |report| outbox.send(v1::ScanReport { report: Some(report) }).await;

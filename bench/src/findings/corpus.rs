@@ -42,12 +42,14 @@ fn rule(number: u32) -> String {
     )
 }
 
-/// Returns a string of 12 hex digits. The markers share no prefix, which would make the rules slow.
+/// Returns the string of 12 hex digits that a rule searches for. Markers have no common prefix, because that would make
+/// the rules slow.
 fn marker(rule: u32) -> String {
     types::Digest::of(&rule.to_le_bytes()).short()
 }
 
-/// Returns the content of a file: the markers of the common rule, and of one rule in each of the other 9 hundreds.
+/// Returns the content of a file. It contains the marker of the common rule, plus the marker of one rule from each of
+/// the ranges 100-199, 200-299, ..., 900-999. File 0 has the rarest rule's marker in place of the first range's.
 fn content(file: u32) -> String {
     let mut text = format!("file {file}\n{}\n", marker(0));
     for hundred in 1..FINDINGS_PER_FILE {

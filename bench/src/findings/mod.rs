@@ -1,7 +1,8 @@
-//! Measures queries of many findings: over HTTP against SQLite with indexes, and with `dragnet findings --rule`.
+//! Benchmarks queries over many findings. Compares the HTTP API with an indexed SQLite database, and also times
+//! `dragnet findings --rule`.
 //!
 //! The findings come from a real hunt. Dragnet's times cover whole HTTP requests, including the calls to the leader.
-//! SQLite runs in this process on the exported rows, so its times include no protocol and no JSON.
+//! SQLite runs in this process on the exported rows, so its times include no protocol or JSON overhead.
 
 pub(crate) mod corpus;
 mod queries;

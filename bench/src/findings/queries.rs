@@ -10,9 +10,9 @@ const NEWEST: &str = "order by first_found desc, id desc limit 50";
 /// A request, and the SQL that computes the same answer.
 pub(super) struct Query {
     pub(super) label: &'static str,
-    /// The path below that of the tenant's findings.
+    /// The request path, relative to the tenant's findings endpoint.
     pub(super) path: String,
-    /// The first statement returns the response's `total`.
+    /// The equivalent SQL. The first statement computes the `total` field of the HTTP response.
     pub(super) statements: Vec<String>,
 }
 
@@ -21,7 +21,7 @@ pub(super) fn all(server: &Server) -> Result<Vec<Query>> {
     let last = &page["items"][999];
     let text = |value: &serde_json::Value| value.as_str().map(str::to_owned).context("the first page is incomplete");
     let (cursor, sha256, time) = (text(&page["next_cursor"])?, text(&last["sha256"])?, text(&last["first_found"])?);
-    // The export has a fixed number of digits, so that SQLite can compare times as text.
+    // Format the time as the export does. Its fixed number of digits lets SQLite compare times as text.
     let time = format!("{:.3}", time.parse::<jiff::Timestamp>()?);
     let mut later_page = list("a later page", &format!("cursor={cursor}"), "true");
     later_page.statements[1] =

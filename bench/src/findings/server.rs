@@ -68,7 +68,7 @@ impl Server {
         }
     }
 
-    /// Requests a path below that of the tenant's findings.
+    /// Sends a GET request for `path`, which is relative to the tenant's findings endpoint.
     pub(super) fn get(&self, path: &str) -> Result<Value> {
         Ok(serde_json::from_reader(self.request("GET", &format!("{FINDINGS}{path}"), "")?.1)?)
     }

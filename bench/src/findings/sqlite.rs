@@ -8,7 +8,7 @@ use rusqlite::{Connection, params_from_iter};
 /// The columns that are loaded from the export.
 const COLUMNS: [&str; 11] =
     ["id", "first_found", "ruleset", "rule", "severity", "tags", "corpus", "path", "sha256", "size", "state"];
-/// The indexes. Those for groups and facets cover their queries.
+/// The columns of each index. The group and facet queries have covering indexes.
 const INDEXES: [&str; 8] = [
     "first_found, id, state",
     "rule, ruleset, first_found, state",

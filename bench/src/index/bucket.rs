@@ -14,7 +14,9 @@ use crate::cluster::Cluster;
 use crate::machine;
 use crate::report::{Better, Row, median};
 
-/// Runs first, and again as a control after the timed hunts, because public rules rarely match ordinary files.
+/// A rule that matches ordinary files. It is used for the first scan, and again as a control after the timed hunts.
+///
+/// The control is needed because public rules rarely match ordinary files, which would leave no matches to compare.
 const FIRST_RULE: &str = r#"rule first { strings: $a = "Free Software Foundation" condition: $a }"#;
 
 /// The measurements of one cluster, in seconds.

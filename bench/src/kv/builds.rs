@@ -19,8 +19,9 @@ use crate::report::Row;
 
 /// Number of shards in the speed benchmark.
 const SHARDS: u16 = 8;
-/// A `--memory` limit that 1 million keys already exceed, so that both sizes sort on disk. Those keys fit within the
-/// default limit, where memory therefore grows until it reaches the limit.
+/// A `--memory` limit so low that even 1 million keys exceed it, so both dataset sizes are sorted on disk.
+///
+/// With the default limit, 1 million keys fit in memory, so memory use would still grow with the number of keys.
 const SMALL_MEMORY: &str = "128MiB";
 
 impl Bench<'_> {
@@ -64,7 +65,7 @@ impl Bench<'_> {
         Ok(vec![Row::standalone(&label, "MB/s per core", megabytes / cpu).with_ours_at_least(50.0)])
     }
 
-    /// Measures the peak memory of one builder whose shard has 10% of the keys, and then all of them.
+    /// Measures the peak memory of a single-shard build, first with 10% of the keys and then with all keys.
     pub(super) fn build_memory(&self) -> Result<Vec<Row>> {
         let (mut rows, mut limited_peaks) = (Vec::new(), Vec::new());
         for keys in [self.args.keys / 10, self.args.keys] {

@@ -34,7 +34,7 @@ impl CountingRelay {
         Ok(Self { address, bytes, _runtime: runtime })
     }
 
-    /// Returns the number of bytes that the server has sent. It includes all that a client has received.
+    /// Returns the number of bytes that the server has sent. Any byte that a client has received is already counted.
     pub(super) fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::SeqCst)
     }

@@ -1,4 +1,4 @@
-//! Benchmarks the worker's lookups while the candidate of its dark reads does not respond.
+//! Benchmarks the worker's dataset lookups while the dark read candidate (the second server) is not responding.
 
 #![expect(clippy::disallowed_types, reason = "benchmarks measure real time")]
 
@@ -24,7 +24,8 @@ const DATASET: &str = "facts";
 const TURN: Duration = Duration::from_millis(50);
 
 impl Bench<'_> {
-    /// Compares the p99 of a client that compares every key with a hung candidate and of one without a candidate.
+    /// Compares the p99 lookup latency of two clients. One sends a dark read for every key to a hung candidate server,
+    /// and the other has no candidate.
     pub(super) fn hung_candidate(&self) -> Result<Vec<Row>> {
         let (current, candidate) = (self.small_redis("current")?, self.small_redis("candidate")?);
         candidate.suspend()?;
@@ -60,7 +61,7 @@ impl Bench<'_> {
 struct Lookups {
     current: SocketAddr,
     candidate: SocketAddr,
-    /// The file with the percentages.
+    /// The configuration file that sets the dark read percentages.
     file: PathBuf,
     /// Number of keys in the servers.
     keys: u64,

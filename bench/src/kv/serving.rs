@@ -51,7 +51,7 @@ impl Latencies {
     }
 }
 
-/// Returns rows that compare kv-server (`took[0]`) with Redis (`took[1]`).
+/// Returns rows that compare kv-server (`latencies_by_server[0]`) with Redis (`latencies_by_server[1]`).
 fn latencies(kind: &str, latencies_by_server: &[Latencies], p99_below: Option<f64>) -> Vec<Row> {
     let row = |(index, (_quantile, name)): (usize, &(f64, &str))| {
         let [own, peer] = [0, 1].map(|side: usize| median(&latencies_by_server[side].0[index]));

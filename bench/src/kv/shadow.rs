@@ -49,14 +49,15 @@ impl Bench<'_> {
     }
 }
 
-/// Returns the rows for pairs of a direct round and a round through the proxy.
+/// Returns the report rows for one setting. Each pair in `rounds` holds a direct round and a proxied round.
 fn summarize(setting: &str, rounds: &[(Round, Round)]) -> [Row; 4] {
     let row = |measure: &str, unit: &str, value: fn(&(Round, Round)) -> f64| {
         let values: Vec<f64> = rounds.iter().map(value).collect();
         Row::standalone(&format!("shadow, {setting}: {measure}"), unit, median(&values))
     };
     [
-        // On a busy machine the client falls behind, and the latencies are then those of a lower rate.
+        // Check the achieved rate. On a busy machine the client falls behind, so the latencies would reflect a lighter
+        // load than intended.
         row("requests", "1/s", |(_, proxied)| proxied.per_second).with_ours_at_least(RATE * 0.95),
         row("p50 without the proxy", "ms", |(direct, _)| direct.p50_ms),
         row("added p50", "ms", |(direct, proxied)| proxied.p50_ms - direct.p50_ms).with_ours_below(0.2),

@@ -29,8 +29,8 @@ const MANY_NAMESPACE: &str = "bench-many";
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Duration over which idle API requests are counted.
 const IDLE: Duration = Duration::from_secs(60);
-/// Time until a finished sweep no longer affects the status: the workers' 1-minute rate window plus the longest poll
-/// interval.
+/// Time to wait after a sweep until the reported scan rate no longer includes it. This is the 1-minute window over
+/// which the workers' rate is averaged, plus the longest status poll interval.
 const STATUS_SETTLE_TIME: Duration = Duration::from_secs(80);
 
 #[derive(Debug, clap::Args)]
@@ -79,7 +79,7 @@ impl Bench<'_> {
             let object = self.kubectl().get("yararuleset", "marks")?;
             Ok(has_condition(&object, "Complete", "True").then_some(()))
         })?;
-        // A stale status could report a rate of 0 from before the workers started.
+        // Wait before checking for a rate of 0. The status might still show the 0 from before the workers started.
         std::thread::sleep(STATUS_SETTLE_TIME);
         self.poll_until("the workers report 0 files/s", || {
             let object = self.kubectl().get("scanworker", CLUSTER)?;

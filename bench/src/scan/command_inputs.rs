@@ -72,7 +72,7 @@ impl Input {
     }
 }
 
-/// Scales a size limit for the default `--sample` to the given one.
+/// Scales a size limit in proportion to `--sample`. `bytes` is the limit at the default sample size.
 pub(super) fn scaled(bytes: u64, options: &Options) -> u64 {
     (bytes / DEFAULT_SAMPLE_MB).saturating_mul(options.sample_bytes / 1_000_000)
 }

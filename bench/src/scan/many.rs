@@ -27,13 +27,16 @@ const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
 const SUBSET_DIVISOR: usize = 8;
 /// Like `SUBSET_DIVISOR`, for PE files. The peers scan those quickly, so startup time would dominate a smaller subset.
 const PE_SUBSET_DIVISOR: usize = 2;
-/// Number of times a peer scans its subset if one pass is shorter than its startup.
+/// Number of times that a peer scans its subset per round, if a single pass takes less time than the peer's startup.
 const REPEATS: u8 = 8;
-/// A program gets no more rounds once its total time exceeds this. Long rounds vary little.
+/// Time budget per program, after which it runs no more rounds. Slow programs need few rounds, because long
+/// measurements vary little.
 pub(super) const TIME_BUDGET_SECONDS: f64 = 5.0;
 
-/// Target speedup over `yara` with the example rules. `MIN_RATIO_WITH_PREFILTER` is the target against a worker
-/// without the prefilter, and allows for the 5% noise between identical runs.
+/// Target speedup over `yara` with the example rules.
+///
+/// The next constant, `MIN_RATIO_WITH_PREFILTER`, is the target speed relative to a worker without the prefilter. It is
+/// below 1 because identical runs differ by 5%.
 const EXAMPLES_TARGET: f64 = 4.0;
 const MIN_RATIO_WITH_PREFILTER: f64 = 0.95;
 

@@ -57,8 +57,8 @@ pub(crate) struct Args {
     pe: Option<PathBuf>,
     #[command(flatten)]
     archives: archives::Args,
-    /// Sample size per file type for the many-rule benchmarks, in MB; whole commands scale with it, and 10% of the
-    /// default is enough for a trial run
+    /// Sample size per file type for the many-rule benchmarks, in MB. Also scales the `whole-command` inputs. 10% of
+    /// the default is enough for a trial run
     #[arg(long, value_name = "MB", default_value_t = DEFAULT_SAMPLE_MB, value_parser = clap::value_parser!(u64).range(1..))]
     sample: u64,
     /// Compare only the engine with libyara, in one thread with many rules; takes under 3 minutes

@@ -12,8 +12,8 @@ use yara::Compiler;
 use crate::measure::timed;
 use crate::peer::{EXTERNALS, FILE_TIMEOUT_S};
 
-/// Directory for rule files that use external variables. Peers use one value for all files, so these rules' findings
-/// are not compared.
+/// Directory for rule files that use external variables. Their findings are not compared, because Dragnet sets the
+/// variables per scanned file, whereas the peers use one value for all files.
 pub(super) const WITH_VARIABLES: &str = "with-variables";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -68,8 +68,8 @@ pub(super) fn run(options: &Options) -> Result<Vec<Row>> {
         let part = ProgramPart { name: "rules".to_owned(), units: Arc::clone(&units) };
         timed(|| Program::new(vec![part], mode).context("failed to compile the rules together"))
     };
-    // Disable the prefilter's spot checks. They take 1% of the time overall, but so few files would get one check or
-    // none.
+    // Disable the prefilter's spot checks. They take 1% of the time on average, but this sample is so small that it
+    // would get either one check or none.
     let (ours, seconds) = program(PrefilterMode::On { check_every: 0 })?;
     let (libyara, libyara_seconds) = program(PrefilterMode::Off)?;
     println!("ready to scan in {seconds:.1} s, libyara in {libyara_seconds:.1} s\n");

@@ -37,7 +37,8 @@ impl Ruleset {
         ensure!(!files.is_empty(), "there are no rules in {}", source.display());
         let (all, ruleset) = (files.len(), Self { rules, count: 0, dir });
         let count = until_all_compile(&mut files, || ruleset.check())?;
-        // All programs must use the same files, so a peer recompiles whenever more files have been removed.
+        // All programs must use the same rule files. If one peer rejects a file, the file is removed and the other
+        // peers recompile.
         let mut compiled = vec![0; peers.len()];
         while let Some(position) = compiled.iter().position(|count| *count != files.len()) {
             let peer = peers[position];

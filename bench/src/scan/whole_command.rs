@@ -37,7 +37,7 @@ pub(super) type Findings = BTreeSet<(String, String)>;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cache {
     Empty,
-    /// The cache that the same command left on the same input.
+    /// The cache is populated by an earlier run of the same command on the same input.
     Warm,
 }
 
@@ -115,10 +115,11 @@ impl WholeCommand {
         Ok(Self { dragnet, rules, control_rules, caches, rounds: options.rounds, cores: options.cores })
     }
 
-    /// Runs the commands in turn until each has had its rounds or has used its time budget. The findings of a round
-    /// also include those of one untimed run with the control rules.
+    /// Runs the commands in turn until each has completed its rounds or used up its time budget. Then runs each command
+    /// once with the control rules, untimed, and adds those findings to each of its rounds.
     ///
-    /// In `sides`, an empty cache must precede the warm cache that it turns into.
+    /// In `sides`, a command's empty-cache run must precede its warm-cache run, because the first populates the cache
+    /// for the second.
     pub(super) fn measure(
         &self,
         sides: &[Side],

@@ -1,6 +1,6 @@
 //! A minimal HTTP/2 client for one worker's gRPC stream.
 //!
-//! A full client would use as much CPU as the server under test, and this one uses 20% of that. It does not parse
+//! A full client would use as much CPU as the server under test. This client uses about 20% as much, and does not parse
 //! headers. Any end of the stream counts as a failure, and [`super::control::LeaderTracker`] supplies the address to
 //! reconnect to.
 
@@ -120,8 +120,8 @@ impl Connection {
     /// Reads into the shared `buffer` and passes each complete message to `on_message`. An error means that the stream
     /// has ended.
     pub(super) fn receive(&mut self, buffer: &mut [u8], mut on_message: impl FnMut(LeaderMessage)) -> io::Result<()> {
-        // Drain the TLS buffer, whose contents do not trigger epoll. Data left in the socket does, so read the socket
-        // only once, as for plaintext.
+        // Drain the TLS buffer, because epoll does not report data that is buffered there. The socket itself is read
+        // only once, as for plaintext, because epoll reports any data left in it.
         while self.receive_some(buffer, &mut on_message)? && self.tls.as_ref().is_some_and(|tls| !tls.wants_read()) {}
         if self.tls.is_some() && !self.unsent.is_empty() {
             self.flush()?; // data queued during the handshake

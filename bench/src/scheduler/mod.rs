@@ -50,7 +50,7 @@ pub(crate) struct Args {
     /// Measurements per system; the median is reported
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=100))]
     rounds: u32,
-    /// Measured seconds per load
+    /// Duration of the measurement for each load, in seconds
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..=30))]
     seconds: u64,
     /// Number of times to kill the leader under load

@@ -19,7 +19,7 @@ use crate::cluster::free_address;
 const JOBS: u32 = 500_000;
 /// Directory in which Debian installs each PostgreSQL version.
 const VERSIONS: &str = "/usr/lib/postgresql";
-/// The account that runs the server if the benchmark runs as root, which PostgreSQL does not allow.
+/// The user account for the server when the benchmark runs as root. PostgreSQL refuses to run as root.
 const ACCOUNT: &str = "postgres";
 
 const CLAIM: &str = "\

@@ -136,8 +136,8 @@ fn rows(tenants: &[Tenant], end: Instant) -> Vec<Row> {
     ]
 }
 
-/// Returns the max-min fair share of `all`: the amount for each unsatisfied tenant once smaller demands are met in
-/// full.
+/// Returns the max-min fair share of the total capacity `all`. Tenants that demand less than this share get their full
+/// demand, and every other tenant gets exactly this share.
 fn fair_level(demand: &[f64], mut all: f64) -> f64 {
     let mut demand = demand.to_vec();
     demand.sort_by(f64::total_cmp);

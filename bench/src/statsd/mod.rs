@@ -21,8 +21,8 @@ use self::load::{
 use crate::machine;
 use crate::report::{Better, Report, Row, median};
 
-/// Datagrams per second for the CPU measurement, typical of a busy host. CPU time is divided by the lines that were not
-/// lost.
+/// Datagrams per second during the CPU measurement, a rate typical of a busy host. Lost datagrams are excluded when
+/// computing the CPU time per line.
 const STEADY_RATE: f64 = 100_000.0;
 const STEADY_TIME: Duration = Duration::from_secs(2);
 /// Starting rate for the throughput measurement, which raises the rate until datagrams are lost.
@@ -94,7 +94,7 @@ struct Measurement {
 
 struct Round {
     measurements: [Measurement; 3],
-    /// Datagrams that statsd-filter lost at the rate at which Node.js first lost some.
+    /// Number of datagrams that statsd-filter lost when run at the lowest rate that caused loss in the Node.js filter.
     lost_at_node_limit: f64,
 }
 

@@ -20,13 +20,15 @@ use crate::{cluster, generate};
 const MEMBER_BYTES: usize = 16 << 10;
 const SMALL_MEMBERS: usize = (200 << 20) / MEMBER_BYTES;
 const LARGE_MEMBERS: usize = (2 << 30) / MEMBER_BYTES;
-/// Each member repeats its content this often, so that the archive is quick to generate and small on disk.
+/// Number of times that each archive member repeats its content. Repetition makes the archive quick to generate and
+/// small on disk.
 const REPEATS: usize = 16;
 const TAR_BLOCK_BYTES: usize = 512;
 /// Maximum memory for the large archive, as a multiple of that for the small one.
 const MAX_GROWTH: f64 = 1.1;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
-/// The only rule, because the memory of many would hide any growth.
+/// The rule to scan with. There is only one, because the memory of a large ruleset would hide any growth caused by the
+/// archive.
 const RULE: &str = r#"rule absent { strings: $a = "in no generated file" condition: $a }"#;
 
 pub(super) fn run(dir: &Path) -> Result<Row> {
@@ -44,7 +46,7 @@ fn peak_memory(dir: &Path, members: usize) -> Result<f64> {
     let mut command = Command::new(cluster::binary_dir()?.join("dragnet"));
     command.args(["scan", "--json", "--threads", "1", "--timeout", "10m", "--max-archive-members", "1000000"]);
     command.arg("--rules").arg(rules).arg(archive).env("XDG_CACHE_HOME", dir.join("memory-cache"));
-    // The only output is the receipt, which fits in the pipe.
+    // The pipe need not be read while the command runs: the only output is the receipt, which fits in the pipe buffer.
     let mut child = command.stdout(Stdio::piped()).spawn().context("failed to run dragnet scan")?;
     let (root, mut peak) = (child.id(), 0.0_f64);
     while child.try_wait().context("failed to wait for dragnet scan")?.is_none() {

@@ -1,4 +1,4 @@
-//! Measures scanning inside archives: its speed, its cost for other files, and its memory.
+//! Benchmarks scanning inside archives: speed, memory use, and the overhead for files that are not archives.
 
 mod memory;
 mod overhead;

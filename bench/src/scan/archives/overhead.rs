@@ -1,4 +1,4 @@
-//! Measures the CPU time that looking for archives adds to a scan of other files.
+//! Measures the CPU time that archive detection adds when none of the scanned files is an archive.
 
 use std::path::Path;
 use std::process::Command;
@@ -15,7 +15,7 @@ use crate::scan::whole_command::{Cache, Side, WholeCommand, run_timed};
 use crate::scan::{SEED, SMALL_FILE_BYTES, SMALL_FILES};
 
 const MAX_SLOWDOWN: f64 = 1.02;
-/// CPU time after which no more rounds start. A difference of 2% shows only over many rounds.
+/// CPU time budget for all rounds. It is generous, because detecting a 2% difference takes many rounds.
 const CPU_BUDGET_SECONDS: f64 = 25.0;
 
 pub(super) fn run(commands: &WholeCommand, options: &Options, dir: &Path) -> Result<Vec<Row>> {
@@ -55,7 +55,8 @@ fn compare(commands: &WholeCommand, label: &str, input: &Path, min_rounds: u32) 
 
 /// Returns the CPU time of a command and all its descendants. This process must have no other children.
 fn cpu_seconds(command: &mut Command) -> Result<f64> {
-    // A process's time counts only once it is reaped, so adopt the scanners that the command does not wait for.
+    // A child's CPU time is counted only after the child is reaped. Become a subreaper, so that this process can reap
+    // any scanners that the command does not wait for.
     set_child_subreaper(Some(getpid())).context("failed to become a subreaper")?;
     let before = exited_children()?;
     let result = run_timed(command);

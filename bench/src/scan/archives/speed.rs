@@ -1,4 +1,4 @@
-//! Compares `dragnet scan` with extracting archives with `bsdtar` and running `yara` on the result.
+//! Compares `dragnet scan` against a baseline that extracts archives with `bsdtar` and runs `yara` on the result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -65,7 +65,8 @@ pub(super) fn run(
     Ok(rows)
 }
 
-/// Returns whether the file has one of the suffixes and `bsdtar` can list it. Test data is often damaged on purpose.
+/// Returns whether the file has one of the suffixes and `bsdtar` can list it. The second check excludes deliberately
+/// corrupt archives, which are common in test data.
 fn is_archive(path: &Path, suffixes: &[&str]) -> bool {
     suffixes.iter().any(|suffix| path.to_string_lossy().ends_with(suffix))
         && run_timed(Command::new("bsdtar").arg("-tf").arg(path)).is_ok()
@@ -120,8 +121,10 @@ fn extract(archives: &[(PathBuf, u64)], tree: &Path, threads: NonZeroUsize) -> R
     })
 }
 
-/// Returns the rows for one input. Findings count only in `extracted` contents, because the peer does not open nested
-/// archives.
+/// Returns the report rows for one input.
+///
+/// `extracted` holds the hashes of the files that the peer extracted. Findings in other files are ignored, because the
+/// peer does not open nested archives.
 fn compare(label: &str, mut results: Vec<Rounds>, extracted: &BTreeSet<String>) -> Vec<Row> {
     for findings in results.iter_mut().flat_map(|rounds| &mut rounds.findings) {
         findings.retain(|(_, hash)| extracted.contains(hash));

@@ -107,7 +107,8 @@ pub enum FetchError {
     ChunkDigest { file: String, offset: u64, length: u64 },
     #[error("{file} has SHA-256 {found}, but the manifest lists {expected}")]
     FileDigest { file: String, found: Digest, expected: Digest },
-    /// `offset` is the start of the chunk being written, or `None` for operations on the whole file.
+    /// Writing to the local disk failed. `offset` is the start of the chunk, or `None` for operations on the whole
+    /// file.
     #[error("failed to write {}{}", path.display(), offset_suffix(*offset))]
     Write { path: PathBuf, offset: Option<u64>, source: io::Error },
 }
@@ -119,8 +120,8 @@ impl FetchError {
         matches!(self, Self::Write { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
     }
 
-    /// Returns whether the partial download can be resumed, which is the case unless the version or the local disk is
-    /// at fault.
+    /// Returns whether the partial download can be resumed. It cannot if the shard does not exist, the manifest's
+    /// digests are inconsistent, or a local write failed.
     pub fn is_resumable(&self) -> bool {
         match self {
             Self::Download { .. } | Self::Stalled { .. } | Self::ChunkDigest { .. } | Self::Truncated { .. } => true,
@@ -338,8 +339,8 @@ impl FetchFile<'_> {
     }
 }
 
-/// Returns a task that creates a directory for each shard in `dir` and removes everything that the shards do not
-/// list.
+/// Returns a task that prepares `dir` for a download. The task creates a directory for each shard, and removes all
+/// files that do not belong to the shards.
 fn clear(dir: PathBuf, shards: &[&ShardEntry]) -> impl FnOnce() -> io::Result<()> + Send + use<> {
     let shards = shards.iter().map(|shard| {
         let names: BTreeSet<String> = shard.files.iter().map(|file| file.name.clone()).collect();

@@ -30,8 +30,8 @@ pub(crate) const SEQUENCES: &str = "sequences";
 /// Prefix of the markers for versions that are being removed.
 pub(crate) const REMOVED: &str = "removed";
 
-/// Returns the key of a version's removal marker. It exists from before the manifest is deleted until all files are
-/// deleted.
+/// Returns the key of a version's removal marker. Pruning writes the marker before it deletes the manifest, and deletes
+/// the marker after the last file.
 pub(crate) fn removal_marker(version: VersionId) -> String {
     format!("{REMOVED}/{version}.json")
 }
@@ -61,8 +61,8 @@ pub(crate) fn part(id: &str, shard: u16) -> String {
     format!("{BUILDS}/{id}/{}.json", shard_dir_name(shard))
 }
 
-/// Returns the key that records the values chosen by the first attempt to finish a build, such as the sequence number,
-/// so that retries reuse them.
+/// Returns the key of a build's finish plan. The first attempt to finish the build stores its choices there, such as
+/// the sequence number, so that retries reuse them.
 pub(crate) fn finish_plan(id: &str) -> String {
     format!("{BUILDS}/{id}/finish.json")
 }

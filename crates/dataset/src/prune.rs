@@ -96,7 +96,8 @@ impl Repository {
         let (version, store) = (removal.version, self.store());
         let (marker, manifest) = (layout::removal_marker(version), layout::manifest(version));
         store.put(&marker, Bytes::from_static(b"{}\n")).await?;
-        // From here on, either a finishing build sees the marker, or we see its manifest.
+        // The removal marker is written before the manifest is read. If the build finishes concurrently, either it sees
+        // the marker or we see its manifest.
         if let Some(bytes) = store.get_optional(&manifest).await? {
             if removal.reason == RemovalReason::Unfinished || self.is_needed(version).await? {
                 store.remove(&marker).await?;
@@ -231,7 +232,8 @@ mod tests {
         let (found, mut announcement) = (complete(1..=6), announced(1..=6));
         let all: Vec<_> = found.iter().map(|stored| stored.version).collect();
         announcement.roll_back(&all, "wrong", Timestamp(1)).unwrap();
-        // 5 is announced, 4 is before it, and 6 is bad but the newest.
+        // Version 5 is kept because it is announced, 4 because it is the rollback target, and 6 because it is the
+        // newest, although it is bad.
         assert_eq!(chosen(&found, &announcement, 1), [1, 2, 3]);
         announcement.previous = None;
         assert_eq!(chosen(&found, &announcement, 0), [1, 2, 3, 6], "4 is the rollback target");

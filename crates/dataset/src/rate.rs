@@ -8,8 +8,8 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-/// Maximum lost time that the limiter compensates for by granting later reads sooner. On busy cores every sleep ends
-/// late, so without compensation the configured rate would never be reached.
+/// Maximum delay that the limiter makes up for by allowing later reads to start early. On busy cores every sleep
+/// overruns, so without catching up the configured rate would never be reached.
 const MAX_CATCH_UP: Duration = Duration::from_millis(20);
 
 /// A limit in bytes per second for downloads or background reads. Clones share one limit.

@@ -192,8 +192,8 @@ impl Repository {
         let mut last_attempt = None;
         for _ in 0..MAX_CONFLICTS {
             let found = self.store.get_versioned(layout::ANNOUNCEMENT).await?;
-            // A write whose response was lost is retried and conflicts with itself. Applying the change again could
-            // roll back twice.
+            // Check whether our previous write succeeded after all. If its response was lost, the retry conflicted with
+            // our own write. Applying the change again could roll back twice.
             if let (Some((bytes, _)), Some((written, result))) = (&found, last_attempt.take())
                 && *bytes == written
             {

@@ -130,7 +130,7 @@ fn continue_length(kind: u8, value: Option<u64>, byte: u8) -> Result<State, Fram
             Ok(State::Length { kind, value: Some(value.ok_or(FrameError::Length)?) })
         }
         (b'\r', Some(length)) => Ok(State::LengthEnd { kind, length }),
-        // The nulls of RESP2.
+        // RESP2 encodes null as `$-1` or `*-1`.
         (b'-', None) if matches!(kind, b'$' | b'*') => Ok(State::Suffix(b"1\r\n")),
         _ => Err(FrameError::Length),
     }

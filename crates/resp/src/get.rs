@@ -70,7 +70,7 @@ mod tests {
         }
     }
 
-    /// A GET with a byte or two changed, so that most are nearly one.
+    /// Generates a GET request with 1 or 2 bytes changed, so that most inputs are almost valid.
     fn mutated_get() -> impl Strategy<Value = Vec<u8>> {
         let key = prop::collection::vec(any::<u8>(), 0..120);
         let changes = prop::collection::vec(

@@ -5,8 +5,8 @@ use rocksdb::{
     Options, ReadOptions,
 };
 
-/// RocksDB table format version: the newest version that RocksDB releases of the last 5 years can read. Filters in this
-/// version use XXH3.
+/// RocksDB table format version. This is the newest format that all RocksDB releases of the last 5 years can read. Its
+/// filters use XXH3.
 const FORMAT_VERSION: i32 = 6;
 
 /// The layout of a shard's files. [`Layout::default`] is tuned for point reads of records of about 200 bytes.
@@ -22,9 +22,9 @@ pub struct Layout {
     /// File size in bytes at which the writer starts a new file. The `file_keys` field is a similar limit on the number
     /// of keys.
     ///
-    /// Both limits bound the writer's memory. The size bounds the index, which has one key per block. The number of
-    /// keys bounds the remaining memory (see [`crate::Writer::BYTES_PER_KEY`]). A few large files open faster than many
-    /// small ones.
+    /// Both limits bound the writer's memory. The file size bounds the memory for the index, which has one key per
+    /// block. The key count bounds the rest (see [`crate::Writer::BYTES_PER_KEY`]). Low limits have a cost too: many
+    /// small files open more slowly than a few large ones.
     pub file_bytes: u64,
     pub file_keys: u64,
 }
@@ -35,8 +35,8 @@ impl Default for Layout {
             filter: Filter::Bloom { bits_per_key: 10.0 },
             block_bytes: 4 << 10,
             hash_index: true,
-            // Small records compress poorly, and every read would pay for it: lookups were 8 to 25 times slower
-            // elsewhere.
+            // Small records compress poorly, and every read would have to decompress a block. Measurements elsewhere
+            // found lookups 8 to 25 times slower with compression.
             compression: Compression::None,
             file_bytes: 1 << 30,
             file_keys: 16 << 20,

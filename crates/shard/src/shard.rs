@@ -26,8 +26,8 @@ const MULTI_GET_BATCH: usize = 32;
 pub struct Shard {
     dir: PathBuf,
     database: DB,
-    /// Fast path for lookups. Used only if the shard fits in memory, because the tables would otherwise displace
-    /// records.
+    /// Hash tables that give lookups a fast path. Loaded only if the shard fits in memory, because they would otherwise
+    /// take memory away from cached records.
     locator: Option<Locator>,
     options: OpenOptions,
     read_options: ReadOptions,
@@ -95,7 +95,7 @@ impl Shard {
         }
         let files: Vec<_> = live().map(|file| dir.join(file.name.trim_start_matches('/'))).collect();
         let sizes: Vec<_> = live().map(|file| (file.size as u64, file.num_entries)).collect();
-        // Locators bypass blocks, so they cannot verify block checksums.
+        // Reads through a locator fetch single records rather than whole blocks, so they cannot verify block checksums.
         let use_locator =
             matches!(options.read_mode, ReadMode::Mapped) && !options.verify_checksums && keys_are_exact && entries > 0;
         let locator = use_locator.then(|| Locator::load(&record_files(&files, &sizes))).flatten();
@@ -325,6 +325,6 @@ pub fn size_on_disk(dir: &Path) -> io::Result<u64> {
 }
 
 fn int_property(database: &DB, property: &rocksdb::properties::PropName) -> u64 {
-    // The property is missing only if RocksDB has dropped its name.
+    // The property can be missing only if this version of RocksDB no longer supports it.
     database.property_int_value(property).ok().flatten().unwrap_or_default()
 }

@@ -82,7 +82,7 @@ impl Build {
         }
         let is_first = store.put_new(&layout::part(&id.0, shard), to_json(&uploaded_part)).await?;
         let existing = if is_first { None } else { read_part(store, id, shard).await? };
-        // If a response was lost and the write retried, the existing part is our own.
+        // The existing part may be our own, if the write succeeded but its response was lost and the write was retried.
         let existing = existing.filter(|existing| existing.attempt != uploaded_part.attempt);
         if existing.is_some() {
             clean_up(store, &files).await;
@@ -101,7 +101,8 @@ impl Build {
         if let Some(part) = read_part(repository.store(), id, shard).await? {
             return self.check_part(id, &part).map(|()| Some(part));
         }
-        // Other listings may differ between machines.
+        // Compare inputs only if the source must be stable. Otherwise, its listing may legitimately differ between
+        // machines.
         let Some(input) = self.stable_listing().and(self.input_digest()) else { return Ok(None) };
         let Some(version) = id.version(repository).await? else { return Ok(None) };
         if input_of(repository, version).await? != Some(input) {

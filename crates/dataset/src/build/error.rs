@@ -87,7 +87,10 @@ pub enum Error {
          steps, or a new build ID"
     )]
     ParametersDiffer { build: super::BuildId, shard: u16, mismatch: ParameterMismatch },
-    #[error("shard {shard} of build {build} was built by a release without --partitioned; use a new build ID")]
+    #[error(
+        "shard {shard} of build {build} was built by an older release that does not support --partitioned; use a \
+         new build ID"
+    )]
     PartNotPartitioned { build: super::BuildId, shard: u16 },
     #[error("{file} was read for more than one shard of build {build}; build again with a new build ID")]
     FileReadTwice { build: super::BuildId, file: String },

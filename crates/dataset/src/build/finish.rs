@@ -19,7 +19,8 @@ use super::{
 };
 use crate::{ContentDigest, Manifest, Repository, VersionId, layout, manifest::Builder};
 
-/// Maximum number of concurrent requests. A copy needs no memory except on Azure, where 8 need about 320 MiB.
+/// Maximum number of concurrent storage requests. Copies need no local memory, except on Azure, where objects are
+/// downloaded and uploaded again. There, 8 concurrent copies need about 320 MiB.
 const MAX_REQUESTS: usize = 8;
 
 /// The manifest values, such as the sequence number, that the first call of [`Build::finish`] chose for a build. The
@@ -36,7 +37,7 @@ impl Build {
     /// Assembles the uploaded shards into a version. Repeated calls return the same version.
     ///
     /// Returns [`Error::PartMissing`] if a shard has not been built, and another error if the shards differ in their
-    /// parameters or source. If [`Build::listing`] is of a source that must be stable, the shards must also match it.
+    /// parameters or source. If the source must be stable, the shards must also match [`Build::listing`].
     pub async fn finish(self, id: &BuildId, repository: &Repository) -> Result<Built, Error> {
         self.check_options()?;
         let should_announce = self.announce;
@@ -72,7 +73,8 @@ impl Build {
         let rows = parts.iter().map(|part| part.rows).sum();
         let (shards, partitions): (_, Vec<_>) = parts.into_iter().map(|part| (part.entry, part.partition)).unzip();
         let mut manifest = new_manifest(&Self { now, builder, ..self }, shards, rows, parent, version, content_digest);
-        // Every attempt must write the same manifest, whether or not it listed the source.
+        // Take the file names from the parts, not from a listing. Every attempt must write the same manifest, and some
+        // attempts do not list the source.
         manifest.source.files = partitions.into_iter().flatten().flat_map(|partition| partition.files).collect();
         put_manifest(repository, &manifest).await?;
         Ok(manifest)

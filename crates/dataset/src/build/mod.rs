@@ -160,18 +160,22 @@ impl Build {
         Ok(())
     }
 
-    /// Returns the listing if it must be the same throughout the build, on every machine.
+    /// Returns the source's listing if the source must be stable, that is, unchanged throughout the build and identical
+    /// on every machine.
     fn stable_listing(&self) -> Option<&Listing> {
         self.listing.as_ref().filter(|listing| self.partitioned || listing.must_be_stable())
     }
 
-    /// Returns the files that are needed to build the shard `only`, or all shards, with their indexes in `sources`.
+    /// Returns the source files to read, with their indexes in `sources`. If `only` is set, returns just the files
+    /// needed for that shard.
     fn sources_for(&self, only: Option<u16>) -> impl Iterator<Item = (usize, &SourceFile)> {
         let sources = self.sources.iter().enumerate();
         sources.filter(move |(_, source)| source.shard.zip(only).is_none_or(|(shard, only)| shard == only))
     }
 
-    /// Writes the shard `only`, or all shards, to the local disk. Fails if a source that must be stable has changed.
+    /// Writes the shards to the local disk. If `only` is set, writes just that shard.
+    ///
+    /// Fails if the source is required to be stable but has changed.
     async fn prepare(
         self: &Arc<Self>,
         only: Option<u16>,
@@ -182,7 +186,8 @@ impl Build {
         let Some(listing) = self.stable_listing() else { return written };
         match (listing.check_unchanged().await, written) {
             (Ok(()), written) => written,
-            // A change is also the likely cause of any error, such as a missing or truncated file.
+            // If the source changed, report that in preference to a build error. The change is the likely cause of
+            // errors such as a missing or truncated file.
             (Err(error @ Error::SourceChanged { .. }), _) | (Err(error), Ok(_)) | (Err(_), Err(error)) => Err(error),
         }
     }
@@ -197,7 +202,7 @@ impl Build {
         listing::download(self, only, dir.path(), on_progress).await?;
         let stop = CancelGuard::default();
         let (build, cancelled, on_progress) = (Arc::clone(self), Arc::clone(&stop.0), Arc::clone(on_progress));
-        // The thread owns the directory, so it is removed if the thread exits early.
+        // The thread owns the temporary directory, so the directory is removed if the thread exits early.
         let prepared = tokio::task::spawn_blocking(move || {
             let sorted = sort::sort(&build, only, dir.path(), &on_progress, &cancelled)?;
             let downloads = listing::download_dir(dir.path());

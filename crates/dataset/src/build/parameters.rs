@@ -59,7 +59,8 @@ impl Build {
 
     /// Compares this step's parameters with those of an earlier step.
     ///
-    /// An unpartitioned build compares only [`LAYOUT_OPTIONS`], because it also compares the rows themselves.
+    /// For an unpartitioned build, only [`LAYOUT_OPTIONS`] are compared. That is enough, because such a build also
+    /// checks that all steps read the same rows.
     pub(super) fn check_parameters(&self, earlier: &Parameters) -> Result<(), ParameterMismatch> {
         let describe = |value: &serde_json::Value| match value {
             serde_json::Value::Null | serde_json::Value::Bool(false) => "not set".to_owned(),
@@ -77,7 +78,8 @@ impl Build {
 }
 
 impl Parameters {
-    /// Returns a digest that is equal for builds with these parameters and the same listing fingerprint.
+    /// Returns a digest of these parameters and the fingerprint of the source listing. Builds with the same input have
+    /// the same digest.
     pub(super) fn input_digest(&self, fingerprint: Digest) -> Digest {
         Digest::of(json!([self, fingerprint]).to_string().as_bytes())
     }

@@ -1,4 +1,5 @@
-//! The record of one shard of a distributed build, and the checks that the records form one version.
+//! Parts of a distributed build. A part records one completed shard. This module also checks that the parts together
+//! form a consistent version.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +28,7 @@ pub struct Part {
     pub(super) partition: Option<Partition>,
 }
 
-/// The share of a partitioned source that one part read.
+/// The files of a partitioned source that were read to build one shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Partition {
     pub(super) files: Vec<String>,
@@ -45,7 +46,8 @@ impl Build {
         Part { entry, rows, source_bytes_read: 0, source: None, attempt, parameters, fingerprint, partition }
     }
 
-    /// Checks that a stored part has the parameters of this step, and its listing if that must be stable.
+    /// Checks that a stored part was built with the same parameters as this step. If the source must be stable, also
+    /// checks that the part was built from the same listing.
     pub(super) fn check_part(&self, id: &BuildId, part: &Part) -> Result<(), Error> {
         let (build, shard) = (id.clone(), part.entry.index);
         match &part.parameters {

@@ -153,13 +153,14 @@ pub(super) async fn put_manifest(repository: &Repository, manifest: &Manifest) -
     let (store, version) = (repository.store(), manifest.version);
     let (key, json) = (layout::manifest(version), manifest.to_json());
     let is_new = store.put_new(&key, json.clone().into()).await?;
-    // If a response was lost and the write retried, the existing manifest is our own.
+    // The existing manifest may be our own, if the write succeeded but its response was lost and the write was retried.
     if !is_new && store.get(&key).await? != json {
         return Err(Error::VersionExists { version });
     }
     // A concurrent prune may have presumed this build dead. Either it sees the manifest, or we see its removal marker.
     let is_being_removed = store.size(&layout::removal_marker(version)).await?.is_some();
-    // The prune may also have finished, and deleted its marker, before the last files were uploaded.
+    // Also count the files. A prune may have deleted some of them, and then its own marker, while we were still
+    // uploading the rest.
     let stored = store.list(&layout::version(version)).await?.len();
     let expected = 1 + manifest.shards.iter().map(|shard| shard.files.len()).sum::<usize>();
     if is_being_removed || stored < expected {

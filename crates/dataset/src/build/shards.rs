@@ -25,8 +25,8 @@ const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 /// Divisor of [`Build::memory`] that gives the writers' combined budget (25%). In-memory rows take almost 50%, and read
 /// buffers for spilled runs take 25%.
 const WRITER_MEMORY_DIVISOR: u64 = 4;
-/// Lower bound on the per-file key limit. Smaller files would save the build at most about 1.3 MB per thread, and would
-/// cost the server that opens them more than that.
+/// Lower bound on the maximum number of keys per file. Smaller files would save at most about 1.3 MB of memory per
+/// build thread, and the server would need more than that to open the extra files.
 const MIN_FILE_KEYS: u64 = 64 << 10;
 const MIN_FILE_BYTES: u64 = 64 << 20;
 /// Ratio of file size to index size. The index has one entry of about 100 bytes per 4 KiB block.

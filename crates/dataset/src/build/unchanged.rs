@@ -17,16 +17,19 @@ pub struct Unchanged {
     /// The newest version that is not marked bad.
     pub manifest: Manifest,
     pub is_announced: bool,
-    /// The version that has the same input, if it is not the one in `manifest` but one that is marked bad.
+    /// Set if the build was skipped because it has the same input as a rolled-back version. Holds that version, which
+    /// differs from the one in `manifest`.
     pub rolled_back: Option<VersionId>,
 }
 
 impl Build {
-    /// Returns the existing version if this build has the same parameters and source listing as the newest good
-    /// version, or as a rolled-back version that is newer than the announced one.
+    /// Checks whether this build can be skipped, and returns the reason if so.
     ///
-    /// Returns `None` if [`Build::announce`] is set and the matching version was never announced, since skipping the
-    /// build would leave it unserved indefinitely.
+    /// A build can be skipped if its parameters and source listing match either the newest good version, or a
+    /// rolled-back version that is newer than the announced one.
+    ///
+    /// Returns `None` if [`Build::announce`] is set and the matching version was never announced. If the build were
+    /// skipped, that data would never be served.
     pub async fn find_unchanged(&self, repository: &Repository) -> Result<Option<Unchanged>, Error> {
         let Some(input) = self.input_digest() else { return Ok(None) };
         let announcement = repository.announcement().await?;
@@ -34,7 +37,8 @@ impl Build {
         let Some(good) = existing.into_iter().rfind(|version| !announcement.is_bad(*version)) else { return Ok(None) };
         let manifest = repository.manifest(&good).await?;
         let is_announced = announcement.version == Some(good);
-        // A newer version that is not announced has not replaced the ones that were rolled back.
+        // A rolled-back version stays relevant until a newer version is announced, not merely built. So check all bad
+        // versions from the announced one onward.
         let oldest = announcement.version.map_or(good, |announced| announced.min(good));
         for (&bad, _) in announcement.bad.range(oldest..).rev() {
             if input_of(repository, bad).await? == Some(input) {
@@ -47,8 +51,10 @@ impl Build {
     }
 }
 
-/// Returns whether the announcement has not moved to or past a version since it was built. A version that a user
-/// replaced by announcing an older one is the announcement's previous version.
+/// Returns whether the version in `manifest` was built, but neither it nor a newer version has been announced since.
+///
+/// An older announced version does not prove this, because a user may have announced this version and then gone back.
+/// In that case, `announcement.previous` names this version.
 fn was_never_announced(manifest: &Manifest, announcement: &Announcement) -> bool {
     let version = Some(manifest.version);
     announcement.version < version && announcement.previous != version && announcement.target() == manifest.parent

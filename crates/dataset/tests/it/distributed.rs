@@ -101,7 +101,8 @@ fn finish_resumes_after_a_kill_at_any_point() {
 fn concurrent_finishers_produce_the_same_version() {
     let fixture = Fixture::new();
     let source = fixture.write("rows.csv", rows(10));
-    // Announcing briefly holds a lock, during which another build cannot overtake this one.
+    // Do not announce. Announcing briefly holds a lock, so the second call could not overtake the first if the first
+    // were paused there.
     let build = Build { shards: 2, announce: false, ..build_config(&source) };
     let id: BuildId = "a".parse().unwrap();
     block_on(build_parts(&fixture, &build, &id, 0..2));

@@ -1,4 +1,5 @@
-//! Hash lists are read as they are published, and ordinary CSV keeps its `#` and its spaces.
+//! Tests that hash lists from threat intelligence feeds can be read unmodified, and that `#` and spaces remain data in
+//! ordinary CSV.
 
 use dataset::build::{Build, Value};
 

@@ -140,7 +140,8 @@ async fn retries_a_bad_chunk() {
     let original = fs::read(&path).unwrap();
     fs::write(&path, &original[..original.len() / 2]).unwrap();
     let options = FetchOptions { attempts: 1000, backoff: Duration::from_millis(1), ..FetchOptions::default() };
-    // All chunks are requested at once, so the second half has already failed when the first chunk arrives.
+    // Repair the truncated file when the first chunk arrives. All chunks are requested at once, so by then the chunks
+    // in the missing half have already failed.
     let repaired = Arc::new(AtomicU64::new(0));
     let progress = {
         let (repaired, path) = (repaired.clone(), path.clone());

@@ -99,7 +99,7 @@ pub(crate) fn no_progress() -> ProgressFn {
     Arc::new(|_| ())
 }
 
-/// Returns a progress callback, and a future that completes at the nth upload.
+/// Returns a progress callback, and a future that completes when the callback receives its `nth` upload report.
 pub(crate) fn at_upload(nth: u32) -> (ProgressFn, impl Future<Output = ()>) {
     let (reached, uploads) = (Arc::new(Notify::new()), AtomicU32::new(0));
     let notifier = Arc::clone(&reached);
@@ -179,8 +179,8 @@ pub(crate) fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Runs a future on a new runtime and waits for any requests that it left in flight, which can also reach storage after
-/// a real kill.
+/// Runs a future on a new runtime, then waits for any requests that it left in flight. This is realistic, because the
+/// requests of a killed process can still reach storage.
 pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }

@@ -14,8 +14,8 @@ use dataset::{
 
 use crate::fixture::{Fixture, build_config, error_chain, no_progress, records, run, verify};
 
-/// Returns the CSV files of `keys` rows by their paths in a partitioned source, two files per shard. Like Spark, it
-/// writes nothing for an empty shard.
+/// Generates a partitioned source with `keys` rows in two CSV files per shard. Returns each file's path and content. As
+/// with Spark, an empty shard has no files.
 pub(crate) fn partition(keys: u32, shards: u16, prefix: &str) -> Vec<(String, String)> {
     let mut files = std::collections::BTreeMap::new();
     for row in 0..keys {

@@ -24,7 +24,7 @@ use crate::{
     partitioned::{listed, partition},
 };
 
-/// Set in the child process, to the directory of the server.
+/// Environment variable that is set only in the re-executed child process. Its value is the S3 server's directory.
 const INNER: &str = "DRAGNET_TEST_S3";
 
 /// A running server with one bucket. Dropping it stops the server.
@@ -168,7 +168,8 @@ async fn concurrent_builds_on_s3_get_unique_numbers() {
     assert!(built.iter().any(|built| built.announced == Some(AnnounceOutcome::Current)));
 }
 
-/// Requests for such keys are re-signed, so this needs a server that checks signatures.
+/// Requests for keys with leading or trailing spaces must be signed again, so this test needs a server that checks
+/// signatures.
 #[tokio::test]
 #[ignore = "needs versitygw; run by `make e2e`"]
 async fn reads_keys_with_surrounding_spaces() {

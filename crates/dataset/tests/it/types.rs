@@ -189,7 +189,7 @@ async fn conversions_match_the_documented_table() {
     }
 }
 
-/// `{"a":7,"b":[1,"x"],"c":true}` with columns for `a`, `b` and `d`.
+/// The value `{"a":7,"b":[1,"x"],"c":true}` is shredded into typed columns for the fields `a`, `b` and `d`.
 #[tokio::test]
 async fn shredding_does_not_change_a_variant() {
     const NOTHING: Leaf = Leaf::Texts(&[], &[1], &[0]);

@@ -99,7 +99,7 @@ impl LocatorChecker {
         self.finish_table()?;
         match self.tables[index].read() {
             Ok(current) => self.current = Some((index, current)),
-            // Lookups also ignore all tables in this case.
+            // If one table is unreadable, lookups use none of the tables, so there is nothing left to check.
             Err(error) => {
                 warn_unused(&self.tables[index].path(), &error);
                 self.tables.clear();
@@ -164,7 +164,8 @@ impl LoadedTable {
             let Some(parts) = record::parse(self.reader.peek(bytes)?) else {
                 return Ok(Lookup::InvalidRecord { offset });
             };
-            // Peek again, which is free, because a borrow returned from a loop would last for the whole loop.
+            // Peek twice to satisfy the borrow checker, which extends a borrow that is returned from a loop over the
+            // whole loop. The second peek costs nothing.
             if self.reader.peek(bytes)?[parts.key] == *key {
                 return Ok(Lookup::Record { offset, value: &self.reader.peek(bytes)?[parts.value] });
             }

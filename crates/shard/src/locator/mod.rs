@@ -350,8 +350,8 @@ fn read_slots(mut table: File, header: Header, file: &RecordFile<'_>) -> io::Res
     Ok(Table { path: file.path.to_owned(), records: open_for_lookups(file.path)?, smallest_key, slots: read })
 }
 
-/// Opens a record file with `O_NOATIME`. Otherwise the kernel updates the file's access time once a day. That update is
-/// a write that would make a lookup wait for the journal.
+/// Opens a record file with `O_NOATIME`. Without that flag, the kernel updates the file's access time once a day, and
+/// the lookup that triggers the update waits for the file system's journal.
 fn open_for_lookups(path: &Path) -> io::Result<File> {
     match rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOATIME, Mode::empty()) {
         Ok(file) => Ok(file.into()),

@@ -199,7 +199,7 @@ fn empty_shard_is_valid() {
     assert_eq!(shard.resident_fraction(|| ControlFlow::Continue(())).unwrap().unwrap_or(1.0), 1.0);
 }
 
-/// A thread that shares the core must wait for only one batch of samples, not for all of them.
+/// Sampling must pause between batches, so that another thread on the same core waits for one batch at most.
 #[test]
 fn residency_is_sampled_in_batches() {
     let dir = TempDir::new().unwrap();

@@ -9,7 +9,8 @@ use super::{SHARD_COLUMN, SUCCESS_MARKER};
 pub enum ListError {
     #[error("failed to read {}", path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// `reason` is a summary, because the server's full response may repeat the request's credentials.
+    /// The object storage request failed. `reason` is only a summary, because the server's full response may echo the
+    /// request's credentials.
     #[error("failed to list {url}: {reason}")]
     Store { url: String, reason: String },
     #[error("no files found at {url}")]
@@ -49,8 +50,8 @@ pub enum ListError {
 }
 
 impl ListError {
-    /// Returns the file that changed, given that an earlier listing of the same source succeeded. Returns `None` if
-    /// the error does not indicate a change.
+    /// Returns the file whose change caused this error, or `None` if the error does not indicate a change. Assumes that
+    /// an earlier listing of the same source succeeded.
     pub(super) fn changed_file(&self) -> Option<PathBuf> {
         match self {
             Self::Io { path, source } => (source.kind() == io::ErrorKind::NotFound).then(|| path.clone()),

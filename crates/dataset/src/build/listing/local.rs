@@ -41,7 +41,7 @@ fn has_files(dir: &Path) -> bool {
     entries.any(|entry| entry.file_type().is_ok_and(|kind| !kind.is_dir() || has_files(&entry.path())))
 }
 
-/// Returns a data file that was modified after the marker in `root`.
+/// Returns a data file that was modified after the `_SUCCESS` marker in `root`.
 pub(super) fn find_newer_than_marker(root: &Path) -> Option<PathBuf> {
     let modified = |path: &Path| path.metadata().ok()?.modified().ok();
     let marker = modified(&root.join(SUCCESS_MARKER))?;

@@ -38,8 +38,8 @@ pub struct SourceSpec {
     pub format: Option<Format>,
     /// The number of shards, if the source is partitioned by shard.
     pub partitions: Option<u16>,
-    /// Whether an unpartitioned source gets the checks that a partitioned one always gets: no job may be writing it,
-    /// and its listing must be the same throughout the build, on every machine.
+    /// Whether the source must be stable: no job may be writing to it, and its listing must be the same throughout the
+    /// build, on every machine. A partitioned source must always be stable, regardless of this field.
     pub require_stable: bool,
 }
 
@@ -47,9 +47,9 @@ pub struct SourceSpec {
 #[derive(Clone, Debug)]
 pub struct Listing {
     spec: SourceSpec,
-    /// `None` if a file has no revision.
+    /// A digest of the listing, or `None` if any file has no revision (ETag or modification time).
     fingerprint: Option<Digest>,
-    /// The path and revision of each file, to name the file that changed.
+    /// The path and revision of each file. Used to report which file changed between two listings.
     revisions: BTreeSet<(PathBuf, String)>,
     /// Directories of Delta or Hudi tables, whose transaction logs are ignored.
     pub tables_with_logs: BTreeSet<PathBuf>,
@@ -60,7 +60,8 @@ pub struct Listing {
 struct Found {
     /// The non-empty data files, sorted by name.
     files: Vec<FoundFile>,
-    /// The canonical path of a local location. Modification times identify a file only together with its path.
+    /// The canonical path, if the location is local. It is needed because size and modification time alone do not
+    /// identify a file.
     local_root: Option<PathBuf>,
     is_dir: bool,
     has_success_marker: bool,
@@ -109,10 +110,11 @@ impl SourceSpec {
         Ok((files, Listing { spec: self.clone(), fingerprint, revisions, tables_with_logs }))
     }
 
-    /// Returns a data file that is newer than its directory's `_SUCCESS` marker, if the source must be stable.
+    /// Returns a data file that is newer than its directory's `_SUCCESS` marker. Only sources that must be stable are
+    /// checked, and the check lists the source again.
     ///
-    /// Such a file may belong to an unfinished copy, but also to a complete one that wrote the marker first. The result
-    /// therefore only justifies a warning, and errors are ignored. This lists the source again.
+    /// Such a file may mean that the source is still being copied. However, a finished copy looks the same if the
+    /// marker was copied first. The result therefore justifies only a warning, and errors are ignored.
     pub async fn find_newer_than_marker(&self) -> Option<PathBuf> {
         for location in self.from.iter().filter(|_| self.must_be_stable()) {
             let newer = match Location::parse(location).ok()? {

@@ -50,8 +50,8 @@ pub(super) async fn find(url: &str) -> Result<Found, ListError> {
         }
         if entry.bytes > 0 && !entry.key.split('/').any(is_tool_metadata) {
             if !has_etag(&entry) {
-                // A gateway to a file system lists no ETag for a file that was not uploaded through it. Asking for the
-                // object itself yields one that is based on its modification time.
+                // An S3 gateway in front of a file system omits the ETag from listings if the file was not uploaded
+                // through the gateway. A request for the object itself returns an ETag based on the modification time.
                 entry.etag = store.etag(&entry.key).await.map_err(failed)?.unwrap_or_default();
             }
             let path = format!("{url}/{}", entry.key).into();
@@ -68,8 +68,9 @@ pub(super) fn staging_dir_of(key: &str) -> Option<&str> {
     dirs.find(|dir| dir.rsplit('/').next().is_some_and(is_staging_dir))
 }
 
-/// Returns a data file that was written after the marker below `url`. Returns `None` for the root of a bucket, which
-/// the store cannot list with times.
+/// Returns a data file below `url` that was written after the `_SUCCESS` marker.
+///
+/// Returns `None` if `url` is the root of a bucket, because the store cannot list modification times there.
 pub(super) async fn find_newer_than_marker(url: &str) -> Option<PathBuf> {
     let url = url.trim_end_matches('/');
     let (parent, name) = url.rsplit_once('/').filter(|(parent, _)| parent.contains("://"))?;
@@ -106,7 +107,7 @@ pub(crate) fn download_dir(temp_dir: &Path) -> PathBuf {
     temp_dir.join("source")
 }
 
-/// Downloads the remote files that are needed to build the shard `only`, or all shards.
+/// Downloads the remote source files. If `only` is set, downloads just the files needed for that shard.
 pub(crate) async fn download(
     build: &Build,
     only: Option<u16>,

@@ -2,7 +2,8 @@
 
 use std::cmp::Ordering;
 
-/// Number of key bytes that sorting compares 8 at a time. Keys that are equal that far are compared whole.
+/// Number of leading key bytes that the radix sort handles, 8 at a time. Keys that are still tied after that are
+/// compared in full.
 const MAX_RADIX_BYTES: usize = 128;
 
 /// A buffer of rows: one allocation for keys and values, and a separate array of entries to sort.
@@ -15,7 +16,8 @@ pub(super) struct Arena {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// While sorting, the 8 bytes of the key that are being compared. Reading the key instead would miss the CPU's cache.
+    /// A copy of the 8 key bytes that the sort is currently comparing. It avoids the CPU cache miss of reading the key
+    /// itself.
     word: u64,
     offset: usize,
     row: u64,
@@ -83,9 +85,10 @@ impl Arena {
     }
 }
 
-/// Sorts entries whose keys are equal in their first `start` bytes, if padded with zeros.
+/// Sorts entries whose keys share their first `start` bytes. Shorter keys are treated as zero-padded.
 ///
-/// Keys often share a long prefix, so this is a radix sort by words: each key is read once for each word that it needs.
+/// Keys often share a long prefix, so this is a radix sort on 8-byte words. It sorts by one word, and reads the next
+/// word only for keys that are still tied.
 fn sort_from(entries: &mut [Entry], bytes: &[u8], start: usize) {
     let has_more = entries.iter().any(|entry| entry.key_bytes as usize > start);
     if start >= MAX_RADIX_BYTES || !has_more {

@@ -66,10 +66,11 @@ pub(super) fn sort(
         let read = fill(build, only, dir, on_progress, stop, &full, &to_fill);
         drop(full); // tells the sorter to exit
         let sorted = sorter.join().map_err(|_| Error::Panicked)?;
-        // A failed sorter closes its channels, which stops the reader, so report its error first.
+        // Report the sorter's error first. A failed sorter closes its channels, which makes the reader stop too.
         let mut runs = sorted?;
         let Filled { rest, rows, read, source, source_bytes_read, first_rows } = read?.ok_or(Error::Panicked)?;
-        // Check the rows read, not the rows kept: a single shard may be empty, and so may its partition.
+        // Reject an empty source, but not an empty shard, so check the rows read rather than the rows kept. A
+        // single-shard build of a partitioned source reads only that shard's rows, so it may read none.
         if read == 0 && !(build.partitioned && only.is_some()) {
             return Err(Error::NoRows);
         }

@@ -45,7 +45,7 @@ impl Dialect {
     /// the user named.
     pub(super) fn detect(head: &[u8], key: &str, values: &[&str]) -> Self {
         let mut lines = lines(head);
-        // Excel names the separator in a line of its own.
+        // Excel can declare the separator in the first line, as in `sep=;`.
         let declared = match lines.first().map(|line| line.text.trim_ascii_end()) {
             Some([b's', b'e', b'p', b'=', separator]) => Some([*separator]),
             _ => None,
@@ -147,7 +147,9 @@ fn header_with_key(lines: &[Line<'_>], separator: u8, key: &str, values: &[&str]
         Some((index, comment.column(separator, key).filter(|_| key_in_row.is_none() || has_row_width(comment))?))
     });
     match (in_comment, key_in_row) {
-        // A row may have the key's name as a value, such as an indicator of type `url`, but not in the key's column.
+        // The first uncommented line is not necessarily the header just because it contains the key column's name. For
+        // example, a row may have the indicator type `url`. Prefer the commented header, unless both lines have the
+        // name in the same column.
         (Some((index, column)), _) if key_in_row != Some(column) => Some(Header::Commented(index)),
         (None, Some(_)) if first_row > 0 && lines[first_row - 1].uncommented().text.starts_with(b"\"") => {
             commented_header(lines, separator).or(Some(Header::Plain(first_row)))

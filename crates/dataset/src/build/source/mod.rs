@@ -155,10 +155,10 @@ impl<'a> ReadContext<'a> {
     }
 }
 
-/// Reads the sources that are needed to build the shard `only`, or all shards, in order. `sink` also receives the index
-/// of the source. Remote files must have been downloaded to `temp_dir`.
+/// Reads the source files in order, and returns their total size. If `only` is set, reads just the files needed for
+/// that shard.
 ///
-/// Returns the total size of the files.
+/// `sink` receives the index of the source file with each row. Remote files must have been downloaded to `temp_dir`.
 pub(super) fn read(
     build: &Build,
     only: Option<u16>,

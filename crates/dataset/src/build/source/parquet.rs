@@ -94,8 +94,8 @@ enum ValueSource {
     Column(usize),
     /// The value of a partition column, or `None` for null.
     Partition(Option<String>),
-    /// A JSON object. The indexes in its field order refer first to the columns that are read, and then to these
-    /// partition values.
+    /// A JSON object, given as its field order and the values of the partition columns. The field order's indexes count
+    /// the columns read from the file first, followed by the partition columns.
     Json(FieldOrder, Vec<Option<String>>),
 }
 

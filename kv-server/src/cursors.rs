@@ -137,7 +137,7 @@ mod tests {
         let cursors = Cursors::default();
         let slow = cursors.put(large(0));
         for number in 0..1000 {
-            // One of these fast scans passes the slow scan's position.
+            // The first of these fast scans uses the same cursor as the slow scan, which still needs it afterwards.
             let quick = cursors.put(large(number));
             assert_eq!(cursors.get(quick), Some(large(number)));
         }

@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::VersionId;
 
-/// Environment variable with the path of the [`DesiredFile`]. Setting it gives the server an owner.
+/// Environment variable with the path of the [`DesiredFile`]. If it is set, an owner, such as the operator, chooses the
+/// versions that the server serves.
 ///
-/// Servers that predate owners ignore the variable, whereas they would reject a flag.
+/// Older servers without this feature ignore an unknown variable, whereas they would reject an unknown flag.
 pub const DESIRED_FILE_ENV: &str = "DRAGNET_KV_DESIRED_FILE";
 
 /// Environment variable with the server's key in [`Assignment::servers`].
@@ -22,11 +23,12 @@ pub struct Selection {
     /// The JSON field may be `null` but is required, so that a misspelled name is an error.
     #[serde(deserialize_with = "Option::deserialize")]
     pub serve: Option<VersionId>,
-    /// A version to download, verify and open without serving it. A server prepares it once it serves `serve`.
+    /// A version to download, verify and open without serving it. The server starts on it only after it is serving the
+    /// version in `serve`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prepare: Option<VersionId>,
-    /// A version that a restarted server may serve from its disk while `serve` is not available there. It is never
-    /// downloaded.
+    /// A version that a restarted server may serve until the version in `serve` is on its disk. The fallback is used
+    /// only if it is already on disk, and is never downloaded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback: Option<VersionId>,
 }
@@ -67,7 +69,7 @@ impl Assignment {
     }
 }
 
-/// A manual switch of a server that has no owner.
+/// A request to switch versions manually. Only a server without an owner accepts it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SwitchRequest {

@@ -26,7 +26,7 @@ pub enum ErrorCode {
     Unversioned,
     /// Another version is pinned in object storage.
     Pinned,
-    /// A switch named no version, and none is ready or announced.
+    /// The switch request did not specify a version, and no version is ready or announced.
     NothingReady,
     NoPreviousVersion,
     NotOpen,
@@ -34,7 +34,8 @@ pub enum ErrorCode {
     Owned,
     /// The server has no owner, so it rejects desired states.
     NotOwned,
-    /// The server has a different desired state from the same owner, with the same or a higher generation.
+    /// The desired state is stale. The server already has a different one from the same owner, with the same or a
+    /// higher generation.
     StaleGeneration,
     /// The manager tried to serve a version that the owner has not selected.
     NotDesired,

@@ -37,7 +37,8 @@ pub struct Status {
     pub rollbacks: u64,
 }
 
-/// The server's open versions, and the requests that choose among them.
+/// The server's open versions, and the requests (manual overrides or the owner's desired state) that select which one
+/// to serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Observed {
@@ -53,11 +54,13 @@ pub struct Observed {
     pub order: Option<ManualOverride>,
     /// Versions that this server was rolled back from.
     pub rolled_back: BTreeSet<VersionId>,
-    /// Whether the server obeys an owner instead of the announcement. Servers that predate owners report `false`.
+    /// Whether an owner, such as the operator, selects the version instead of the announcement. Older servers without
+    /// this feature report `false`.
     pub owned: bool,
-    /// The owner's latest value, or `None` if the server has not received one.
+    /// The latest desired state from the owner, or `None` if the server has not received one.
     pub desired: Option<Desired>,
-    /// Time at which the selection in `desired` last changed. Versions that failed earlier are retried immediately.
+    /// Time at which the selection in `desired` last changed. Versions that failed before this time are retried without
+    /// backoff.
     pub desired_at_ms: Option<Millis>,
 }
 
@@ -67,7 +70,8 @@ pub struct ManualOverride {
     pub version: VersionId,
     /// The announcement's epoch when the override was set.
     pub epoch: u64,
-    /// Time of the override. Earlier failures are ignored, so repeating a switch request forces a retry.
+    /// Time at which the override was set. Failures before this time cause no backoff, so repeating a switch request
+    /// forces a retry.
     pub at: Millis,
 }
 
@@ -83,7 +87,8 @@ impl Status {
         Some(Duration::from_millis(now.saturating_sub(self.serving_created_at_ms?)))
     }
 
-    /// Returns the last error if it concerns `version`, unless the owner has changed the selection since it occurred.
+    /// Returns the last error if it concerns `version`. Returns `None` if the owner changed the selection after the
+    /// error occurred.
     pub fn failure_of(&self, version: VersionId) -> Option<&LastError> {
         let is_current = |error: &LastError| self.observed.desired_at_ms.is_none_or(|at| at <= error.at_ms);
         self.report.last_error.as_ref().filter(|error| error.version == Some(version) && is_current(error))

@@ -67,7 +67,8 @@ impl Token {
             if reloaded_at.is_some_and(|at| at.elapsed() < MIN_RELOAD_INTERVAL) {
                 return;
             }
-            // The guard moves into the task, so a hung disk blocks only one thread, however many callers time out here.
+            // Move the lock guard into the task, so that it stays held after a timeout. A hung disk then blocks only
+            // one thread, however many callers try to reload.
             let reading = spawn_blocking(move || {
                 match read(&shared.path) {
                     Ok(token) => *shared.token.lock().unwrap_or_else(PoisonError::into_inner) = token,

@@ -102,7 +102,8 @@ impl Catalog {
         let index = self.specs.iter().position(|spec| spec.name == name);
         if let (Some(manifest), Some(index)) = (&manifest, index) {
             let (built_for, served_as) = (manifest.key_prefix.as_bytes(), self.specs[index].prefix.as_slice());
-            // The prefix affects which shard a key belongs to, so it matters only if there are several shards.
+            // The prefix affects which shard a key belongs to, so it must match the prefix used for the build. The
+            // exception is a single-shard version that was built without a prefix.
             let may_differ = manifest.shards.len() == 1 && built_for.is_empty();
             if built_for != served_as && !may_differ {
                 let (built_for, served_as) = (manifest.key_prefix.clone(), String::from_utf8_lossy(served_as).into());
@@ -124,7 +125,8 @@ impl Catalog {
             let _guard = self.switching.lock().unwrap_or_else(PoisonError::into_inner);
             let (next, replaced) = self.serving.load().with_version(index, version);
             let generation = next.generation();
-            // Store the generation first, so that no thread sees the new version before the others can detect it.
+            // Store the generation before the snapshot. Otherwise one thread could serve the new version while other
+            // threads, which poll the generation, cannot yet detect the switch.
             self.generation.store(generation, Ordering::Release);
             self.serving.store(Arc::new(next));
             replaced

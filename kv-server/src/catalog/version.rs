@@ -65,8 +65,8 @@ pub struct Version {
     parts: Vec<Part>,
     keys: u64,
     bytes: u64,
-    /// Number of shadowed keys, which clients cannot reach because they match another dataset's longer prefix. Computed
-    /// on first use.
+    /// Number of shadowed keys, computed on first use. A key is shadowed if it matches another dataset's longer prefix,
+    /// so that requests for it go to that dataset.
     shadowed: OnceLock<u64>,
 }
 
@@ -105,9 +105,9 @@ impl Version {
             bytes += shard::size_on_disk(dir).map_err(|source| OpenError::ListFiles { dir: dir.clone(), source })?;
         }
         let read_mode = memory.read_mode(bytes, other_bytes);
-        // Downloaded versions are already verified, but external directories are not. Even so, skip checksums for
-        // mapped files: a block would be checked on every read, which costs about 12% of the time at 16 requests per
-        // batch.
+        // Block checksums are needed only for external directories, because downloaded versions are already verified.
+        // They are skipped for mapped files, where every read would check its block again. That costs about 12% of the
+        // time at 16 requests per batch.
         let verify_checksums = manifest.is_none() && matches!(read_mode, ReadMode::Cached(_));
         let options = OpenOptions { read_mode, verify_checksums, ..OpenOptions::default() };
         let mut parts = Vec::new();

@@ -35,8 +35,8 @@ pub(super) struct Batch<'a> {
     pub(super) keys: Vec<&'a [u8]>,
 }
 
-/// Returns `keys` as a batch if they all belong to one shard that this thread may read without per-key residency
-/// checks.
+/// Returns `keys` as a batch if they all belong to one shard. If `may_block` is false, that shard must also be resident
+/// in memory.
 pub(super) fn batch<'a>(
     serving: &'a Serving,
     db: usize,

@@ -24,7 +24,7 @@ pub(super) const OUTPUT_FLUSH_BYTES: usize = 256 * 1024;
 /// Per-thread state for executing commands.
 pub struct Executor {
     shared: Arc<Shared>,
-    /// `None` while the executor is idle.
+    /// The snapshot of the versions being served, or `None` while the executor is idle.
     serving: Option<Arc<Serving>>,
     view: Arc<View>,
     stats: Arc<Stats>,
@@ -109,8 +109,8 @@ impl Context<'_> {
         }
     }
 
-    /// Returns the `Flow` to stop with if the reply, which begins at offset `start` of the output, exceeds
-    /// [`Context::reply_limit`].
+    /// Checks the size of the reply that begins at offset `start` of the output. If it exceeds
+    /// [`Context::reply_limit`], returns the `Flow` with which the command must stop.
     pub(crate) fn check_reply_limit(&self, start: usize) -> Option<Flow> {
         let (max, overflow) = self.reply_limit();
         (self.out.len() - start > max).then_some(overflow)
@@ -135,8 +135,8 @@ impl Context<'_> {
     pub(super) fn execute(&mut self, request: Request<'_>) -> Flow {
         let (command, number) = match lookup(request) {
             Ok(found) => found,
-            // A web page made a browser send HTTP to this port. Close without a reply, so that the body is not run as
-            // commands.
+            // This may be a cross-protocol attack, in which a web page makes a browser send HTTP to this port. Close
+            // without a reply, so that the request body is not run as commands.
             Err(_) if is_http(request) => return Flow::Close,
             Err(text) => return self.reject(text),
         };

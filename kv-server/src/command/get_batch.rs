@@ -57,8 +57,8 @@ impl GetBatch {
         let start = out.len();
         let mut reply = Reply::new(out, session.protocol);
         let (mut requests, mut hits) = (0_usize, 0);
-        // If the batch ends early, the next GET takes the normal path, which reports its error or moves it to the read
-        // pool.
+        // The result can be ignored. If the batch ends early, the next GET takes the normal path, which either reports
+        // the error or moves the request to the read pool.
         let _result = batch.shard.multi_get(&batch.keys, may_block, |_, value| {
             requests += 1;
             match value {

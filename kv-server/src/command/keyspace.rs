@@ -20,8 +20,9 @@ pub(super) const MAX_SCANNED_KEYS: usize = 1_000_000;
 const MAX_COUNT: usize = 100_000;
 /// Largest `COUNT` for which a `SCAN` is scheduled as an ordinary read.
 const SMALL_COUNT: usize = 1000;
-/// Maximum number of random choices that `RANDOMKEY` makes to reach a key. Each choice picks one more byte of the key
-/// and takes about 20 seeks. Even if keys consist only of the digits 0 and 1, 30 choices are enough for 1 billion keys.
+/// Maximum number of steps in which `RANDOMKEY` narrows down to a key. Each step picks one more byte of the key at
+/// random and takes about 20 seeks. Even if keys consist only of the digits 0 and 1, 30 steps are enough for 1 billion
+/// keys.
 const MAX_CHOICES: usize = 64;
 const PATTERN_TOO_LONG: &str = "ERR the pattern is longer than 1024 bytes";
 /// Default `COUNT` of a `SCAN`, as in Redis.
@@ -42,8 +43,10 @@ pub(super) fn dbsize(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-/// Returns the `Flow` that moves the request to a thread that may count shadowed keys. Returns `None` if those keys are
-/// already counted, or if the current thread may count them.
+/// Checks whether this thread can get the key counts, which need a one-time scan for shadowed keys.
+///
+/// Returns `None` if that scan is already done or may run on this thread. Otherwise returns the `Flow` that moves the
+/// request to a suitable thread.
 fn require_key_counts(context: &Context<'_>, views: &[DatasetView<'_>]) -> Option<Flow> {
     let are_counted = |view: &DatasetView<'_>| view.shadowing.is_empty() || view.version.is_shadowed_cached();
     if views.iter().all(are_counted) { None } else { context.require_lane(Lane::ScanPool) }
@@ -65,9 +68,10 @@ struct DatasetView<'a> {
     prefix: &'a [u8],
     dataset: usize,
     version: &'a Version,
-    /// The remainders of other datasets' prefixes that start with this dataset's prefix, longest first. For the
-    /// prefixes `a:` and `a:b:`, the remainder is `b:`. A stored key that starts with a remainder is shadowed: requests
-    /// for it go to the other dataset.
+    /// Prefixes of the stored keys that other datasets shadow, longest first.
+    ///
+    /// For example, if this dataset has the prefix `a:` and another has `a:b:`, this list contains `b:`. Requests for
+    /// stored keys that start with `b:` go to the other dataset.
     shadowing: Vec<&'a [u8]>,
 }
 
@@ -107,7 +111,7 @@ impl<'a> DatasetView<'a> {
                     if !key.starts_with(longer) {
                         return ControlFlow::Break(());
                     }
-                    // otherwise it is counted under a longer prefix
+                    // A key may match several prefixes. Count it only under the longest.
                     shadowed += u64::from(self.shadowed_by(key) == Some(*longer));
                     ControlFlow::Continue(())
                 })?;
@@ -174,8 +178,9 @@ fn scan_page(
     for view in &views[first..] {
         let first_slot = from.as_ref().map_or(0, |from| from.slots.first);
         for part in view.version.parts_from(first_slot) {
-            // The version may have changed to one with different shards. The last key says nothing about progress in a
-            // shard with different slots, so restart that shard: SCAN may repeat keys but must not miss any.
+            // The server may have switched to a version with different shards since the last page. If this shard covers
+            // different slots, the cursor's key does not show how much of it was scanned, so restart the shard. SCAN
+            // may repeat keys but must not miss any.
             let after = from.take().filter(|from| from.slots == part.slots()).map(|from| from.after);
             let Some(shard) = part.shard() else { continue };
             let bound = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -303,7 +308,7 @@ pub(super) fn randomkey(context: &mut Context<'_>, _request: Request<'_>) -> Flo
     let shards: Vec<_> = views
         .iter()
         .flat_map(|view| view.version.parts().iter().map(move |part| (view, part)))
-        // the key count may be an estimate of 0
+        // Use a weight of at least 1, because an estimated key count can be 0 for a non-empty shard.
         .filter_map(|(view, part)| Some((view, part.shard()?, part.keys().max(1))))
         .collect();
     let all: u64 = shards.iter().map(|(_, _, keys)| keys).sum();
@@ -363,7 +368,7 @@ fn random_key_in(view: &DatasetView<'_>, shard: &shard::Shard) -> Result<Option<
                 None => successor = middle.into(),
             }
         }
-        // A key that ends at the prefix is one more choice.
+        // If the prefix is itself a key, that key is one more option to choose from.
         let (bytes, ends) = (u64::from(greatest - smallest) + 1, common_len == chosen.len());
         let choice = random() % (bytes + u64::from(ends));
         if choice == bytes {

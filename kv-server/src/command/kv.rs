@@ -24,8 +24,8 @@ pub(super) fn version(context: &mut Context<'_>, request: Request<'_>) -> Flow {
 
 /// Replies with one map per dataset, with the same fields as `GET /datasets`.
 pub(super) fn datasets(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
-    // A switch holds the status lock while it writes to the disk, which may hang. Use the scan lane, so that reads
-    // keep their threads.
+    // This may block indefinitely, because a switch holds the status lock while it writes to the disk. Use the scan
+    // lane, so that a hung disk does not tie up the threads that serve reads.
     if let Some(flow) = context.require_lane(Lane::ScanPool) {
         return flow;
     }

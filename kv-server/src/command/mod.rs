@@ -299,7 +299,7 @@ fn unknown_command(request: Request<'_>) -> Vec<u8> {
     [b"ERR unknown command '", name, b"', with args beginning with: ", &preview].concat()
 }
 
-/// Truncates `bytes` like C's `%.*s`, because Redis's messages end at a NUL byte.
+/// Truncates `bytes` at the first NUL or after `max` bytes, like the `%.*s` that Redis uses in its error messages.
 fn c_string(bytes: &[u8], max: usize) -> &[u8] {
     let end = bytes.iter().take(max).position(|byte| *byte == 0).unwrap_or(bytes.len().min(max));
     &bytes[..end]

@@ -5,7 +5,8 @@ use resp::{Request, parse_integer};
 
 use super::{Flow, Tracking, c_string, executor::Context};
 
-/// Maximum number of prefixes per connection. They are stored only to be reported back.
+/// Maximum number of tracking prefixes per connection. Prefixes do not affect invalidation, and are stored only to
+/// report them back to the client.
 const MAX_PREFIXES: usize = 64;
 /// Maximum total size of a connection's prefixes, equal to the maximum key length.
 const MAX_PREFIX_BYTES: usize = 64 << 10;

@@ -31,8 +31,8 @@ impl Transaction {
 
     /// Returns the lane needed to run the whole transaction.
     ///
-    /// The lane is chosen up front because a transaction that has to move to a slower lane is rerun from the start. By
-    /// then, its later requests may have changed the state that earlier ones depend on.
+    /// The lane must be chosen up front, because moving to a slower lane reruns the transaction from the start. That is
+    /// unsafe once a request such as `SELECT` has changed the connection state that earlier requests depend on.
     fn lane(&self) -> Lane {
         let by_command = match (self.may_scan, self.has_keyless) {
             (true, _) => Lane::ScanPool,

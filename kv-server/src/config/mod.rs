@@ -109,7 +109,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_KV_USERS", value_name = "DIR")]
     pub users: Option<PathBuf>,
 
-    /// Accept only local clients, on both ports: this user, root, and the directory's group if that group can read it
+    /// Accept only local clients on both ports. Allows this user, root, and the group of DIR if it has read access to
+    /// DIR
     #[arg(long, alias = "accounts-of", value_name = "DIR")]
     pub local_auth: Option<PathBuf>,
 
@@ -147,7 +148,7 @@ pub struct Args {
     #[arg(long, env = kv_admin::DESIRED_FILE_ENV, value_name = "FILE")]
     pub desired_file: Option<PathBuf>,
 
-    /// This server's name in --desired-file [default: use the selection for all servers]
+    /// This server's name in --desired-file [default: use the file's default selection]
     #[arg(long, env = kv_admin::SERVER_NAME_ENV, value_name = "NAME")]
     pub server_name: Option<String>,
 

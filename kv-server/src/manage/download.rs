@@ -94,8 +94,10 @@ impl Download {
         read.map_err(|source| Error::Manifest { version, source })
     }
 
-    /// Fails if this server's shards of the new version lack a hash slot that the server serves now. When the shard
-    /// count changes, the same shard number covers different keys, and clients would not be told of the change.
+    /// Checks that this server would still hold all of its current hash slots in the new version.
+    ///
+    /// If the shard count changes, the same shard number covers different keys, and clients would not be told of the
+    /// change.
     fn check_slot_coverage(&self, manifest: &Manifest, shards: &[&ShardEntry]) -> Result<(), Error> {
         let (ShardSelection::Only(_), Some(served)) = (&self.config.shards, self.served) else { return Ok(()) };
         let Ok(before) = read_manifest(&self.dataset_dir.version(served), served) else { return Ok(()) };

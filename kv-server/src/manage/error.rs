@@ -80,7 +80,7 @@ impl Error {
             | Self::Manifest { .. } => true,
             Self::StorageTimeout { .. } | Self::Cancelled => true,
             Self::Server { .. } | Self::Rejected { .. } | Self::ServerUnreachable { .. } | Self::Version(_) => true,
-            // The data is corrupt, uses needed space, or is in an unknown state.
+            // Discard the download if it is corrupt, is in an unknown state, or occupies disk space that is needed.
             Self::NoSelectedShard { .. } | Self::SlotsChanged { .. } | Self::NoSpace { .. } => false,
             Self::Verify { source, .. } => is_io_error(source),
             Self::LocalManifest { .. } => false,
@@ -113,7 +113,8 @@ impl Error {
         }
     }
 
-    /// Returns whether object storage responded with a stale or invalid announcement. Its versions may still be intact.
+    /// Returns whether object storage responded with a stale or invalid announcement. The stored versions may still be
+    /// intact.
     pub(crate) fn is_rejected_announcement(&self) -> bool {
         match self {
             Self::Announcement { .. } => self.kind() == Kind::Verification,

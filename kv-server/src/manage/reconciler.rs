@@ -284,7 +284,8 @@ impl DatasetReconciler {
             IdleReason::NothingAllowed => (State::NothingAllowed, None),
             IdleReason::BackingOff { version, until } => {
                 self.report.retry_at_ms = Some(until);
-                // A storage error that has since cleared may have replaced this version's error.
+                // Restore this version's error if none is reported. A storage error may have overwritten it and then
+                // been cleared.
                 if self.report.last_error.is_none() {
                     self.report.last_error = self.persisted.failures.error(version).cloned();
                 }
@@ -368,8 +369,8 @@ impl DatasetReconciler {
         match result_of_task {
             Ok(TaskResult::Poll(result)) => self.on_poll(result).await,
             Ok(TaskResult::Job { number, result }) => self.on_job_finished(number, result),
-            // Assume that the job panicked, since polls run little code. Its files are in the same state as after a
-            // kill.
+            // A task panicked. Assume that it was the job rather than a poll, since polls run little code. The job's
+            // files are left as if the process had been killed.
             Err(error) => {
                 self.polling = false;
                 self.cancelled_jobs.clear();

@@ -60,8 +60,8 @@ impl Server {
         }
     }
 
-    /// Waits for a manual switch, rollback or new desired state. Never completes for a sidecar, which sees them on its
-    /// next poll.
+    /// Waits for a manual switch, rollback or new desired state. In a sidecar this never completes, and the manager
+    /// notices such requests when it next polls the server.
     pub(crate) async fn wait_for_request(&self) {
         match self {
             Self::InProcess(versions) => versions.wait_for_request().await,

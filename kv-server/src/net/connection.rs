@@ -42,8 +42,8 @@ pub(super) struct Connection {
     pub(super) queued: bool,
     /// Whether to send a tracking invalidation when the read pool returns `state`.
     pub(super) must_invalidate: bool,
-    /// Time at which the connection last executed a request, started one, or was idle. The idle and request timeouts
-    /// count from here.
+    /// Time at which the connection last executed a request, began receiving a request, or became idle. The idle and
+    /// request timeouts are measured from this time.
     pub(super) last_request_progress: Instant,
     /// Time at which output last made progress.
     pub(super) last_output_progress: Instant,

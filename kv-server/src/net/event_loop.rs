@@ -111,7 +111,8 @@ impl EventLoop {
             }
             self.now = Instant::now();
             self.woke_at = self.now;
-            // Take messages before checking for a switch, because the read pool may have replied from a newer version.
+            // Take the messages before checking for a version switch. They may hold replies that the read pool produced
+            // from a newer version, and this order ensures that the check sees that switch.
             self.mailbox.take(&mut messages);
             self.check_for_switch();
             for event in &events {
@@ -218,7 +219,8 @@ impl EventLoop {
             connection.output.push(&message);
         }
         connection.state = Some(state);
-        // only authenticated clients reach the pool, even if they have since been logged out
+        // Restart the timeout without checking authentication. The client was authenticated when it entered the pool,
+        // even if it has been logged out since.
         connection.last_request_progress = self.now;
         match self.handle_stop(token, stop) {
             Disposition::Keep => self.enqueue(token),
@@ -281,7 +283,7 @@ impl EventLoop {
         let outcome = run(&mut self.executor, state, &self.read_buffer[..count], &mut self.output);
         if !self.output.is_empty() {
             let sent = write(connection, &self.output);
-            // even after an error, because the next connection reuses this buffer
+            // Clear the buffer even after an error, because the next connection reuses it.
             recycle(&mut self.output, MAX_RETAINED_OUTPUT);
             self.executor.stats().bytes_out.add(sent? as u64);
         }
@@ -289,8 +291,8 @@ impl EventLoop {
         let Some(state) = &connection.state else { return Ok(Disposition::Keep) };
         self.executor.end_batch(&state.session, self.woke_at, started, self.now);
         connection.last_output_progress = self.now;
-        // A request's timeout counts from its first byte, not from the preceding idle time. After `RESET`, the time to
-        // authenticate counts from that command.
+        // Restart the timer when a request begins, so that the preceding idle time does not count towards its timeout.
+        // `RESET` also restarts the timer, so the client gets the full timeout to authenticate again.
         if (starts_request || outcome.consumed > 0) && (was_authenticated || state.session.authenticated) {
             connection.last_request_progress = self.now;
         }
@@ -534,7 +536,8 @@ fn write(connection: &mut Connection, bytes: &[u8]) -> io::Result<usize> {
         loop {
             let (sent, bytes) = connection.send()?;
             total += bytes;
-            // Either everything is sent, or a writable event will follow.
+            // Stop if everything was sent, or if the socket is full. In the second case, a writable event resumes
+            // sending.
             if sent != Sent::TurnLimit {
                 return Ok(total);
             }

@@ -1,7 +1,7 @@
 //! The TLS layer between a connection and its socket.
 //!
-//! TLS's own messages, such as the handshake, are sent first. Replies are encrypted as they are sent, so a large reply
-//! is held in memory only once and does not lengthen a turn.
+//! TLS protocol messages, such as the handshake, are sent before replies. Replies are encrypted in chunks as they are
+//! sent, so a large reply is held in memory only once and does not hold up other connections.
 
 use std::io::{self, ErrorKind, Read, Write};
 

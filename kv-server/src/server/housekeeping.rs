@@ -70,8 +70,8 @@ pub(super) struct TopologyFile {
     path: PathBuf,
     /// Modification time of the file when it was last applied.
     applied: Option<SystemTime>,
-    /// Modification time of the file when an attempt to apply it was last logged, whether the attempt succeeded or
-    /// failed.
+    /// The file's modification time at the last logged reload attempt, successful or not. Used to log each change only
+    /// once.
     logged: Option<SystemTime>,
 }
 

@@ -298,8 +298,8 @@ const THREAD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time for the manager to exit. The manager waits at most 2 s for its jobs, so a longer delay means a hung disk.
 const MANAGER_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Waits until all threads have exited or the deadline `until` passes. A scan over a large shard can take minutes and
-/// is left to end with the process.
+/// Waits until all threads have exited or the deadline `until` passes. A thread that scans a large shard can take
+/// minutes, so it is left running until the process exits.
 async fn wait_for_threads(mut threads: Vec<JoinHandle<()>>, until: Instant) {
     loop {
         threads.retain(|thread| !thread.is_finished()); // the panic hook has already reported any panic

@@ -136,7 +136,7 @@ impl Connection {
             match self.stream.read(&mut buffer) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(count) => self.received.extend(&buffer[..count]),
-                // The kernel does not restart calls that have a timeout.
+                // Retry after a signal, because the kernel does not restart a socket read that has a timeout.
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => return Err(error),
             }

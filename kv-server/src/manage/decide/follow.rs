@@ -94,7 +94,7 @@ impl Inputs<'_> {
 
     /// Returns the previous version as a fallback if nothing is being served and the target is corrupt.
     fn fallback(&self, target: VersionId) -> Option<VersionId> {
-        // With manual switching, nothing would move this server off the fallback later.
+        // Use no fallback in manual switch mode, because the server would not move on to the target by itself.
         let is_manual = self.switch == SwitchMode::Manual;
         if self.observed.serving.is_some() || is_manual || self.is_explicit(target) || !self.is_corrupt(target) {
             return None;
@@ -113,8 +113,8 @@ impl Inputs<'_> {
         is_pinned || self.observed.order.is_some_and(|order| order.version == target)
     }
 
-    /// Returns a version to serve first, although the target has superseded it. Such a version is either fully
-    /// downloaded, or its download started after an earlier download was abandoned.
+    /// Returns an intermediate version to serve before the newer `target`. A version qualifies if it is fully
+    /// downloaded, or if its download is protected from cancellation (see `Local::protected_download`).
     ///
     /// Without this rule, no version would ever be served if builds arrived faster than they can be downloaded,
     /// verified and opened. Does not apply to a pinned or manually chosen target.
@@ -130,7 +130,8 @@ impl Inputs<'_> {
         let may_be_served = |version: &VersionId| !self.is_bad(*version) && self.retry_at(*version).is_none();
         let running = working.filter(|version| *is_downloaded || *protected_download == Some(*version));
         let mut local_versions = running.into_iter().chain(verified.iter().rev().copied());
-        // Wait out a transient storage failure, which would otherwise waste the partial download.
+        // Stay with a protected download during a transient storage failure. Moving on to the target would waste the
+        // partial download.
         let can_resume =
             |version: &VersionId| partial.contains(version) && !self.is_bad(*version) && !self.is_corrupt(*version);
         let stalled = || protected_download.filter(|version| is_progress(version) && can_resume(version));
@@ -149,8 +150,8 @@ impl Inputs<'_> {
         let stays = self.switch == SwitchMode::Manual && target != overridden && !pinned;
         let preferred = if stays { [last, target] } else { [target, last] };
 
-        // The last served version may stand in for a pinned one that is not downloaded yet, as it would without a
-        // restart.
+        // Until a pinned version is downloaded, the last served version may stand in for it. A server that had not
+        // restarted would also still be serving that version.
         let may_substitute = |version| (!pinned || Some(version) == last) && !self.is_bad(version);
         let allowed = |version: VersionId| Some(version) == target || may_substitute(version);
         [&self.local.verified, &self.local.unverified].into_iter().find_map(|local| {

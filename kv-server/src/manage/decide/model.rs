@@ -11,7 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Goal {
     /// The version to switch to as soon as it is open.
     pub(super) serve: Option<VersionId>,
-    /// The version to open without switching to it, once `serve` is served or while `serve` is failing.
+    /// The version to open without switching to it. Work on it starts once the version in `serve` is being served, or
+    /// while that version is failing.
     pub(super) prepare: Option<VersionId>,
     /// The version to open if there is nothing else to do, so that a rollback is immediate.
     pub(super) standby: Option<VersionId>,
@@ -52,8 +53,8 @@ pub struct Local {
     pub working: Option<VersionId>,
     /// Whether the running job's version is fully downloaded, and so is being verified or opened.
     pub is_downloaded: bool,
-    /// The version whose download started after an earlier download was abandoned. Later announcements do not cancel
-    /// this download. The next switch clears the field.
+    /// The version whose download later announcements must not cancel. A download gets this protection if the one
+    /// before it was abandoned, so that frequent announcements cannot prevent progress. Cleared by the next switch.
     pub protected_download: Option<VersionId>,
     /// Whether the last poll of object storage succeeded.
     pub reachable: bool,
@@ -73,7 +74,8 @@ impl Local {
     pub(super) fn retry_at(&self, version: VersionId, observed: &Observed) -> Option<Millis> {
         let failure = self.failures.get(&version)?;
         let overridden_at = observed.order.filter(|order| order.version == version).map(|order| order.at);
-        // Ignore a time in the future, which would disable the backoff after the clock was set back.
+        // Ignore a selection time in the future, which can occur if the clock was set back. It would be later than
+        // every failure, and so would disable the backoff.
         let selected_at = observed.desired_at_ms.filter(|at| *at <= self.now);
         let is_requested = overridden_at.or(selected_at).is_some_and(|at| at > failure.at);
         (failure.retry_at > self.now && !is_requested).then_some(failure.retry_at)

@@ -14,7 +14,8 @@ pub(super) fn obey(observed: &Observed, local: &Local) -> Goal {
     Goal {
         serve: fallback.filter(|fallback| needs_fallback && is_available(fallback)).or(serve),
         prepare: observed.serving.or(serve).and(prepare),
-        // If the previous version is the newer one, the owner rolled it back, and opening it may be what failed.
+        // Keep the previous version on standby only if it is older than the current one. A newer one was rolled back by
+        // the owner, possibly because opening it failed.
         standby: observed.previous.filter(|previous| Some(*previous) < observed.serving),
         resumable: Some(serve.into_iter().chain(prepare).collect()),
         may_download: local.reachable || local.announcement_rejected,

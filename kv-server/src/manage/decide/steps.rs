@@ -47,11 +47,14 @@ impl Inputs<'_> {
         }
     }
 
-    /// Returns whether to work on `prepare` because `serve` is failing. An owner that replaces a broken version waits
-    /// for the replacement to be open before it selects it.
+    /// Returns whether to work on `prepare` first because `serve` is failing.
+    ///
+    /// This avoids a deadlock. To replace a broken version, the owner asks the server to prepare a replacement, and
+    /// selects the replacement only after it is open.
     fn prepares_first(&self, serve: VersionId, prepare: VersionId) -> bool {
         let is_backing_off = matches!(self.step_towards(serve), Step::Idle(IdleReason::BackingOff { .. }));
-        // The retry of a missing or corrupt version is likely to fail again, so it does not cancel a job.
+        // Do not cancel the job for `prepare` to retry a missing or corrupt version, because the retry is likely to
+        // fail again.
         let is_corrupt = self.local.failures.get(&serve).is_some_and(|failure| failure.is_corrupt);
         match self.local.working {
             Some(working) => working == prepare && (is_backing_off || is_corrupt),

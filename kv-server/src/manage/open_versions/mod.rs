@@ -72,7 +72,8 @@ struct ServingState {
 }
 
 impl ServingState {
-    /// Reads the state and drops the requests of the other mode, which would be outdated if the mode changed back.
+    /// Reads the persisted state. If the server has an owner, drops any manual override and rollbacks. Otherwise, drops
+    /// the owner's desired state. The dropped values would be stale if the server later returned to the other mode.
     fn read(dataset_dir: &DatasetDir, owned: bool) -> Self {
         let state: Self = read_json(&dataset_dir.path().join(STATE_FILE));
         match owned {
@@ -179,7 +180,8 @@ impl OpenVersions {
     /// Stores the manager's latest report.
     pub fn report(&self, report: Report) {
         let mut state = self.lock();
-        // A recreated announcement restarts at epoch 1, which would revive an expired override.
+        // Clear the manual override if the announcement was recreated. Its epochs restart at 1, so an expired override
+        // could match the epoch again.
         if report.announcement.is_recreated(&state.report.announcement) && state.persisted.order.take().is_some() {
             self.persist(&state.persisted);
         }

@@ -31,10 +31,11 @@ impl OpenVersions {
         Ok(())
     }
 
-    /// Applies a desired state from the file, unless the file lags behind the owner's requests.
+    /// Applies a desired state from the file, unless the owner has already sent a newer one over HTTP.
     ///
-    /// A lagging file has a lower generation, or still names an owner that a request has replaced. At an equal
-    /// generation the file wins, because the persisted value may belong to an earlier server that used the same disk.
+    /// The file is stale if it has a lower generation, or if it still names the previous owner after a new owner has
+    /// sent a request. If the generations are equal, the file wins, because the persisted value may come from an
+    /// earlier server that used the same disk.
     pub(crate) fn set_desired_from_file(&self, desired: Desired) {
         let mut state = self.lock();
         let has_new_owner = state.persisted.file_owner.replace(desired.owner.clone()).as_ref() != Some(&desired.owner);
@@ -50,7 +51,8 @@ impl OpenVersions {
     }
 
     fn apply_desired(&self, mut state: MutexGuard<'_, Inner>, desired: Desired) {
-        // A generation that changes only other servers' selections must not end a backoff.
+        // Updating this time ends any backoff, so update it only if this server's selection changed. A new generation
+        // may concern only other servers.
         if state.persisted.desired.as_ref().is_none_or(|current| current.selection != desired.selection) {
             state.persisted.desired_at_ms = Some(unix_millis());
         }
@@ -70,8 +72,9 @@ impl OpenVersions {
 }
 
 impl Inner {
-    /// Rejects a manager's switch to a version that the owner has not selected. The manager may have decided on the
-    /// switch before the latest desired state arrived, or it may be a sidecar that predates owners.
+    /// Rejects a manager's switch to a version that the owner has not selected. This can happen if the manager decided
+    /// on the switch before the latest desired state arrived, or if it is an older sidecar that does not support
+    /// owners.
     pub(super) fn check_desired(&self, version: VersionId) -> Result<(), VersionError> {
         let Selection { serve, fallback, .. } =
             self.persisted.desired.as_ref().map(|it| it.selection).unwrap_or_default();

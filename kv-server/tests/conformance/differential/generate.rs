@@ -417,7 +417,8 @@ impl Generator {
             _ => Vec::new(),
         };
         if !is_endless && rng.one_in(2) {
-            // This is consumed as an argument, executed, or ignored after a close.
+            // Depending on the preceding bytes, the server reads this PING as an argument, executes it, or has already
+            // closed the connection.
             unpredictable.push(well_formed(vec![b"PING".to_vec(), b"after".to_vec()]));
         }
         let length: usize = requests.iter().map(|request| request.bytes.len()).sum();
@@ -426,8 +427,8 @@ impl Generator {
         Conversation { requests, unpredictable, cuts }
     }
 
-    /// Appends a run of GETs as client libraries pipeline them. The server batches such runs, and the last GET may be
-    /// split.
+    /// Appends consecutive GETs, encoded as client libraries pipeline them. This exercises the server's GET batching,
+    /// including when the last GET is split across reads.
     fn gets(&self, rng: &mut Rng, requests: &mut Vec<Request>) {
         for _ in 0..4 + rng.index(37) {
             let key = if rng.one_in(200) { rng.pick(&self.large) } else { rng.pick(&self.keys) };
@@ -524,7 +525,8 @@ impl Generator {
         requests.push(words("RESET")); // clear any remaining state
     }
 
-    /// Generates requests with replies turned off. They form one `Request`, because the replies depend on the first.
+    /// Generates a `CLIENT REPLY OFF` or `SKIP` command and the requests that follow it. They form a single `Request`,
+    /// because the first command determines which of the others get a reply.
     fn without_replies(&self, rng: &mut Rng) -> Request {
         let is_all = rng.one_in(2);
         let begin = request(&["CLIENT", "REPLY", if is_all { "OFF" } else { "SKIP" }]);

@@ -14,7 +14,7 @@ enum Agree {
     NoError,
     /// Redis has the command, and kv-server reports it as unknown.
     Unknown,
-    /// Redis reports that cluster support is disabled.
+    /// Redis reports that cluster support is disabled, whereas kv-server emulates the command.
     Emulated,
     /// Like `Emulated`, and kv-server replies OK.
     EmulatedOk,

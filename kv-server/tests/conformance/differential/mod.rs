@@ -174,7 +174,7 @@ fn command_metadata_matches_redis() {
     let same: Vec<_> = listed.iter().filter(|name| !differ.contains_key(*name)).collect();
     assert!(same.is_empty(), "listed in intended.rs, but identical to Redis: {same:?}");
 
-    // A subcommand follows its container if that is refused as a whole or is unsupported.
+    // If a container command is refused or unsupported as a whole, its subcommands need no entries of their own.
     let has_subcommands = |name: &str| ours.keys().any(|it| it.split_once('|').is_some_and(|(it, _)| it == name));
     let is_ours = |name: &str| match name.split_once('|') {
         Some((container, _)) if ours.contains_key(container) && !has_subcommands(container) => true,

@@ -10,7 +10,7 @@ use super::fixture::{Fixture, Server};
 
 const CHUNK: u64 = 4 << 20;
 
-/// A server of the first version, and a second version that is built but not announced.
+/// A server that serves the first version, plus a second version that is built but not announced.
 struct Scenario {
     fixture: Fixture,
     server: Server,

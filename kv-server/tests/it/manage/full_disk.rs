@@ -63,7 +63,8 @@ fn downloaded(fixture: &Fixture, version: dataset::VersionId) -> f64 {
 fn full_disk_during_a_download_keeps_the_old_version_in_service() {
     let (fixture, first) = Fixture::with_first_version();
     let Some(_disk) = SmallDisk::mount(&fixture.data_dir(), 24 << 20) else { return };
-    // Back off long enough to observe the first failure, before the free space check fails the retry.
+    // Use a long backoff, so that the test sees the first error. The retry would replace it with an error from the free
+    // space check.
     let slow = ["--retry-backoff", "10s", "--download-rate", "2MiB"];
     let mut server = fixture.server(&slow);
     server.wait_for_tag("v1");

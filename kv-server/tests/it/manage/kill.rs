@@ -45,7 +45,7 @@ fn killed_at(condition: impl Fn(&Fixture, &dyn Fn() -> serde_json::Value) -> boo
         });
         server.process.kill();
 
-        // The rate limit keeps this server from getting beyond what is on disk.
+        // The low download rate ensures that this server can serve only a version that is already on disk.
         let mut server = fixture.server(&["--download-rate", "10kB"]);
         let (kv, mut served) = (server.kv.clone(), None);
         server.process.wait_until("a complete version is served", || {

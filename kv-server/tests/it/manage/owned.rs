@@ -137,7 +137,8 @@ fn sidecar_obeys_the_owner_of_its_server() {
     assert_eq!(fixture.owned_server("kv-0", &["--manager", "sidecar"]).tag("key-1").unwrap(), "v1");
 }
 
-/// The stored state is that of a server that was rolled back from version 2 to 1 after version 3 had failed.
+/// The fixture is the state that a released version of the server persisted. In it, dataset version 3 had failed, and
+/// the server was then rolled back from version 2 to 1.
 #[test]
 fn state_of_a_release_opens_with_and_without_an_owner() {
     let (fixture, first) = Fixture::with_first_version();

@@ -92,7 +92,7 @@ fn only_one_sidecar_runs_and_it_outlives_its_server() {
     assert!(sidecar.child.try_wait().unwrap().is_none(), "the manager outlives its server");
 }
 
-/// Returns a server of the first version with no manager, and a second version of about 40 MB.
+/// Returns a server that serves the first version and has no manager, plus a second version of about 40 MB.
 fn between_versions() -> (Fixture, Server, dataset::VersionId) {
     let (fixture, _) = Fixture::with_first_version();
     let mut server = fixture.server(&["--manager", "sidecar"]);

@@ -147,7 +147,7 @@ fn forward(mut client: TcpStream, to: &str, controls: &Controls) -> std::io::Res
     }
 }
 
-/// A server of the first version of a dataset in S3, connected through the proxy.
+/// A server that reads a dataset from S3 through the proxy, and serves its first version.
 struct Scenario {
     fixture: Fixture,
     proxy: Proxy,
@@ -230,7 +230,8 @@ fn survives(mode: Mode, kind: &str) {
     let Some(mut scenario) = Scenario::new() else { return };
     scenario.proxy.set(mode);
     let second = scenario.announce_second();
-    // Announcement errors are reported too. Ignore them in modes that break a file transfer.
+    // In modes that break file transfers, wait for an error about a file. The status may also report errors from
+    // reading the announcement.
     let is_file_error = !matches!(mode, Mode::Fails | Mode::Silent);
     let status = scenario.server.wait_for_status("the failure is reported", |status| {
         let error = &status["last_error"];

@@ -210,7 +210,7 @@ impl Connection {
             }
             // The server closed with unread input.
             Err(error) if error.kind() == ErrorKind::ConnectionReset => 0,
-            // The kernel does not restart calls that have a timeout.
+            // Retry after a signal, because the kernel does not restart a socket read that has a timeout.
             Err(error) if error.kind() == ErrorKind::Interrupted => self.receive(),
             Err(error) => panic!("{error}"),
         }

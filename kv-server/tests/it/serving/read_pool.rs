@@ -106,8 +106,8 @@ fn rerun_transaction_starts_in_its_original_database() {
     let at = |name: &str, extra: &str| format!("{}{extra}", dir.path().join(name).display());
     let server = Server::start(&["--rocksdb", &at("zero", ""), "--rocksdb", &at("one", ",db=1")]);
     let mut client = server.connect();
-    // KEYS needs the read pool, but the GET before it does not. A rerun from the start would see the database that the
-    // first run selected.
+    // KEYS needs the read pool, but the GET before it does not. If the transaction started on the event loop and was
+    // rerun on the pool, the first GET would wrongly read from database 1.
     client.send("MULTI\r\nGET key\r\nSELECT 1\r\nKEYS *\r\nGET key\r\nEXEC\r\nGET key\r\n");
     for expected in ["+OK\r\n", "+QUEUED\r\n", "+QUEUED\r\n", "+QUEUED\r\n", "+QUEUED\r\n"] {
         assert_eq!(client.reply(), expected);

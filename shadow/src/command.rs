@@ -22,7 +22,7 @@ pub(crate) enum Command {
     },
     Multi,
     Change(Change),
-    /// A command after which requests and replies no longer alternate, such as `SUBSCRIBE`.
+    /// A command such as `SUBSCRIBE`, after which the server no longer sends exactly one reply per request.
     Unpaired,
     Other,
 }
@@ -74,7 +74,8 @@ impl Command {
         match lower_case(name, &mut [0; MAX_NAME]) {
             b"get" => Self::Get,
             b"mget" => Self::Mget,
-            // The effect of these is unknown without their arguments.
+            // The effect of these commands depends on their arguments, so assume that replies can no longer be matched
+            // to requests.
             b"" | b"auth" | b"hello" | b"client" => Self::Unpaired,
             name => Self::of_name(name),
         }

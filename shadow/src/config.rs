@@ -83,7 +83,7 @@ pub(crate) enum Error {
 #[derive(Debug)]
 pub(crate) struct Config {
     pub(crate) listen: SocketAddr,
-    /// Has exactly one server, and the same name as `candidate`.
+    /// The current source. It has exactly one server, and the same dataset name as `candidate`.
     pub(crate) current: Source,
     pub(crate) candidate: Source,
     pub(crate) dark_reads: PathBuf,
@@ -128,7 +128,8 @@ impl Config {
     }
 }
 
-/// Returns whether `server` evidently names the listener at `listen`. Does not resolve host names.
+/// Returns whether the address `server` points to the proxy's own listener at `listen`. This is a best-effort check
+/// that does not resolve host names.
 fn reaches(server: &str, listen: SocketAddr) -> bool {
     server.replace("localhost:", "127.0.0.1:").parse().is_ok_and(|server: SocketAddr| {
         server == listen

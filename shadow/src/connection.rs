@@ -1,4 +1,4 @@
-//! Sets up a client's connection and its own connection to the current server.
+//! Sets up a client connection, and opens a dedicated connection to the current server for that client.
 
 use std::{
     future::poll_fn,

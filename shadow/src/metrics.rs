@@ -1,4 +1,4 @@
-//! The proxy's own metrics. Those of comparisons are in [`enrichment::dark`].
+//! The proxy's own metrics. The comparison metrics are in [`enrichment::dark`].
 
 use prometheus_client::{
     metrics::{counter::Counter, family::Family, gauge::Gauge},

@@ -45,7 +45,8 @@ pub fn run(args: Vec<OsString>) -> ExitCode {
     }
 }
 
-/// Creates one runtime for clients, and one for comparisons and metrics, so that those cannot delay a reply.
+/// Creates two runtimes: one for clients, and one for comparisons and metrics. They are separate so that background
+/// work cannot delay a reply.
 fn runtimes(threads: usize) -> io::Result<(Runtime, Runtime)> {
     let clients = Builder::new_multi_thread().worker_threads(threads).thread_name("clients").enable_all().build()?;
     let background = Builder::new_multi_thread().worker_threads(1).thread_name("comparisons").enable_all().build()?;

@@ -67,8 +67,10 @@ impl<'a> Relay<'a> {
         Self { client, server, shared, session, requests, is_server_closed: false, lookup: None, stall: None }
     }
 
-    /// Runs every step until none makes progress. Completes when the server has closed and all replies are sent,
-    /// or when the connection is idle after `drain` has completed.
+    /// Moves data in both directions until no more progress is possible.
+    ///
+    /// Completes when the server has closed the connection and all replies are sent. After `drain` has completed, also
+    /// completes as soon as the connection is idle.
     pub(crate) fn poll(
         &mut self,
         cx: &mut Context,
@@ -115,14 +117,15 @@ impl<'a> Relay<'a> {
             _ if !unsent.is_empty() => server.poll_write(cx, unsent.as_slice()),
             Requests::Closing => server.poll_shutdown(cx).map_ok(|()| 0),
             Requests::Open => {
-                // TLS buffers writes. If the flush fails, so does the next read.
+                // Flush, because TLS buffers writes. An error can be ignored here, because the next read fails too.
                 _ = server.poll_flush(cx);
                 return false;
             }
         };
         match written {
             Poll::Pending => return false,
-            // The server's last replies may still be readable, and may explain a failure.
+            // Stop sending but keep reading. The server's last replies may still be readable, and may explain the
+            // failure.
             Poll::Ready(Ok(0) | Err(_)) => self.requests = Requests::Closed,
             Poll::Ready(Ok(count)) => unsent.consume(count),
         }

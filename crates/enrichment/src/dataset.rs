@@ -27,8 +27,8 @@ use crate::{
 const MAX_ROUTING_ROUNDS: u32 = 3;
 /// Number of keys in a sample.
 const SAMPLE_KEYS: usize = 32;
-/// Maximum number of scan steps for a sample. A server with 1,000 unrelated keys for each dataset key may return no
-/// dataset key within this limit.
+/// Maximum number of `SCAN` calls when sampling keys. If only 1 in 1,000 of a server's keys belongs to the dataset, the
+/// sample may come back empty.
 const MAX_SAMPLE_STEPS: usize = 32;
 /// Minimum interval between topology refreshes that are triggered by failures.
 const TOPOLOGY_REFRESH_INTERVAL: Duration = Duration::from_millis(500);
@@ -122,7 +122,8 @@ impl Dataset {
         })
     }
 
-    /// Looks up keys, and retries each miss under the spellings that `variants` returns for the key's index.
+    /// Looks up keys, and retries each miss with alternative spellings. `variants` takes a key's index and returns
+    /// those spellings.
     pub(crate) async fn lookup_with_variants<K: AsRef<[u8]>>(
         &self,
         keys: &[K],
@@ -181,7 +182,8 @@ impl Dataset {
             return;
         }
         for (index, result) in indexes.into_iter().zip(self.lookup(&keys).await) {
-            // An unavailable spelling might exist, so it overrides a miss but not a hit.
+            // If the lookup of an alternative spelling failed, the key might exist under that spelling. The failure
+            // therefore replaces a miss, but not a hit.
             if !matches!(result, Lookup::Missing { .. }) && !matches!(results[index], Lookup::Found { .. }) {
                 results[index] = result;
             }

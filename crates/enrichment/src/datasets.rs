@@ -32,17 +32,19 @@ pub struct Options {
     /// behind a large reply.
     pub connections: usize,
     pub breaker: Limits,
-    /// Maximum size in bytes of the answers that wait to be compared with one source of a dataset.
+    /// Size limit in bytes of each queue of answers awaiting a dark read comparison. A dataset has one queue per
+    /// source.
     pub comparison_queue: usize,
 }
 
 impl Default for Options {
     fn default() -> Self {
         Self {
-            // About 1,000 times the typical latency, since a worker's cores are all busy. Still short compared with a
-            // segment scan.
+            // This is about 1,000 times the typical latency, to allow for scheduling delays when all of a worker's
+            // cores are busy. It is still short compared with a segment scan.
             deadline: Duration::from_secs(2),
-            // 512 keys of 64 bytes with 200-byte values are 132 KiB: one round trip that does not delay other clients.
+            // A batch of 512 keys of 64 bytes with 200-byte values is 132 KiB. That takes one round trip, and is too
+            // small to delay other clients.
             batch: 512,
             max_value: 64 << 10,
             connections: 1,

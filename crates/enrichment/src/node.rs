@@ -110,7 +110,8 @@ impl Node {
             let (versions, values) = if with_version { split_versions(values) } else { (None, values) };
             let mut reply = self.parse_replies(groups, values);
             let Some((before, after)) = versions else {
-                // The connection was replaced, and the new server may support versions.
+                // If the client reconnected during the call, the new server may support versions. Retry with
+                // `KV.VERSION`.
                 if !with_version && self.supports_version.load(Ordering::Relaxed) {
                     with_version = true;
                     continue;
@@ -261,8 +262,9 @@ impl Node {
             Ok(result) => result,
             Err(_) => {
                 let timed_out = Err(Reason::TimedOut { server: Arc::clone(&self.server), deadline });
-                // The connection may be stuck, so the next request reconnects. That is one failure, however many
-                // requests were waiting on it.
+                // The connection may be stuck, so discard it and let the next request reconnect. Only the request that
+                // discards it records a failure, so the breaker counts one failure however many requests timed out on
+                // it.
                 let number = connection_number.load(Ordering::Relaxed);
                 if number != 0 && !slot.discard(number) {
                     return timed_out;
@@ -281,8 +283,10 @@ impl Node {
         result
     }
 
-    /// Sends a pipeline. Retries on a new connection if the existing connection was closed, because servers close idle
-    /// connections. `connection_number` is 0 while connecting.
+    /// Sends a pipeline. Servers close idle connections, so this retries on a new connection if the existing one was
+    /// closed.
+    ///
+    /// Stores the number of the connection in use in `connection_number`, or 0 while connecting.
     async fn send(
         &self,
         slot: &Slot,

@@ -5,10 +5,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use redis::aio::MultiplexedConnection;
 use tokio::task::JoinSet;
 
-/// A fixed number of slots, which connect on first use.
+/// A fixed-size connection pool. Each slot opens its connection on first use.
 pub(crate) struct Pool(Vec<Arc<Slot>>);
 
-/// The place of one connection. Several requests may use it at once.
+/// A pool slot, which holds at most one connection. Several requests may use it at once.
 #[derive(Default)]
 pub(crate) struct Slot {
     connection: Mutex<Option<Connection>>,
@@ -18,7 +18,7 @@ pub(crate) struct Slot {
 
 #[derive(Clone)]
 pub(crate) struct Connection {
-    /// Counts the server's connections, from 1.
+    /// Identifies this connection. The connections to a server are numbered from 1.
     pub(crate) number: u64,
     pub(crate) redis: MultiplexedConnection,
     /// The task that drives a TLS connection. It is aborted when the last clone is dropped.
@@ -30,7 +30,8 @@ impl Pool {
         Self((0..size.max(1)).map(|_| Arc::default()).collect())
     }
 
-    /// Returns the first of the slots with the fewest requests. A request counts until it drops the slot.
+    /// Returns the slot with the fewest requests in flight, or the first such slot if there is a tie. A request counts
+    /// as in flight until it drops the returned `Arc`.
     pub(crate) fn least_busy(&self) -> Arc<Slot> {
         self.0.iter().min_by_key(|slot| Arc::strong_count(slot)).cloned().unwrap_or_default()
     }

@@ -65,7 +65,8 @@ impl FromStr for Source {
         use SourceError::{CaFileWithoutTls, ClusterDatabase, MissingCaFile, SeveralServers};
         Self::parse(text).map_err(|error| match error {
             MissingCaFile | CaFileWithoutTls | ClusterDatabase | SeveralServers => error,
-            // The other errors quote the text, and a password with `/`, `?` or `=` can end up in any part of it.
+            // An `@` suggests that the URL contains a password, so return an error that does not quote the URL. A
+            // password with `/`, `?` or `=` could be parsed as any part of the URL, and the other errors would leak it.
             _ if text.contains('@') => SourceError::Password,
             _ => error,
         })

@@ -5,11 +5,11 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Usage above which comparisons are dropped, and live reads are looked up one at a time.
+/// Memory use in bytes above which comparisons are dropped, and reads from the candidate are no longer batched.
 const SOFT_LIMIT: usize = 64 << 20;
 
-/// Usage above which clients with queued requests must wait. A queued `GET` takes about 300 bytes, so this is about
-/// 900,000 of them.
+/// Memory use in bytes above which clients that already have queued requests must wait. This allows about 900,000
+/// queued `GET` requests of about 300 bytes each.
 const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Debug, Default)]

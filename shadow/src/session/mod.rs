@@ -33,20 +33,22 @@ use self::{
 };
 use crate::{buffer::Buffer, command::Change, metrics::Metrics};
 
-/// Maximum size of a reply that is buffered to replace its live values. Equals the largest value in Redis, plus 1 MiB.
+/// Maximum size of a reply that is buffered so that some of its values can be replaced with the candidate's. Equals the
+/// maximum Redis value size plus 1 MiB.
 pub(crate) const MAX_LIVE_REPLY: usize = 513 << 20;
 
 /// Number of unsent bytes in one direction above which the proxy stops reading from the sender.
 const MAX_UNSENT: usize = 64 << 10;
 
-/// An unknown command that is sent to the current server in place of a refused write.
+/// A nonexistent command that is sent to the current server in place of a refused write.
 ///
-/// The server's error then arrives in the right position, aborts an open transaction, and obeys `CLIENT REPLY`.
+/// Letting the server produce the error means that it arrives in request order, aborts any open transaction, and
+/// respects `CLIENT REPLY`.
 const REFUSED_WRITE: &str = "dragnet.shadow.refused-write";
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Error {
-    #[error("a refused write is malformed")]
+    #[error("the client sent invalid RESP in a write that the proxy refused")]
     MalformedWrite,
     #[error("the current server sent an invalid reply")]
     InvalidReply(#[from] resp::FrameError),
@@ -74,7 +76,7 @@ impl Shared {
 
 /// A reply that the client is waiting for.
 enum Expected<'a> {
-    /// This many replies from the current server, which need no attention.
+    /// A number of consecutive replies from the current server that need no comparison or state tracking.
     Plain(u64),
     Change {
         change: Change,
@@ -86,7 +88,7 @@ enum Expected<'a> {
         sent_at: Instant,
         claim: Claim,
     },
-    /// The reply to a read that does not wait for the current server, because all its keys are live.
+    /// The reply to a read whose keys are all answered by the candidate. It does not wait for the current server.
     Live(Read<'a>),
 }
 
@@ -95,10 +97,11 @@ pub(crate) struct Session<'a> {
     state: State,
     request_scanner: RequestScanner,
     reply_scanner: ReplyScanner,
-    /// The outstanding replies, oldest first. Nothing is added once the connection is unpaired.
+    /// The outstanding replies, oldest first. Nothing is added once replies can no longer be matched to requests, as
+    /// after `SUBSCRIBE`.
     expected: VecDeque<Expected<'a>>,
-    /// A live read that was also sent to the current server to renew a proof. Its reply precedes all of `expected`, and
-    /// is discarded.
+    /// Set while a live read is also in flight to the current server, to confirm that the client is still authorized
+    /// (see the `state` module). Its reply arrives before those in `expected`, and is discarded.
     renewal: Option<Claim>,
     pub(crate) to_server: Buffer,
     pub(crate) replies: ReplyQueue<'a>,

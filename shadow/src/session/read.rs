@@ -1,4 +1,5 @@
-//! A `GET` or `MGET` with keys that are live or compared: selects the keys, compares them and builds the reply.
+//! Handles a `GET` or `MGET` that involves the candidate. Selects the keys that the candidate answers (live keys) and
+//! the keys to compare, queues the comparisons, and builds the reply.
 
 use enrichment::{
     Lookup,
@@ -57,7 +58,7 @@ impl<'a> Read<'a> {
         }
         selected.shrink_to_fit();
         let keys: usize = selected.iter().map(|key| size_of::<Key>() + key.name.len() + ALLOCATION_OVERHEAD).sum();
-        // The queue may have twice the capacity that it uses.
+        // Reserve twice the entry size, because the queue's capacity can be up to twice its length.
         let memory = shared.budget.reserve(2 * size_of::<Expected>() + keys);
         Some(Self { is_mget, key_count: request.len() - 1, selected, _memory: memory })
     }
@@ -78,7 +79,7 @@ impl<'a> Read<'a> {
         self.live_keys().count() == self.key_count
     }
 
-    /// Counts the comparisons of a read without live keys as dropped.
+    /// Counts this read's comparisons as dropped. Call it only for a read without live keys.
     pub(super) fn drop_comparisons(&self, shared: &Shared) {
         shared.dataset.record_dropped(self.selected.len() as u64);
     }

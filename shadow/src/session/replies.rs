@@ -21,7 +21,7 @@ const READONLY: &[u8] = b"-READONLY dragnet shadow refuses writes while the live
 pub(super) struct ReplyScanner {
     framer: Framer,
     handling: Handling,
-    /// The part of the current reply that has arrived, unless it is only forwarded.
+    /// The bytes of the incoming reply received so far. Empty if the reply is forwarded without inspection.
     collected: Buffer,
     has_refused_writes: bool,
     /// Set once the stream is not RESP, as after `SYNC`. Everything is then forwarded.
@@ -33,16 +33,16 @@ pub(super) struct ReplyScanner {
 enum Handling {
     #[default]
     Forward,
-    /// Forward them, and keep a copy to inspect.
+    /// Forward the bytes, and keep a copy to inspect.
     Copy,
-    /// Withhold them, because the reply may be replaced.
+    /// Hold the bytes back, because the reply may be replaced.
     Withhold,
-    /// Discard them, because they answer a renewal.
+    /// Discard the bytes, because the request was sent only to confirm that the client is still authorized.
     Discard { is_accepted: bool },
 }
 
 impl ReplyScanner {
-    /// Starts checking error replies for the marker of a refused write.
+    /// Starts checking error replies for the placeholder command that replaces a refused write.
     pub(super) fn expect_refusals(&mut self) {
         self.has_refused_writes = true;
     }
@@ -78,9 +78,9 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Queues the live reads that no longer wait behind a reply from the current server.
+    /// Moves live reads to the reply queue once all earlier replies from the current server have arrived.
     pub(super) fn release_live_reads(&mut self) {
-        // A push message may be partly forwarded.
+        // Wait for a reply boundary, so that nothing is inserted into a partly forwarded push message.
         while self.reply_scanner.framer.is_between_replies()
             && let Some(Expected::Live(read)) = self.expected.pop_front_if(|next| matches!(next, Expected::Live(_)))
         {
@@ -155,7 +155,7 @@ impl<'a> Session<'a> {
         self.reply_scanner.collected = collected;
     }
 
-    /// Removes the oldest expectation if the current server answers it.
+    /// Removes and returns the oldest expected reply, unless that reply comes from the candidate alone.
     fn pop_expected(&mut self) -> Option<Expected<'a>> {
         match self.expected.front_mut()? {
             Expected::Plain(count @ 2..) => {
@@ -167,7 +167,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Compares the current server's values, and returns whether the candidate replaces the reply.
+    /// Handles the current server's reply to a read, and queues its values for comparison. Returns whether the reply
+    /// will be replaced by one with the candidate's values.
     fn finish_read(&mut self, read: Read<'a>, reply: &[u8], sent_at: Instant, claim: Claim, now: Instant) -> bool {
         let shared = self.shared;
         if self.state.reads_dataset() && self.reply_scanner.handling == Handling::Forward {

@@ -20,7 +20,7 @@ pub(crate) struct ReplyQueue<'a> {
     shared: &'a Shared,
     /// Bytes that can be sent now.
     ready: Buffer,
-    /// The charge for the candidate's values in `ready`.
+    /// The memory budget reserved for the candidate's values in `ready`.
     ready_memory: Option<Reservation<'a>>,
     waiting: VecDeque<LiveReply<'a>>,
     /// Number of the current server's bytes in `waiting`.
@@ -88,7 +88,8 @@ impl<'a> ReplyQueue<'a> {
         self.waiting.push_back(LiveReply { read, current, protocol, following: Vec::new() });
     }
 
-    /// Returns the live keys of the oldest waiting replies, unless the client must read first.
+    /// Returns the next keys to look up in the candidate, taken from the oldest waiting replies. Returns `None` if no
+    /// reply is waiting, or if the client has too much unread output.
     pub(crate) fn next_batch(&self) -> Option<Vec<Vec<u8>>> {
         if self.waiting.is_empty() || self.ready.len() >= MAX_UNSENT {
             return None;

@@ -19,7 +19,7 @@ pub(super) const MAX_INSPECTED: usize = 1 << 20;
 /// Decoder memory that is kept between requests.
 const IDLE_DECODER_MEMORY: usize = 16 << 10;
 
-/// The current server enforces its own limits.
+/// Unlimited request sizes for the decoder, because the current server enforces its own limits.
 const LIMITS: Limits = Limits { authenticated: true, arguments: usize::MAX, bulk: usize::MAX / 2 };
 
 #[derive(Debug, Default)]
@@ -119,7 +119,8 @@ impl<'a> Session<'a> {
             }
             Command::Change(change) => return self.route_change(change),
             Command::Auth { is_named_user } => self.state.authenticate(is_named_user),
-            // Reads in a transaction get the reply QUEUED, so the next proof arrives after it has ended.
+            // Invalidate the proof of authorization, so that reads in the transaction go to the current server. It
+            // replies QUEUED to them, so there is no new proof until the transaction ends.
             Command::Multi => self.state.start_epoch(),
             Command::Unpaired => self.state.unpair(),
             Command::Other => {}
@@ -164,13 +165,15 @@ impl<'a> Session<'a> {
 
     fn route_change(&mut self, change: Change) -> bool {
         self.state.request(change);
-        // The entry may be followed by a plain one, and the queue may have twice the capacity that it uses.
+        // Reserve memory for this entry and for an `Expected::Plain` that may follow it. Double that, because the
+        // queue's capacity can be up to twice its length.
         let memory = self.shared.budget.reserve(4 * size_of::<Expected<'a>>());
         self.expect(Expected::Change { change, _memory: memory });
         true
     }
 
-    /// Refuses a write that may modify the dataset while keys are live, because the candidate would not see it.
+    /// Returns whether to forward a write. While the candidate answers any keys, writes that may modify the dataset are
+    /// refused, because the candidate would not receive them.
     fn route_write(&mut self, scope: Scope, names_dataset: bool, percentages: Percentages) -> bool {
         self.expect(Expected::Plain(1));
         let modifies_dataset = match scope {

@@ -1,7 +1,11 @@
 //! Tracks the state that the current server keeps for a connection, and decides when the candidate may be used.
 //!
-//! The proxy does not check credentials. It treats a value or null from the current server as proof that the client may
-//! use that command. Any command that could change that outcome starts a new *epoch*, which needs a new proof.
+//! The proxy does not check credentials itself. When the current server answers a `GET` or `MGET` with a value or null,
+//! the proxy takes that as *proof* that the client is authorized to run the command. With a recent proof, the candidate
+//! can answer without waiting for the current server.
+//!
+//! Commands that could change the outcome, such as `AUTH` and `SELECT`, start a new *epoch*, which invalidates all
+//! earlier proofs.
 
 use std::time::Duration;
 
@@ -10,14 +14,17 @@ use tokio::time::Instant;
 
 use crate::command::Change;
 
-/// Age of a proof at which it is renewed in the background. Renewals apply changes of the current server's ACLs, and
-/// stop it from closing a busy connection as idle. Its shortest idle timeout is 1 s.
+/// Age at which a proof of authorization is renewed, by also sending a live read to the current server.
+///
+/// Renewals pick up changes to that server's ACLs. They also keep it from closing the connection as idle while the
+/// candidate answers all reads. The shortest idle timeout in Redis is 1 s.
 pub(super) const RENEWAL_AGE: Duration = Duration::from_millis(500);
 
-/// Age of a proof at which live reads wait for the current server again.
+/// Age at which a proof of authorization expires. Live reads then wait for the current server again.
 pub(super) const PROOF_LIFETIME: Duration = Duration::from_secs(10);
 
-/// The proof that a read becomes if the current server answers it.
+/// The command and epoch of a read that was sent to the current server. If the read succeeds in the same epoch, it
+/// proves that the client is authorized to run that command.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     is_mget: bool,
@@ -29,16 +36,18 @@ pub(super) struct State {
     dataset_database: i64,
     /// The selected database, as of the latest reply.
     database: i64,
-    /// Whether an outstanding change selects the dataset's database.
+    /// Whether a `SELECT` or `RESET` that still awaits its reply would select the dataset's database.
     may_select_dataset: bool,
     outstanding_changes: usize,
     protocol: Protocol,
     is_tracking: bool,
-    /// Set if a change was queued in a transaction. The proxy does not follow its outcome.
+    /// Whether the connection's state is unknown. Set if a command such as `SELECT` was queued in a transaction,
+    /// because the proxy does not track whether it took effect.
     is_unknown: bool,
-    /// Cleared for good once requests and replies may no longer alternate.
+    /// Whether each request gets exactly one reply. Cleared permanently by commands such as `SUBSCRIBE`.
     is_paired: bool,
-    /// Set for good once the client has tried to authenticate as an ACL user, which may be limited to some keys.
+    /// Whether the client has ever tried to authenticate as a named ACL user. Such a user may be restricted to certain
+    /// keys, so one successful read does not prove access to other keys.
     is_named_user: bool,
     epoch: u64,
     /// The time of the latest proof in this epoch, for `GET` and for `MGET`.
@@ -66,7 +75,7 @@ impl State {
         self.protocol
     }
 
-    /// Returns the claim of a read that is sent now.
+    /// Returns the `Claim` for a read that is about to be sent. Pass it to `prove` if the read succeeds.
     pub(super) fn claim(&self, is_mget: bool) -> Claim {
         Claim { is_mget, epoch: self.epoch }
     }
@@ -80,12 +89,14 @@ impl State {
         self.database == self.dataset_database && !self.is_tracking && !self.is_unknown
     }
 
-    /// Returns whether a request that is sent now may run in the dataset's database. Outstanding changes may fail.
+    /// Returns whether a request sent now might run in the dataset's database. A pending `SELECT` may succeed or fail,
+    /// so both outcomes are considered.
     pub(super) fn may_write_dataset(&self) -> bool {
         self.database == self.dataset_database || self.may_select_dataset || self.is_unknown
     }
 
-    /// Returns the age of the proof that lets a live read proceed without the current server, if there is one.
+    /// Returns the age of the proof of authorization for this command. Returns `None` if there is no valid proof, in
+    /// which case a live read must wait for the current server.
     pub(super) fn proof_age(&self, is_mget: bool, now: Instant) -> Option<Duration> {
         let age = now - self.proven_at[usize::from(is_mget)]?;
         (!self.is_named_user && age < PROOF_LIFETIME).then_some(age)

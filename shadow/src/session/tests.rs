@@ -51,7 +51,7 @@ fn reply(session: &mut Session, text: &str, now: Instant) -> String {
     text
 }
 
-/// Returns a session whose first read the current server has accepted.
+/// Returns a session with a proof of authorization: the current server has already answered its first read.
 fn proven(shared: &Shared, now: Instant) -> Session<'_> {
     let mut session = Session::new(shared);
     assert_eq!(request(&mut session, "GET a\n", now), "GET a\n");

@@ -29,8 +29,8 @@ impl<'a> Reply<'a> {
         }
     }
 
-    /// Returns the content digest that ends a version such as `000007-1f0c22ab`. Sequence numbers are not comparable
-    /// between datasets.
+    /// Returns the content digest from the version ID, such as `1f0c22ab` from `000007-1f0c22ab`. The sequence number
+    /// is dropped, because it is not comparable between datasets.
     fn content(&self) -> Option<&'a str> {
         self.version?.rsplit('-').next()
     }
@@ -113,7 +113,8 @@ impl SampleLimiter {
     }
 }
 
-/// Logs a difference. Keys and values may be confidential, so it has only the key's hash and the values' lengths.
+/// Logs a difference between the sources. Keys and values may be confidential, so only the key's hash and the values'
+/// lengths are logged.
 pub(super) fn log_sample(dataset: &Name, outcome: Outcome, key: &[u8], current: Reply<'_>, candidate: Reply<'_>) {
     warn!(
         %dataset,

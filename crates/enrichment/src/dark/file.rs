@@ -47,14 +47,16 @@ fn read_text(path: &Path) -> Result<String, String> {
     if bytes.contains(&0) {
         return Err("it is UTF-16 or binary; save it as UTF-8".to_owned());
     }
-    // Names and numbers are ASCII, so only a comment can hold text in a legacy encoding.
+    // Lossy decoding is safe. Names and numbers are ASCII, so valid settings can have non-UTF-8 bytes only in comments.
     let text = String::from_utf8_lossy(&bytes);
-    // YAML rejects tabs in indentation, and text copied from web pages has no-break spaces.
+    // Replace tabs and no-break spaces with plain spaces. YAML rejects tabs in indentation, and text copied from web
+    // pages often contains no-break spaces.
     Ok(text.trim_start_matches('\u{feff}').replace(['\t', '\u{a0}'], " "))
 }
 
 fn parse(text: &str, candidates: &[Name]) -> Result<BTreeMap<Name, Percentages>, String> {
-    // An editor may truncate the file before writing it, which must not reset the percentages.
+    // Reject an empty file. An editor may truncate the file before writing it, and a reload at that moment must not
+    // reset the percentages.
     if text.trim().is_empty() {
         return Err(format!("it is empty; write a line such as {EXAMPLE}, or `{{}}` to set everything to 0"));
     }
@@ -101,7 +103,7 @@ fn parse_settings(settings: &Value) -> Result<Percentages, String> {
     Ok(percentages)
 }
 
-/// Returns the start of a value as text.
+/// Formats a YAML value as text, truncated to 300 characters.
 fn scalar(value: &Value) -> String {
     let text = match value {
         Value::String(text) => text.clone(),

@@ -38,7 +38,7 @@ pub(super) struct Series {
 }
 
 impl Series {
-    /// Counts how a key with the outcome [`Outcome::VersionSkew`] differs.
+    /// Counts a key whose outcome is [`Outcome::VersionSkew`], labelled by how its two values differ.
     pub(super) fn count_skewed(&self, difference: Outcome) {
         if let Some((_, counter)) = self.skewed.iter().find(|(kind, _)| *kind == difference) {
             counter.inc();
@@ -99,7 +99,8 @@ impl Metrics {
         }
     }
 
-    /// Returns all series of a dataset. New ones start at 0, so that alerts notice the first difference.
+    /// Returns all time series of a dataset. Missing series are created with the value 0, so that alerting rules see
+    /// the first difference as an increase.
     pub(super) fn series(&self, dataset: &Name) -> Series {
         let dataset = || ("dataset", dataset.to_string());
         let labels = |label, value: &str| [dataset(), (label, value.to_owned())];

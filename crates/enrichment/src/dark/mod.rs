@@ -65,15 +65,17 @@ impl Side {
     }
 }
 
-/// The sources of one dataset, which has the candidate's name.
+/// The current and candidate sources of one dataset. The dataset's name is taken from `candidate`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sources {
-    /// Used only to compare the candidate's answers. Without it, those comparisons count as unavailable.
+    /// The current source. Here it is read only to compare it with answers from the candidate. If it is `None`, those
+    /// comparisons count as unavailable.
     pub current: Option<Source>,
     pub candidate: Source,
 }
 
-/// Checks that each candidate belongs to a different one of the `current` datasets, and that `file` is valid for them.
+/// Validates the dark read configuration. Each candidate must name one of the `current` datasets, no dataset may have
+/// two candidates, and `file` must be valid for these candidates.
 pub fn check(current: &[Name], candidates: &[Source], file: &Path) -> Result<(), Error> {
     let mut names = Vec::new();
     for name in candidates.iter().map(|candidate| candidate.name.clone()) {
@@ -147,7 +149,8 @@ impl DarkReads {
         join(self.watch_file(), comparisons).await.0
     }
 
-    /// Applies changes of the file. An invalid file keeps the old percentages, and each new error is logged once.
+    /// Reloads the dark-reads file periodically. If the file is invalid, the old percentages stay in effect, and each
+    /// new error is logged once.
     async fn watch_file(&self) -> Infallible {
         let mut last_error = None;
         loop {

@@ -4,7 +4,8 @@ use std::hash::{BuildHasher as _, RandomState};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Seed of the hash that selects live keys. Changing it would make releases disagree during a rolling update.
+/// Seed of the hash that selects live keys, which the candidate answers. If it changed, old and new releases would send
+/// the same key to different sources during a rolling update.
 const LIVE_SEED: u64 = u64::from_be_bytes(*b"darkread");
 
 /// The settings of one dataset's dark reads, each from 0 to 100.

@@ -1,7 +1,7 @@
-//! The queue of answers that wait to be compared, bounded in bytes.
+//! A queue of answers that are waiting to be compared, with a size limit in bytes.
 //!
-//! Lookups pay for adding answers, so the answers of one lookup are copied into one buffer, without an allocation for
-//! each key.
+//! Enqueueing adds to a lookup's latency. To keep it cheap, all answers of a lookup are copied into one buffer instead
+//! of being allocated per key.
 
 use std::{
     collections::VecDeque,
@@ -49,7 +49,8 @@ impl Queue {
         Self { max_bytes, state: Mutex::default(), not_empty: Notify::new() }
     }
 
-    /// Adds the answers that fit, and returns the number of the others. No answer may be [`Lookup::Unavailable`].
+    /// Enqueues the answers that fit within the size limit, and returns the number of answers dropped. `answers` must
+    /// not contain [`Lookup::Unavailable`].
     pub(super) fn push(&self, mut answers: Vec<(&[u8], &Lookup)>, variants: Variants) -> usize {
         let offered = answers.len();
         let mut state = self.lock();
@@ -80,7 +81,8 @@ impl Queue {
         }
     }
 
-    /// Removes the oldest chunks until they have `keys` keys. They count towards the limit until [`Self::release`].
+    /// Dequeues the oldest chunks until they total at least `keys` keys or the queue is empty. The chunks still count
+    /// towards the size limit until they are passed to [`Self::release`].
     pub(super) fn take(&self, keys: usize) -> Vec<Chunk> {
         let (mut state, mut chunks, mut taken) = (self.lock(), Vec::new(), 0);
         while taken < keys

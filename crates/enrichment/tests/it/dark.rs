@@ -149,7 +149,8 @@ async fn candidate_that_is_down_is_only_probed_until_it_recovers() {
     client.lookup(&["a"]).await;
     assert_eq!(client.counts_of(1).await, Counts { unavailable: 1, ..Counts::default() });
 
-    // All keys but the probe are counted at once, without being queued.
+    // The candidate is now known to be down. Only a few keys are queued to probe it, and the rest immediately count as
+    // unavailable.
     client.lookup(&["a"; 100]).await;
     assert!(client.counts().unavailable >= 69, "{:?}", client.counts());
     candidate.signal(Signal::CONT);

@@ -1,4 +1,5 @@
-//! A scripted fake server. Redis does not support versions, and a real server's switches cannot be timed.
+//! A scripted fake server for testing version switches. Redis does not support versions, and a test cannot control
+//! exactly when a real kv-server switches.
 
 use std::{
     net::SocketAddr,

@@ -113,7 +113,7 @@ async fn requests_versions_again_after_reconnecting() {
     let datasets = client_for(&server);
     assert_eq!(datasets.lookup(&name(), &["a"]).await, [found("one")]);
     server.set_script(versioned(["000001-a"]));
-    // The batch that finds the connection closed was built for the previous server.
+    // The client notices the closed connection only after it has built the next batch for the previous server.
     server.hang_up();
     assert_eq!(datasets.lookup(&name(), &["a"]).await, [found_in("of 000001-a", "000001-a")]);
 }
@@ -127,7 +127,7 @@ async fn reconnect_does_not_count_as_a_version_switch() {
     .await;
     let datasets = client_for(&server);
     assert_eq!(datasets.lookup(&name(), &["a"]).await, [found("plain")]);
-    // The new server switches during two attempts, which leaves the third.
+    // The new server switches versions during the first two attempts, so the lookup needs its third and last attempt.
     server.set_script(versioned(["1", "2", "3", "4", "5"]));
     server.hang_up();
     assert_eq!(datasets.lookup(&name(), &["a"]).await, [found_in("of 5", "5")]);

@@ -17,8 +17,8 @@ use crate::{
     dataset::Dataset,
 };
 
-/// Delay before an idle queue is read. It collects small lookups into batches, and lets the lookup that woke the
-/// background task finish first.
+/// Time to wait after an idle queue receives answers, before reading them. The delay collects small lookups into
+/// batches, and lets the lookup that woke the background task finish first.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// A key, its answer, and the spellings that the lookup tried.
@@ -78,13 +78,16 @@ impl DarkRead {
             for (((key, ..), reply), result) in batch.iter().zip(replies).zip(results) {
                 self.record(key, reply, side, result);
             }
-            // Reads do not yield while the circuit breaker is open, and lookups share this thread.
+            // Yield explicitly so as not to starve the lookups on this thread. While the circuit breaker is open, reads
+            // fail without yielding.
             yield_now().await;
         }
     }
 
-    /// Reads keys from the current source again if only the version of their answers is missing to recognize skew. A
-    /// proxied `GET` has no version. Returns the new results by index in `batch`.
+    /// Rereads keys from the current source to learn their version. Returns the new results by index in `batch`.
+    ///
+    /// The answer to a proxied `GET` has no version, so version skew would look like a real difference. Such a key is
+    /// reread only if the candidate's answer differs and has a version.
     async fn reread_unversioned(&self, batch: &[Queued<'_>], candidate: &[&Lookup]) -> Vec<(usize, Lookup)> {
         let client = self.comparers[Side::Current as usize].client.as_ref();
         let Some(client) = client.filter(|client| client.may_report_versions()) else { return Vec::new() };
@@ -107,7 +110,8 @@ fn is_server_failure(result: &Lookup) -> bool {
     )
 }
 
-/// Returns the distinct lookups of `batch`, and the position among them of each of its elements.
+/// Removes duplicate lookups from `batch`. Returns the distinct lookups and, for each element of `batch`, its index in
+/// that list.
 fn deduplicate<'a>(batch: &[Queued<'a>]) -> (Vec<Queued<'a>>, Vec<usize>) {
     let (mut distinct, mut seen) = (Vec::new(), HashMap::with_capacity(batch.len()));
     let positions = batch.iter().map(|queued| {
@@ -120,8 +124,10 @@ fn deduplicate<'a>(batch: &[Queued<'a>]) -> (Vec<Queued<'a>>, Vec<usize>) {
     (distinct, positions)
 }
 
-/// Gives `reply` the version of a later answer from the same source. If the value has changed since, `reply` came from
-/// an earlier version.
+/// Infers the version of `reply` from `later`, a later answer from the same source.
+///
+/// If the values are equal, `reply` takes the later answer's version. Otherwise it must have come from an earlier
+/// version, and gets the placeholder version `earlier`.
 fn with_version_of<'a>(reply: Reply<'a>, later: &'a Lookup) -> Reply<'a> {
     match Reply::of(later).filter(|later| later.version.is_some()) {
         Some(later) if later.value == reply.value => later,

@@ -1,13 +1,15 @@
-//! Limits the memory of comparisons. The size of a reply is unknown until it has arrived, so the number of keys in a
-//! batch follows the sizes of recent values.
+//! Adapts the number of keys per comparison batch, to limit memory use. The size of a reply is unknown until it
+//! arrives, so it is estimated from recent values.
 
 use crate::{Lookup, Options, Reason};
 
 /// The intended size of a reply in bytes.
 const TARGET_BYTES: usize = 4 << 20;
-/// The size of a reply whose values all have the maximum size, unless that allows fewer than [`LOWEST_MAX_KEYS`].
+/// Limit on the size of a reply in the worst case, where every value has the maximum size. This determines the maximum
+/// number of keys per batch, but does not reduce it below [`LOWEST_MAX_KEYS`].
 const WORST_CASE_BYTES: usize = 32 << 20;
-/// With a lower maximum, round trips would limit the rate of comparisons of small values.
+/// Lower bound on the maximum number of keys per batch. With smaller batches, round-trip time would limit how fast
+/// small values can be compared.
 const LOWEST_MAX_KEYS: usize = 32;
 const INITIAL_KEYS: usize = 4;
 
@@ -28,7 +30,7 @@ impl BatchSize {
         self.keys
     }
 
-    /// Adapts to the results of a batch. The size at most doubles.
+    /// Adjusts the batch size based on the results of the last batch. The size at most doubles per call.
     pub(super) fn update(&mut self, results: &[Lookup]) {
         let bytes = |result: &Lookup| match result {
             Lookup::Found { value, .. } => value.len(),

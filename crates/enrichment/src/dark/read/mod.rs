@@ -25,7 +25,8 @@ use super::{
 };
 use crate::{Answer, Error, Lookup, Options, Reason, Variants, dataset::Dataset, datasets::no_variants};
 
-/// Number of keys at a time with which comparisons probe a source that is down.
+/// Maximum number of keys queued for comparison with a source that is down. They serve as a probe to detect its
+/// recovery.
 const PROBE_KEYS: usize = 32;
 
 /// The dark reads of one dataset. Keys do not include a source's prefix.
@@ -34,18 +35,20 @@ pub struct DarkRead {
     percentages: Mutex<Percentages>,
     /// The client for live keys.
     candidate: Dataset,
-    /// Indexed by the [`Side`] that comparisons read.
+    /// One comparer per source, indexed by the [`Side`] that it reads from.
     comparers: [Comparer; 2],
     initial_batch: BatchSize,
     series: Series,
     samples: Mutex<SampleLimiter>,
 }
 
-/// The answers that wait for one source's answers, and the client that reads those.
+/// The state for comparing against one source: a queue of answers from the other source, and a client to look up the
+/// same keys in this source.
 struct Comparer {
     queue: Queue,
     client: Option<Dataset>,
-    /// Whether the source answered no key of the last batch. Lookups then skip the cost of queueing their answers.
+    /// Whether the source failed for every key in the last batch. While this is set, lookups save time by queueing only
+    /// a few answers as a probe.
     is_down: AtomicBool,
 }
 
@@ -141,7 +144,8 @@ impl DarkRead {
         }
         let start = Instant::now();
         let results = client.lookup_with_variants(keys, variants).await;
-        // An open circuit breaker fails at once, which would make a dead source look fast.
+        // Do not record the latency if the circuit breaker was open. Such lookups fail immediately, which would make a
+        // dead source look fast.
         if !results.iter().all(|result| matches!(result, Lookup::Unavailable(Reason::CircuitOpen { .. }))) {
             self.record_latency(side, start.elapsed());
         }
@@ -168,7 +172,8 @@ impl DarkRead {
         self.record_dropped(dropped as u64);
     }
 
-    /// Counts and samples the comparison of `reply` with `result`, which came from `side`.
+    /// Compares a queued `reply` with the `result` read from `side`. Counts the outcome and logs a sample of the
+    /// differences.
     fn record(&self, key: &[u8], reply: Reply<'_>, side: Side, result: &Lookup) {
         let (current, candidate) = match (Reply::of(result), side) {
             (Some(other), Side::Current) => (other, reply),
@@ -186,12 +191,12 @@ impl DarkRead {
     }
 
     fn record_unavailable(&self, side: Side, result: &Lookup) {
-        // The circuit breaker logs why it opened.
+        // Do not log errors caused by an open circuit breaker. The breaker has already logged why it opened.
         if let Lookup::Unavailable(reason) = result
             && !matches!(reason, Reason::CircuitOpen { .. })
             && self.may_log(Outcome::Unavailable)
         {
-            warn!(dataset = %self.name, source = side.label(), %reason, "dark read got no answer to compare");
+            warn!(dataset = %self.name, source = side.label(), %reason, "dark read failed; comparison skipped");
         }
         self.count(Outcome::Unavailable, 1);
     }

@@ -154,7 +154,8 @@ fn custom(definitions: &Path, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes a schema under the file name that kubeconform derives from the kind, the group's first label and the version.
+/// Writes a schema under the file name that kubeconform expects. The name consists of the kind, the API group up to its
+/// first dot, and the version.
 fn write(dir: &Path, group: &str, version: &str, kind: &str, schema: &Value) -> Result<()> {
     let group = group.split('.').next().filter(|group| !group.is_empty()).map(|group| format!("{group}-"));
     let name = format!("{}-{}{version}.json", kind.to_lowercase(), group.unwrap_or_default());

@@ -1,4 +1,5 @@
-//! Tests which subjects may request a certificate: none by default, and the same ones as before after an upgrade.
+//! Tests which RBAC subjects may request a user certificate. A new installation allows none, and an upgrade keeps the
+//! existing subjects.
 
 use charts::{Helm, documents};
 use serde_json::{Value, json};

@@ -113,8 +113,8 @@ fn namespaced_and_cluster_wide_rules_match() {
         found.map(|role| rules(role).cloned().collect()).unwrap_or_default()
     };
     let mut parts = of(&scoped, "Role", "red");
-    // Only a scoped operator has this rule. It stores per-role certificates in Secrets because certificate requests are
-    // cluster-scoped.
+    // Ignore the rule for the Secrets that hold one user certificate per role. Only a namespace-scoped operator has
+    // that rule, because it cannot sign CertificateSigningRequests, which are cluster-scoped.
     parts.retain(|rule| rule["resourceNames"][0] != "dragnet-viewer");
     parts.extend(of(&scoped, "ClusterRole", ""));
     assert_eq!(of(&everywhere, "ClusterRole", ""), parts);

@@ -110,7 +110,8 @@ fn constant(path: &str, name: &str) -> i64 {
     value.split(';').next().unwrap().parse().unwrap()
 }
 
-/// Reads one of the operator's own ports from `default_value = "[::]:8080"` on the argument that uses `variable`.
+/// Returns one of the operator's default ports. Finds the line of the source file `path` that mentions the environment
+/// variable `variable`, and parses its `default_value = "[::]:8080"`.
 fn default_of(path: &str, variable: &str) -> i64 {
     let text = source(path);
     let line = text.lines().find(|line| line.contains(variable)).unwrap_or_else(|| panic!("{path} has no {variable}"));

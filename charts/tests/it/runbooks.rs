@@ -27,8 +27,10 @@ const PLACEHOLDERS: &[(&str, &str)] = &[
     ("RULESET", "ruleset"),
 ];
 
-/// Returns the runbook from its second section on, without heading and link markup. Placeholders are filled from the
-/// labels that the alert's summary uses, since those are known to exist.
+/// Returns the text of a runbook from "What to look at" onwards, without heading and link markup.
+///
+/// Replaces a placeholder with an alert label only if the alert's `summary` uses that label. Other labels may not
+/// exist.
 fn steps(page: &str, summary: &str) -> String {
     let steps = &page[page.find("## What to look at").unwrap()..];
     let mut text = without_links(steps).replace("## ", "");

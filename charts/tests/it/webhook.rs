@@ -32,7 +32,7 @@ fn chart_does_not_create_the_operators_own_certificate() {
     ];
     assert_eq!(environment(&objects), pairs(&expected));
     let webhook = &configuration(&objects).unwrap().0["webhooks"][0];
-    // Helm would overwrite the operator's CA bundle on every upgrade.
+    // The chart must not set `caBundle`, or every Helm upgrade would overwrite the value that the operator injects.
     assert!(webhook["clientConfig"].get("caBundle").is_none());
     assert_eq!(webhook["failurePolicy"], "Ignore");
     assert!(

@@ -40,7 +40,8 @@ pub struct AlertDestinationSpec {
     /// Site that sends the alerts, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site_ref: Option<SiteRef>,
-    /// Format of the alerts. `json`, `ocsf` and `ecs` are webhooks that are signed as Standard Webhooks specifies.
+    /// Format of the alerts. `json`, `ocsf` and `ecs` are sent as webhooks, and are signed according to the Standard
+    /// Webhooks specification.
     pub format: AlertFormat,
     /// URL of the receiver. Everyone who can view this resource can read it, so use `urlFrom` if it contains a secret.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -66,8 +67,8 @@ pub struct AlertDestinationSpec {
     /// Includes the matched bytes in alerts.
     #[serde(default)]
     pub include_matches: bool,
-    /// Maximum number of alerts per rule and hour, or 0 for no limit. A later notice reports how many were held back.
-    /// Default: 10 for Slack, and otherwise 0.
+    /// Maximum number of alerts that each rule may send per hour, or 0 for no limit. Further alerts are not sent, and a
+    /// later notice reports their number. Default: 10 for Slack, and otherwise 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self >= 0", "maxPerRulePerHour must not be negative; 0 means no limit"))]
     pub max_per_rule_per_hour: Option<i32>,
@@ -75,7 +76,8 @@ pub struct AlertDestinationSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self >= 1 && self <= 1000", "batchSize must be between 1 and 1000"))]
     pub batch_size: Option<i32>,
-    /// URL of the web UI to which alerts link. Default: that of `spec.web` of the Orchestrator or Site.
+    /// Base URL of the web UI, for the links in alerts. Default: the URL of the web server in `spec.web` of the
+    /// Orchestrator or Site.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 300))]
     #[x_kube(validation = ("self.matches('^https?://[-a-zA-Z0-9.]+(:[0-9]{1,5})?/?$')", "webUrl must be https://host or https://host:port, without a path"))]
@@ -85,7 +87,7 @@ pub struct AlertDestinationSpec {
     pub paused: bool,
 }
 
-// A doc comment here would replace the descriptions of fields of this type.
+// This type has no doc comment, because in the CRD schema it would replace the description of every field of this type.
 #[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum AlertFormat {
@@ -96,7 +98,7 @@ pub enum AlertFormat {
     Slack,
 }
 
-// A doc comment here would replace the descriptions of fields of this type.
+// This type has no doc comment, because in the CRD schema it would replace the description of every field of this type.
 #[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Severity {
@@ -139,7 +141,7 @@ pub struct AlertFilter {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "set"))]
     pub tags: Vec<String>,
-    /// Lowest severity, which is read from the rule's metadata.
+    /// Minimum severity that causes an alert. A finding's severity comes from its rule's metadata.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub min_severity: Option<Severity>,
 }
@@ -166,7 +168,8 @@ pub struct AlertDestinationStatus {
     /// Result of the last test that the annotation `dragnet.dev/test` requested.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub test: Option<AlertTest>,
-    /// Last value of the annotation `dragnet.dev/replay` for which all current findings were queued.
+    /// Last value of the `dragnet.dev/replay` annotation that the operator acted on. A replay queues alerts for all
+    /// current findings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub replayed: Option<String>,
     #[serde(default)]
@@ -195,7 +198,7 @@ pub struct AlertReceipt {
 
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AlertTest {
-    /// Value of the annotation.
+    /// Value of the `dragnet.dev/test` annotation that requested the test.
     pub request: String,
     /// Whether the receiver accepted the test alert.
     pub delivered: bool,

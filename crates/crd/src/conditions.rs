@@ -232,7 +232,7 @@ pub mod reason {
     pub const VERSION_NOT_FOUND: &str = "VersionNotFound";
     /// No version exists yet.
     pub const NO_VERSION: &str = "NoVersion";
-    /// An Orchestrator cannot be a cell as it is configured. The message names the field.
+    /// An Orchestrator's configuration prevents it from being a cell of the Site. The message names the field.
     pub const CELL_UNSUITABLE: &str = "CellUnsuitable";
     /// A cell has not joined the site yet, or does not respond.
     pub const CELL_UNREACHABLE: &str = "CellUnreachable";
@@ -240,7 +240,7 @@ pub mod reason {
     pub const ROUTER_UNREACHABLE: &str = "RouterUnreachable";
     /// A tenant is moving to another cell.
     pub const MOVING: &str = "Moving";
-    /// A move cannot continue, or a pin was rejected.
+    /// A tenant's move to another cell cannot continue, or a request to pin a tenant to a cell was rejected.
     pub const MOVE_BLOCKED: &str = "MoveBlocked";
     /// A listing is in progress.
     pub const LISTING: &str = "Listing";
@@ -256,7 +256,8 @@ pub mod reason {
     pub const SCANNING: &str = "Scanning";
     /// `spec.expires` has passed.
     pub const EXPIRED: &str = "Expired";
-    /// The operator may not read a Secret. The chart's value `rbac.userSecrets` lists those that it may read.
+    /// The operator lacks permission to read a Secret. The chart's value `rbac.userSecrets` lists the Secrets that it
+    /// can read.
     pub const SECRET_FORBIDDEN: &str = "SecretForbidden";
     /// The Orchestrator cannot accept a destination or feed yet, for example during an upgrade or without a keyring.
     pub const ORCHESTRATOR_NOT_READY: &str = "OrchestratorNotReady";
@@ -268,7 +269,8 @@ pub mod reason {
     pub const FETCHING: &str = "Fetching";
     /// The last poll of a feed failed. It is retried.
     pub const FEED_FAILING: &str = "FeedFailing";
-    /// The newest revision of a feed loses too many rules or matches known-good files, and waits to be accepted.
+    /// The newest revision of a feed removes too many rules or matches known-good files. It is not applied until a user
+    /// accepts it.
     pub const UPDATE_HELD: &str = "UpdateHeld";
     /// The newest revision of a feed cannot be used, for example because it does not compile.
     pub const UPDATE_REJECTED: &str = "UpdateRejected";

@@ -64,8 +64,8 @@ pub struct CorpusSpec {
     #[serde(default = "default_listing_interval")]
     #[x_kube(validation = ("duration(self) >= duration('1s') && duration(self) <= duration('720h')", "listingInterval must be between 1s and 720h"))]
     pub listing_interval: Span,
-    /// Whether the time between listings grows with their cost. `listingInterval` is then the minimum. Default: true if
-    /// `listingInterval` has its default value.
+    /// Whether to wait longer between listings when listings are expensive. `listingInterval` is then the minimum wait.
+    /// Default: true if `listingInterval` has its default value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub adaptive_listing: Option<bool>,
     /// Source of change events, which report new files without a listing. Default: none.
@@ -77,8 +77,9 @@ pub struct CorpusSpec {
     /// Whether small segments are merged in the background.
     #[serde(default = "default_enabled")]
     pub compaction: bool,
-    /// BatchDatasets in which files are looked up, from this namespace or, with `siteRef`, the Site's. If several
-    /// datasets contain a file, rules see the values from the dataset that is listed first.
+    /// BatchDatasets in which files are looked up. They must be in this namespace, or in the Site's namespace if
+    /// `siteRef` is set. If several datasets contain a file, rules see the values from the dataset that is listed
+    /// first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,
@@ -88,9 +89,10 @@ pub struct CorpusSpec {
 }
 
 impl CorpusSpec {
-    /// Returns whether `listing_interval` is only the minimum.
+    /// Returns whether the time between listings may grow beyond `listing_interval`.
     pub fn is_listing_adaptive(&self) -> bool {
-        // The API server fills in the default, so an omitted interval cannot be told from an explicit one.
+        // Treat the default interval as unset. The API server fills in defaults, so the operator cannot tell whether
+        // the user omitted the field.
         self.adaptive_listing.unwrap_or_else(|| self.listing_interval == default_listing_interval())
     }
 }
@@ -102,7 +104,7 @@ impl CorpusSpec {
 pub struct CorpusEvents {
     /// `Webhook` accepts notifications at the web server's events endpoint. `SQS` receives them from a queue.
     pub source: EventSourceKind,
-    /// URL of the SQS queue. `spec.allowedQueues` of the Orchestrator or Site must cover it.
+    /// URL of the SQS queue. It must be at or below a URL in `spec.allowedQueues` of the Orchestrator or Site.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     #[x_kube(validation = ("self.matches('^https?://[^/@?# ]+/[^@?# ]+$')", "events.queueUrl must be a URL such as https://sqs.REGION.amazonaws.com/ACCOUNT/QUEUE, without credentials or a query"))]
@@ -126,8 +128,8 @@ pub struct ContentIndex {
     pub percent: i32,
 }
 
-/// Settings for scanning inside archives. The limits apply to each stored file, and `maxFileSize` to each member.
-/// Raising a limit rescans the files that reached it.
+/// Settings for scanning inside archives. These limits apply to each top-level archive as a whole. In addition,
+/// `maxFileSize` applies to each member. Raising a limit rescans the archives that reached it.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Archives {
@@ -180,7 +182,7 @@ pub struct CorpusStatus {
     /// Number of segments that have a content index. Absent without `spec.index`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub indexed_segments: Option<i64>,
-    /// Number of new files that only a listing found. Absent without `spec.events`.
+    /// Number of new files that a listing found but that no change event reported. Absent without `spec.events`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub missed_by_events: Option<i64>,
     #[serde(default)]

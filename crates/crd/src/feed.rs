@@ -31,11 +31,13 @@ pub struct Feed {
     #[serde(default = "default_interval")]
     #[x_kube(validation = ("duration(self) >= duration('10s') && duration(self) <= duration('720h')", "feed.interval must be between 10s and 720h"))]
     pub interval: Span,
-    /// Corpus of harmless files. An update is held if its new rules match any of them.
+    /// Corpus of harmless files, used to detect false positives. If an update's new rules match any of these files, the
+    /// update is held until a user accepts it.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub known_good: Option<String>,
-    /// Percentage of the rules that an update may remove. An update that removes more is held.
+    /// Maximum percentage of the rules that an update may remove. An update that removes more is held until a user
+    /// accepts it.
     #[serde(default = "default_max_loss_percent")]
     #[x_kube(validation = ("self >= 0 && self <= 100", "feed.maxLossPercent must be between 0 and 100"))]
     pub max_loss_percent: i32,
@@ -72,11 +74,11 @@ pub struct FeedStatus {
     /// Whether the feed is approved. Until then, its source is not contacted.
     #[serde(default)]
     pub approved: bool,
-    /// Whether `spec.allowedFeeds` of the Orchestrator or Site covers the feed. If it stops doing so, the approval is
-    /// withdrawn.
+    /// Whether `spec.allowedFeeds` of the Orchestrator or Site allows the feed's URL. Removing the URL from that list
+    /// withdraws the feed's approval.
     #[serde(default)]
     pub allowed: bool,
-    /// Commit, or SHA-256 of the download, that was last applied.
+    /// Last applied revision: a commit ID for a git repository, or the SHA-256 of the file for a URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
     /// Newer revision that was held or rejected. The condition `Degraded` gives the reason.

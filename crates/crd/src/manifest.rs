@@ -94,7 +94,7 @@ fn find_unknown_fields(value: &Value, schema: &Value, path: &str, errors: &mut V
                     None => {
                         let names: Vec<&str> =
                             known.into_iter().flat_map(|known| known.keys().map(String::as_str)).collect();
-                        let message = format!("there is no such field; there are {}", names.join(", "));
+                        let message = format!("there is no such field; expected one of {}", names.join(", "));
                         errors.push(ValidationError { field: path, message });
                     }
                 }
@@ -134,7 +134,7 @@ mod tests {
         assert!(errors[0].starts_with("spec.replicas: ") && errors[0].contains("three"), "{errors:?}");
         let errors = validation_errors("Orchestrator", json!({ "replica": 3, "storage": storage }));
         assert!(
-            errors[0].starts_with("spec.replica: there is no such field; there are ") && errors[0].contains("replicas")
+            errors[0].starts_with("spec.replica: there is no such field; expected ") && errors[0].contains("replicas")
         );
     }
 

@@ -62,9 +62,9 @@ pub struct OrchestratorSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("duration(self) >= duration('2s') && duration(self) <= duration('10m')", "sessionTtl must be between 2s and 10m"))]
     pub session_ttl: Option<Span>,
-    /// Retention period of superseded ruleset versions, of the hunts and findings of retired rulesets, and of the
-    /// records and findings of deleted files. Backups younger than this period can be restored in full.
-    /// Default: keep everything.
+    /// Retention period for obsolete data: superseded ruleset versions, the hunts and findings of retired rulesets, and
+    /// the records and findings of deleted files. Backups younger than this period can be restored in full. Default:
+    /// keep everything.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("duration(self) >= duration('1h') && duration(self) <= duration('87600h')", "forgetAfter must be between 1h and 87600h, which is ten years"))]
     pub forget_after: Option<Span>,
@@ -77,14 +77,14 @@ pub struct OrchestratorSpec {
     /// A server for the web UI and the HTTP API, in front of this cluster. `{}` enables it with the defaults. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
-    /// URLs at or below which the feeds of YaraRulesets are approved, such as `https://github.com/acme`. Other
-    /// feeds wait for `dragnet feeds approve`.
+    /// URL prefixes of trusted rule feeds, such as `https://github.com/acme`. A YaraRuleset's feed is approved
+    /// automatically if its URL is at or below one of them. Other feeds need `dragnet feeds approve`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query"))]
     pub allowed_feeds: Vec<String>,
-    /// URLs at or below which a Corpus may choose its SQS queue. Workers read and delete its messages.
-    /// Removing a URL does not change the corpora that already use it.
+    /// URL prefixes of the SQS queues that a Corpus may use for change events. Workers read and delete the messages in
+    /// these queues. Removing a prefix does not affect the corpora that already use it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedQueues must be URLs such as https://sqs.REGION.amazonaws.com/ACCOUNT, without credentials or a query"))]
@@ -97,7 +97,8 @@ pub struct OrchestratorSpec {
     pub paused: bool,
 }
 
-// Ordered from least to most restrictive. A doc comment here would replace the descriptions of fields of this type.
+// The variants are ordered from least to most restrictive. This type has no doc comment, because in the CRD schema it
+// would replace the description of every field of this type.
 #[derive(JsonSchema, Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Access {
@@ -218,7 +219,8 @@ pub struct OrchestratorStatus {
     /// Whether the cluster has been bootstrapped. After that, only an explicit recovery creates another cluster.
     #[serde(default)]
     pub founded: bool,
-    /// Whether the cluster was adopted from retained volumes. If so, `bootstrap` was ignored.
+    /// Whether the operator found an existing cluster on retained volumes and reused it. If so, `bootstrap` was
+    /// ignored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub adopted: bool,
     /// Recovery in progress. Once started, it completes even if the `dragnet.dev/recover-from` annotation is changed or
@@ -263,8 +265,8 @@ pub struct OrchestratorStatus {
     /// spec sets an image.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub architecture: Option<String>,
-    /// URL of the web UI to which the members' alerts link by default, from `web.publicUrl` or `web.ingress` of this
-    /// resource or its Site.
+    /// Default base URL for the web UI links in alerts. It comes from `web.publicUrl` or `web.ingress` of this resource
+    /// or its Site.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web_url: Option<String>,
     /// Rolling update that is in progress or queued.
@@ -285,7 +287,8 @@ pub struct OrchestratorStatus {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AccessStatus {
-    /// Last value of `spec.access`, or the default chosen at creation. It applies while `spec.access` is unset.
+    /// Target authentication mode: the last value of `spec.access`, or the default chosen at creation. It stays in
+    /// effect if `spec.access` is removed.
     pub wanted: Access,
     /// Mode with which members are currently started. It is temporarily `both` during a change between `open` and
     /// `strict`.
@@ -299,7 +302,7 @@ pub struct AccessStatus {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryStatus {
-    /// Recovery request, as it was given.
+    /// Value of the `dragnet.dev/recover-from` annotation that started the recovery.
     pub from: String,
     /// Backup that was selected.
     pub backup: String,
@@ -369,8 +372,8 @@ pub struct BackupStatus {
     /// URL of the newest backup.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_url: Option<String>,
-    /// Time up to which the newest backup is current. The backup itself may be older, because an unchanged state is not
-    /// written again.
+    /// Latest time at which the newest backup was known to match the cluster's state. The backup itself may be older,
+    /// because no new backup is written while the state is unchanged.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "schemas::time")]
     pub last_time: Option<Time>,

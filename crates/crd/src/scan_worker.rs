@@ -78,7 +78,8 @@ pub struct ScanWorkerSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,
-    /// Candidates that may replace some of `datasets`. Changing a percentage restarts no pod, and takes about a minute.
+    /// Dark reads, which test a candidate BatchDataset as a replacement for an entry of `datasets`. A changed
+    /// percentage takes effect in about a minute, without restarting pods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["dataset"]))]
     pub dark_reads: Vec<DarkRead>,
@@ -101,7 +102,7 @@ pub struct ScanWorkerSpec {
 /// A candidate source for a dataset, and the share of lookups that use it.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = ("self.candidate != self.dataset", "a candidate in darkReads must be another BatchDataset than its dataset"))]
+#[x_kube(validation = ("self.candidate != self.dataset", "a candidate in darkReads must differ from its dataset"))]
 pub struct DarkRead {
     /// The current source: a BatchDataset that is listed in `datasets`. Corpora keep using this name.
     #[schemars(length(min = 1, max = 63))]
@@ -109,11 +110,12 @@ pub struct DarkRead {
     /// The candidate source: another BatchDataset in this namespace.
     #[schemars(length(min = 1, max = 63))]
     pub candidate: String,
-    /// Percentage of looked-up keys that are also read from the other source and compared in the background.
+    /// Percentage of looked-up keys that are read from both sources. The two values are compared in the background.
     #[serde(default)]
     #[schemars(range(min = 0, max = 100))]
     pub compare: f64,
-    /// Percentage of keys that the candidate answers. Its values reach rules and stay in findings.
+    /// Percentage of keys that are served by the candidate instead of the current source. Rules see the candidate's
+    /// values for these keys, and findings store them.
     #[serde(default)]
     #[schemars(range(min = 0, max = 100))]
     pub live: f64,
@@ -204,12 +206,10 @@ pub struct ScanWorkerStatus {
 }
 
 impl ScanWorkerSpec {
-    /// Returns the container's resource requirements, in which the CPU request and the CPU limit default to the value
-    /// of `cores`.
+    /// Returns the container's resource requirements. The CPU request and the CPU limit both default to `cores`.
     ///
-    /// If the spec sets only the request or only the limit, the default is adjusted so that the request does not exceed
-    /// the limit. Without this adjustment, the API server would reject a request above its limit with a confusing error
-    /// about the Deployment.
+    /// If the spec sets only one of the two, the other is adjusted so that the request does not exceed the limit.
+    /// Otherwise the API server would reject the Deployment with a confusing error.
     pub fn requirements(&self) -> ResourceRequirements {
         let mut resources = self.resources.clone();
         let cores = u128::try_from(self.cores).unwrap_or(0) * 1000;
@@ -263,7 +263,7 @@ mod tests {
         assert_eq!(cpus(1, serde_json::json!({ "requests": { "cpu": "1.5" } })), pair("1.5", "1.5"));
         assert_eq!(cpus(1, serde_json::json!({ "requests": { "cpu": "20m" } })), pair("20m", "1"));
         assert_eq!(cpus(1, serde_json::json!({ "limits": { "cpu": "1e3" } })), pair("1", "1e3"));
-        // A quantity that cannot be parsed is used for both.
+        // A limit that cannot be parsed is also used as the request.
         assert_eq!(cpus(1, serde_json::json!({ "limits": { "cpu": "1e99" } })), pair("1e99", "1e99"));
     }
 }

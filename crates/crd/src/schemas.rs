@@ -10,7 +10,7 @@ pub(crate) const IS_BUCKET: &str = "self.matches('^(s3://[a-z0-9][a-z0-9.-]{1,61
 /// CEL rule that accepts an HTTP or HTTPS URL without user info, a query or a fragment.
 pub(crate) const IS_PLAIN_URL: &str = "self.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$')";
 
-/// CEL rule that accepts a list of such URLs.
+/// CEL rule that accepts a list of HTTP or HTTPS URLs without user info, a query or a fragment.
 pub(crate) const ARE_PLAIN_URLS: &str = "self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))";
 
 pub(crate) fn conditions(_: &mut SchemaGenerator) -> Schema {

@@ -25,8 +25,8 @@ use crate::{PodOverrides, Resources, Span, StorageLocation, Web, schemas};
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("!has(self.tenants) || self.tenants.all(t, !has(t.pin) || self.cells.exists(c, c.name == t.pin))", "a tenant's pin must be the name of one of spec.cells"))]
 pub struct SiteSpec {
-    /// Object storage for the placement of tenants and the progress of moves. It must be outside the storage of
-    /// every cell.
+    /// Object storage in which the site records each tenant's cell and the progress of moves between cells. It must be
+    /// outside the storage of every cell.
     #[x_kube(validation = ("self.url == oldSelf.url", "storage.url cannot change: the site would lose the placement of its tenants"))]
     pub storage: StorageLocation,
     /// The cells: Orchestrators in this namespace with `access: strict`, each with its own storage URL and
@@ -52,20 +52,20 @@ pub struct SiteSpec {
     /// The router, which sends each call to the cell of its tenant.
     #[serde(default)]
     pub router: SiteComponent,
-    /// The controller, which joins cells to the site and carries out moves.
+    /// The site controller, which adds cells to the site and moves tenants between cells.
     #[serde(default)]
     pub controller: SiteComponent,
     /// A server for the web UI and the HTTP API, in front of the router. `{}` enables it with the defaults. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
-    /// URLs at or below which the feeds of all tenants are approved, such as `https://github.com/acme`. Other
-    /// feeds wait for `dragnet feeds approve`.
+    /// URL prefixes of trusted rule feeds, such as `https://github.com/acme`. Any tenant's feed is approved
+    /// automatically if its URL is at or below one of them. Other feeds need `dragnet feeds approve`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query"))]
     pub allowed_feeds: Vec<String>,
-    /// URLs at or below which a Corpus of any tenant may choose its SQS queue. A tenant with `allowedPrefixes`
-    /// also needs an administrator to set the queue once with `dragnet corpus set`.
+    /// URL prefixes of the SQS queues that any tenant's Corpus may use for change events. For a tenant with
+    /// `allowedPrefixes`, an administrator must also set the queue once with `dragnet corpus set`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedQueues must be URLs such as https://sqs.REGION.amazonaws.com/ACCOUNT, without credentials or a query"))]
@@ -89,7 +89,8 @@ pub struct SiteCell {
     #[schemars(length(max = 39))]
     #[x_kube(validation = ("self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')", "a cell's name must be the name of an Orchestrator: a-z, 0-9 and dashes, beginning with a letter"))]
     pub name: String,
-    /// Reserves the cell for a single tenant, which is pinned to it or exceeds `isolateAboveFiles`.
+    /// Reserves the cell for a single tenant. The cell stays empty until a tenant is pinned to it or exceeds
+    /// `isolateAboveFiles`.
     #[serde(default)]
     pub spare: bool,
 }
@@ -102,12 +103,12 @@ pub struct SiteTenant {
     #[schemars(length(max = 63))]
     #[x_kube(validation = ("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')", "namespace must be the name of a namespace: a-z, 0-9 and dashes"))]
     pub namespace: String,
-    /// URLs below which the tenant's corpora must be, such as `s3://samples/red`. Required, because the workers of a
-    /// cell can read the files of all its tenants.
+    /// URL prefixes that the tenant's corpora may use, such as `s3://samples/red`. Required, because a cell's workers
+    /// can read the files of every tenant in the cell.
     #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 1024)))]
     pub allowed_prefixes: Vec<String>,
-    /// Cell to which the tenant moves and in which it stays. Default: the site chooses, and `kubectl dragnet tenant
-    /// move` can move the tenant.
+    /// Cell to pin the tenant to. The tenant moves there if necessary, and stays there. Default: the site chooses a
+    /// cell, and `kubectl dragnet tenant move` can move the tenant.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 39))]
     pub pin: Option<String>,
@@ -151,7 +152,7 @@ pub struct SiteStatus {
     /// Number of ready controller pods.
     #[serde(default)]
     pub ready_controllers: i32,
-    /// Cells that respond and all cells, such as `2/3`.
+    /// Number of cells that respond, out of all cells: `2/3`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ready_cells: Option<String>,
     /// The cells, in the order of the spec.
@@ -160,10 +161,11 @@ pub struct SiteStatus {
     /// Number of tenants that are placed in a cell.
     #[serde(default)]
     pub placed_tenants: i32,
-    /// Up to 1000 placed tenants, those of the spec first. The last known list is kept while the router is unreachable.
+    /// Tenants that are placed in a cell, up to 1000. Tenants in `spec.tenants` are listed first. The last known list
+    /// is kept while the router is unreachable.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub tenants: Vec<SiteTenantStatus>,
-    /// Number of moves that have not ended.
+    /// Number of tenant moves in progress.
     #[serde(default)]
     pub open_moves: i32,
     /// Signer name for users' CertificateSigningRequests.
@@ -209,7 +211,7 @@ pub struct SiteTenantStatus {
     /// Whether the pin comes from the spec. Such a pin is removed when the spec no longer has it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pinned_by_spec: bool,
-    /// The tenant's move, if one is open.
+    /// The tenant's move to another cell, if one is in progress.
     #[serde(rename = "move", skip_serializing_if = "Option::is_none")]
     pub open_move: Option<MoveStatus>,
 }

@@ -16,8 +16,8 @@ pub struct Web {
     #[serde(default = "default_replicas")]
     #[x_kube(validation = ("self >= 1 && self <= 32", "web.replicas must be between 1 and 32"))]
     pub replicas: i32,
-    /// URL at which users reach the server, without a path. Default: derived from `ingress`, or without one
-    /// `http://localhost:7680`, for `kubectl port-forward`.
+    /// URL at which users reach the server, without a path. Default: derived from `ingress` if that field is set, and
+    /// otherwise `http://localhost:7680`, which works with `kubectl port-forward`.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 300))]
     #[x_kube(validation = ("self.matches('^https?://[-a-zA-Z0-9.]+(:[0-9]{1,5})?/?$')", "web.publicUrl must be https://host or https://host:port, without a path"))]
@@ -28,8 +28,8 @@ pub struct Web {
     /// Login through an OpenID Connect provider. Default: only login links and API tokens.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub oidc: Option<Oidc>,
-    /// Object storage for uploaded files. Each tenant's corpus `uploads` is at `url`/TENANT, which the workers must be
-    /// able to read. Default: files can be scanned but not stored.
+    /// Object storage for uploaded files. A tenant's files are stored under `url`/TENANT and form its corpus `uploads`.
+    /// Workers must be able to read this location. Default: uploaded files can be scanned but not stored.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub uploads: Option<StorageLocation>,
     /// Compute resources of each pod. Default requests: 256Mi of memory and 50m CPU.
@@ -118,7 +118,7 @@ pub struct GroupGrant {
     pub tenant: String,
 }
 
-// A doc comment here would replace the descriptions of fields of this type.
+// This type has no doc comment, because in the CRD schema it would replace the description of every field of this type.
 #[derive(JsonSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum UserRole {

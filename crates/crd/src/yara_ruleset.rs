@@ -89,8 +89,8 @@ pub struct RuleSource {
     pub name: String,
     /// Text of the rules.
     #[serde(skip_serializing_if = "Option::is_none")]
-    // This limit exceeds the API server's request limit, so that the CEL rule on `sources` reports oversized rules. An
-    // error on this field would quote the whole text.
+    // The maximum length is deliberately too high for any API request to reach, because a length error would quote the
+    // whole text. The CEL rule on `sources` reports oversized rules instead.
     #[schemars(length(min = 1, max = 3_145_728))]
     pub inline: Option<String>,
     /// ConfigMap in this namespace that holds the rules. Split rules larger than the 1 MiB object limit across several
@@ -226,7 +226,7 @@ pub struct YaraRulesetStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub unanswered_rules: Vec<String>,
-    /// Totals of the corpora that open archives. Absent if none does.
+    /// Results of scanning inside archives, summed over all corpora. Absent if no corpus has archive scanning enabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archives: Option<ArchiveTotals>,
     /// Progress per corpus. At most 256 corpora are listed. If there are more, the completely scanned corpora are
@@ -253,7 +253,7 @@ pub struct CorpusProgress {
     pub bytes: i64,
     pub findings: i64,
     pub excepted: i64,
-    /// Absent if the corpus does not open archives.
+    /// Results of scanning inside archives. Absent if the corpus has archive scanning disabled.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archives: Option<ArchiveTotals>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -278,7 +278,7 @@ pub struct ArchiveTotals {
     pub expanded_bytes: i64,
     /// Number of archives that were not fully scanned. Those without a finding also count as `excepted`.
     pub incomplete: i64,
-    /// Number of incomplete archives for each reason, such as `encrypted`. An archive may have several.
+    /// Number of incomplete archives for each reason, such as `encrypted`. One archive may count under several reasons.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub problems: BTreeMap<String, i64>,
 }

@@ -27,8 +27,8 @@ fn every_column_shows_a_field_that_exists() {
     }
 }
 
-/// Whether `path` leads to a value of that type: of the schema, of the object itself, or of a condition that the kind
-/// has.
+/// Returns whether a column's JSON `path` is valid. It must refer to a schema field of type `type_`, to the creation
+/// timestamp, or to a field of one of `conditions`.
 fn resolves(schema: &Value, conditions: &[&str], path: &str, type_: &str) -> bool {
     if path == ".metadata.creationTimestamp" {
         return type_ == "date";
@@ -41,6 +41,6 @@ fn resolves(schema: &Value, conditions: &[&str], path: &str, type_: &str) -> boo
     for field in path.trim_start_matches('.').split('.') {
         at = &at["properties"][field];
     }
-    // Wide columns are text whatever they show.
+    // Allow an integer field in a string column, because wide columns always have the type `string`.
     at["type"].as_str().is_some_and(|found| found == type_ || found == "integer" && type_ == "string")
 }

@@ -29,7 +29,7 @@ fn rejections<K: CustomResourceExt>(name: &str, spec: &Value, old: Option<&Value
     rejections_with_status::<K>(name, spec, old, None)
 }
 
-/// Like the function above, for an object that has a status.
+/// Like `rejections`, for an object that has a status.
 fn rejections_with_status<K: CustomResourceExt>(
     name: &str,
     spec: &Value,
@@ -199,7 +199,7 @@ fn invalid_scan_worker_is_rejected() {
     };
     assert_eq!(rejections::<ScanWorker>("x", &merged(&base, &dark_reads("a", "b")), None), [""; 0]);
     rejects(dark_reads("b", "c"), "must also be listed in datasets");
-    rejects(dark_reads("a", "a"), "must be another BatchDataset");
+    rejects(dark_reads("a", "a"), "must differ from its dataset");
     rejects(json!({ "fileTimeout": "2h" }), "between 1s and 1h");
     rejects(json!({ "drainTimeout": "2h" }), "between 1s and 1h");
     rejects(json!({ "autoscaling": { "minReplicas": 5, "maxReplicas": 2 } }), "minReplicas must not be above");
@@ -713,8 +713,8 @@ fn dry_run(kubectl: &Kubectl, objects: &str) -> String {
 #[test]
 fn generated_crds_are_up_to_date() {
     for crd in crd::crds() {
-        // Read at run time, because a binary built by another checkout in the same target directory has that checkout's
-        // path.
+        // Read the variable at run time rather than with `env!`. If checkouts share a target directory, this binary may
+        // have been compiled in another checkout.
         let here = std::env::var("CARGO_MANIFEST_DIR").unwrap();
         let path = format!("{here}/../../crds/{}_{}.yaml", crd.spec.group, crd.spec.names.plural);
         let stored = std::fs::read_to_string(&path).unwrap_or_default();

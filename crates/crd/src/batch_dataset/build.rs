@@ -18,7 +18,7 @@ pub struct DatasetSource {
     /// Whether the source is a directory with a `_SUCCESS` marker and a `dragnet_shard=I` subdirectory per shard. Each
     /// build pod then reads only its own subdirectory. The source must be partitioned for the same `shards` and
     /// `prefix`.
-    // Omitted if false, so that the digest of a source without this field stays the same.
+    // Not serialized when false, so that the field does not change the digest of sources that do not use it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub partitioned: bool,
     /// File format of the input.

@@ -71,7 +71,7 @@ pub struct BatchDatasetSpec {
     /// Number of versions that each server keeps on its volume, including the served one. `build.keep` controls
     /// retention in object storage.
     #[serde(default = "two")]
-    #[x_kube(validation = ("self >= 2 && self <= 100", "keep must be between 2 and 100: the previous version is needed for going back to it"))]
+    #[x_kube(validation = ("self >= 2 && self <= 100", "keep must be between 2 and 100: the previous version is needed for a rollback"))]
     pub keep: i32,
     /// Rollout strategy for new versions.
     #[serde(default)]
@@ -263,7 +263,7 @@ mod tests {
         assert!(rejection(|spec| spec.rollout.wait = Span("169h".into())).contains("rollout.wait"));
         assert!(rejection(|spec| spec.shards = 65).contains("between 1 and 64"));
         assert!(rejection(|spec| spec.max_age = Some(Span("1s".into()))).contains("at least 10s"));
-        assert!(rejection(|spec| spec.keep = 1).contains("needed for going back"));
+        assert!(rejection(|spec| spec.keep = 1).contains("needed for a rollback"));
         assert!(
             rejection(|spec| (spec.source, spec.build) = (None, Some(Build::default())))
                 .contains("build requires source")

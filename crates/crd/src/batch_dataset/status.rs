@@ -24,7 +24,8 @@ pub struct BatchDatasetStatus {
     /// Version that is being rolled out.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub target_version: Option<String>,
-    /// Versions whose rollout was stopped or rolled back, newest first. They are never selected automatically again.
+    /// Versions whose rollout was stopped or rolled back, newest first. The operator never selects them again
+    /// automatically.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 100))]
     pub bad_versions: Vec<BadVersion>,
@@ -40,7 +41,7 @@ pub struct BatchDatasetStatus {
     /// Time at which the served version was built.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub built_time: Option<String>,
-    /// Time from which the served version is stale. See `spec.maxAge`.
+    /// Time at which the served version becomes stale. See `spec.maxAge`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stale_time: Option<String>,
     /// Number of keys in the served version.
@@ -128,8 +129,8 @@ pub struct RolloutStatus {
     /// State of each server before the rollout, by pod name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub before: BTreeMap<String, Baseline>,
-    /// Time since which each server with the new version has been unready, by pod name. The rollout fails if a server
-    /// stays unready for too long.
+    /// Servers that have the new version but are not ready, as a map from pod name to the time at which the server
+    /// became unready. The rollout fails if a server stays unready for too long.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unready: BTreeMap<String, String>,
     /// Servers that do not respond or whose pods are terminating. The rollout waits for them, and the deadline restarts
@@ -197,8 +198,8 @@ pub struct BuildStatus {
     /// version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchanged: bool,
-    /// Version that was built from the same files and then rolled back. The build was skipped so that this version's
-    /// data does not return.
+    /// Rolled-back version that was built from the same source files. If this field is set, the build was skipped to
+    /// avoid publishing the same bad data again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<String>,
     /// Version that the build produced.

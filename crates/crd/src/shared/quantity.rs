@@ -46,7 +46,7 @@ fn unit(suffix: &str) -> Option<(u128, u128)> {
         "Ei" => 1 << 60,
         exponent => {
             let exponent: i32 = exponent.strip_prefix(['e', 'E'])?.parse().ok()?;
-            // An exponent of 18 is beyond what Kubernetes accepts, and well within the range of `u128`.
+            // Limit the exponent to 18, which is enough for any Kubernetes quantity and cannot overflow `u128`.
             let power = (exponent.unsigned_abs() <= 18).then(|| 10_u128.pow(exponent.unsigned_abs()))?;
             return Some(if exponent < 0 { (1, power) } else { (power, 1) });
         }

@@ -36,7 +36,7 @@ pub struct VolumePolicy {
     /// the same data.
     #[serde(default = "delete")]
     pub when_scaled: RetainPolicy,
-    /// Policy after the resource is deleted.
+    /// Policy for the volumes when this resource is deleted.
     #[serde(default = "retain")]
     pub when_deleted: RetainPolicy,
 }

@@ -202,14 +202,14 @@ impl<'w> TestContext<'w> {
 
     /// Deletes a namespace and waits until it is gone.
     ///
-    /// Workloads are deleted first. Kubernetes rechecks a namespace that still has pods only after half their grace
-    /// period, even if they exit sooner.
+    /// Deletes the workloads first to save time. If a deleted namespace still has pods, Kubernetes waits for half their
+    /// grace period before it checks again, even if the pods exit sooner.
     fn delete_namespace(&self, name: &str) -> Result<()> {
         let (cluster_wide, namespaced) = (self.installation.kubectl(), self.installation.kubectl().in_namespace(name));
         if cluster_wide.try_get("namespace", name)?.is_none() {
             return Ok(());
         }
-        // Ignore errors here. They only slow down the namespace deletion, which fails if anything is stuck.
+        // Ignore errors, because this step only saves time. If a resource is stuck, deleting the namespace fails too.
         drop(namespaced.run(&["delete", "dragnet", "--all", "--wait", "--timeout=30s"]));
         drop(namespaced.run(&["delete", "deployments,jobs", "--all", "--wait=false"]));
         drop(namespaced.run(&["wait", "--for=delete", "pods", "--all", "--timeout=30s"]));

@@ -49,7 +49,8 @@ pub(crate) enum ClusterUse {
     ExclusiveLocal,
 }
 
-/// Slow preparation for a test, started as soon as a local cluster is up. The test itself reports any failure.
+/// A slow setup task for a test. It starts as soon as a local cluster is up. If it fails, the test reports the failure
+/// when it runs.
 pub(crate) type Preparation = fn(&Checkout) -> Result<()>;
 
 /// Number of concurrent tests on a shared cluster. More would only compete for CPU on a 2-core machine.
@@ -178,7 +179,8 @@ fn run_on_cluster<'a>(number: usize, programs: &Result<TempDir>, queues: &Queues
         Ok(Err(reason)) => Ok(reason),
         Err(error) => Err(error.context(format!("cluster {number}"))),
     };
-    // Fail one test to report the error, and leave the rest to another cluster if there is one.
+    // This cluster did not start. Report the cause as the result of one test, and leave the other tests to another
+    // cluster. If no cluster is left, report it for all remaining tests.
     let is_last = queues.clusters.fetch_sub(1, Ordering::Relaxed) == 1;
     let remaining = std::iter::from_fn(|| Queues::pop(&queues.exclusive).or_else(|| Queues::pop(&queues.shared)));
     remaining.take(if is_last { usize::MAX } else { 1 }).map(|scenario| not_started(scenario, &cause)).collect()

@@ -18,7 +18,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let dir = tempfile::tempdir()?;
     write_corpus(dir.path(), SIZE.files, SIZE.kilobytes)?;
     ctx.upload(dir.path())?;
-    // A due listing also counts as work, so make sure that only the first one runs.
+    // Lengthen the listing interval so that only the first listing runs. The autoscaler counts a due listing as work.
     let corpora = corpora(ctx.namespace()).replace("listingInterval: 5s", "listingInterval: 1h");
     let members = orchestrator(ctx.namespace(), SIZE.members, "");
     ctx.apply(&[members, workers(0) + AUTOSCALING, corpora, ruleset("marks", RULES)].join("---\n"))?;

@@ -171,7 +171,8 @@ fn expand(ctx: &TestContext<'_>, spec: &str) -> String {
         ("MEMBER", format!("replicas: 1, volume: {{size: 1Gi}}, pods: {PODS}")),
         ("SERVER", format!("replicas: 1, volume: {{size: 1Gi}}, pods: {PODS}")),
         ("OF_MAIN", "orchestratorRef: {name: main}".to_owned()),
-        // Pods that never start still reserve their requests. At 1 core each, the valid pod could not be scheduled.
+        // Use small requests, because pods that never start still reserve theirs. If each reserved 1 core, no room
+        // would be left for the valid pod.
         ("SMALL", "resources: {requests: {cpu: 20m, memory: 64Mi}}".to_owned()),
         ("RULES", "sources: [{name: rules.yar, inline: 'rule a { condition: true }'}]".to_owned()),
     ]

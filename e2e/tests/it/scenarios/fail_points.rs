@@ -195,7 +195,8 @@ impl<'s, 'w> CrashTracker<'s, 'w> {
                 let termination_log =
                     text(ended, "/message").lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
                 self.reached.extend(termination_log.filter_map(|line| Some(line["point"].as_str()?.to_owned())));
-                // Let the first Lease expire naturally. Waiting for the later ones would test nothing new.
+                // Wait for the leader election Lease to expire only after the first crash. After later crashes, release
+                // it to save time.
                 if self.exited.len() > 1 {
                     release_lease(&kubectl, name, text(ended, "/finishedAt"))?;
                 }
@@ -213,8 +214,9 @@ impl<'s, 'w> CrashTracker<'s, 'w> {
 /// Releases the Lease on behalf of a crashed operator that still holds it.
 fn release_lease(kubectl: &Kubectl, pod: &str, died: &str) -> Result<()> {
     let lease = kubectl.get("lease", "dragnet-operator")?;
-    // Compare whole seconds, the precision of a container's finish time. A restarted operator cannot have become leader
-    // that quickly.
+    // The crashed operator still holds the Lease if the last renewal was no later than the crash. Compare whole
+    // seconds, the precision of a container's finish time. This is safe because a restarted operator cannot become
+    // leader within the same second.
     let second = |time: &str| time.get(..19).map(str::to_owned);
     let is_held = text(&lease, "/spec/holderIdentity").starts_with(&format!("{pod}_"))
         && second(text(&lease, "/spec/renewTime")) <= second(died);

@@ -91,11 +91,11 @@ fn wait_until_schedulable(ctx: &TestContext<'_>) -> Result<()> {
     })
 }
 
-/// Waits until each node runs a ready member, and moves members if necessary.
+/// Waits until each node runs a ready member, and moves members if necessary. This ensures that the quorum survives the
+/// loss of any one node.
 ///
-/// Only then does a quorum survive the loss of any node, and an Orchestrator can be ready without that. Volumes in
-/// local clusters are available on every node, so a member that is recreated while its node is tainted starts on
-/// another member's node.
+/// A ready Orchestrator may have two members on one node. In local clusters every node can mount every volume, so a pod
+/// that is recreated while its node is tainted starts on another node.
 fn spread_members(ctx: &TestContext<'_>) -> Result<()> {
     wait_until_schedulable(ctx)?;
     ctx.wait_for("each node has a member that is ready", 120, || {

@@ -31,7 +31,8 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let url = ctx.wait_for("a newer backup exists", 60, || Ok(last_backup_url(ctx)?.filter(|url| *url != first)))?;
 
     volume::delete_all_volumes(ctx, 3)?;
-    // While the last member is terminating, the condition reports lagging members instead.
+    // Wait for the reason `QuorumLost`. While the last member is still terminating, the condition reports lagging
+    // members instead.
     let message = ctx.wait_for("the loss of quorum is reported", 90, || {
         let orchestrator = ctx.kubectl().get("orchestrator", CLUSTER)?;
         let condition = condition(&orchestrator, "QuorumHealthy")?;

@@ -30,7 +30,8 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     let count_findings = |rule: &str| Ok::<_, anyhow::Error>(ctx.dragnet(&["findings", "--rule", rule])?.len() as u64);
     ensure!(count_findings("marked")? == hunt.marked, "the findings of the unchanged rule changed");
     ensure!(count_findings("numbered")? == hunt.files, "the new rule did not run over every old file");
-    // The ratio is typically 1%. It compares total engine time, not elapsed time.
+    // The rescan typically takes 1% of the time of the full scan. Both are measured in total engine time, not elapsed
+    // time.
     let incremental = engine_seconds(ctx)? - full_scan;
     ensure!(
         incremental < full_scan / 4.0,

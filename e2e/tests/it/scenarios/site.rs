@@ -1,4 +1,5 @@
-//! Follows the example of a Site verbatim, then uses the site as a tenant's administrator and as its own.
+//! Runs the commands of the Site example verbatim. Then tests the site as a tenant administrator and as a site
+//! administrator.
 
 use std::os::unix::fs::symlink;
 
@@ -44,7 +45,7 @@ fn run(ctx: &mut TestContext<'_>) -> Result<()> {
     start_cleanup(&site, &red)
 }
 
-/// Starts deleting all namespaces at once, which is much faster than the context's deletion of one after another.
+/// Starts deleting all namespaces in parallel. `TestContext` would delete them one at a time, which is much slower.
 fn start_cleanup(site: &TestContext<'_>, red: &TestContext<'_>) -> Result<()> {
     let storage = site.in_namespace("dragnet-quickstart").kubectl();
     red.kubectl().run(&["delete", "dragnet", "--all", "--timeout=60s"])?;

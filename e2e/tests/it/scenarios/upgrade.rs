@@ -125,8 +125,8 @@ fn changing(ctx: &TestContext<'_>, clusters: &[(&str, usize)], new: &str) -> Res
     Ok(clusters.iter().filter(|one| is_changing(one)).map(|(name, _)| (*name).to_owned()).collect())
 }
 
-/// Returns whether an old and a new member were observed at the same log index. If the versions interpreted the log
-/// differently, their states would differ there.
+/// Checks that members at the same log index have the same state, which shows that both versions interpret the log
+/// alike. Returns whether the check was able to compare an old member with a new one.
 fn members_agree(ctx: &TestContext<'_>, new: &str) -> Result<bool> {
     let pods = ctx.kubectl().list("pods", Some("app.kubernetes.io/component=orchestrator"))?;
     let is_new = |address: &str| {

@@ -10,7 +10,7 @@ use crate::context::{TestContext, number, text};
 
 const WORKERS: &str = "scan-worker";
 
-/// Starts a worker whose candidate has no servers, which must not keep the worker from becoming ready.
+/// Starts a worker with a candidate dataset that has no servers. The worker must become ready anyway.
 pub(super) fn start(ctx: &TestContext<'_>) -> Result<()> {
     let versions = storage(ctx.namespace(), "candidate");
     let candidate = format!(

@@ -82,7 +82,8 @@ fn rejected_version_is_not_served(ctx: &TestContext<'_>, served: &str) -> Result
     ensure!(text(&object, "/status/servingVersion") == served, "the bad version is served");
     ensure!(canary_value(ctx)? == "two", "a value came from the bad version");
 
-    // The rejected version is still announced. While paused, the operator cannot correct a server that selects it.
+    // Check that a new server does not load the rejected version, which is still announced in storage. Pause the
+    // operator first, so that it cannot hide a wrong choice by correcting it.
     ctx.kubectl().patch(KIND, NAME, &json!({ "spec": { "paused": true } }))?;
     ctx.wait_for_condition(KIND, NAME, "Paused", "True", 30)?;
     let old = ctx.kubectl().get("pod", CANARY)?;
@@ -95,7 +96,8 @@ fn rejected_version_is_not_served(ctx: &TestContext<'_>, served: &str) -> Result
     ctx.kubectl().patch(KIND, NAME, &json!({ "spec": { "paused": false } }))
 }
 
-/// Makes the schedule due until a build starts, and returns the status of that build when it has succeeded.
+/// Triggers a scheduled build by temporarily setting the schedule to every 10 s. Waits for the build to succeed, and
+/// returns its status.
 fn run_scheduled_build(ctx: &TestContext<'_>) -> Result<Value> {
     let build = || anyhow::Ok(ctx.kubectl().get(KIND, NAME)?["status"]["build"].take());
     let schedule =

@@ -1,4 +1,5 @@
-//! Sends alerts to a server outside the pods and follows its git repository, with resources and with the CLI.
+//! Tests alert destinations and rule feeds, configured both through custom resources and through the CLI. A server on
+//! the test machine receives the alerts and hosts the feed's git repository.
 
 use std::fs;
 
@@ -11,7 +12,8 @@ use crate::context::{TestContext, number, text};
 
 const SIGNING_SECRET: &str = "whsec_MDEyMzQ1Njc4OWFiY2RlZjAxMjM0NTY3ODlhYmNkZWY=";
 
-/// Needs a local cluster, whose pods can reach this machine at the API server's address.
+/// Runs the alert and feed checks. They need a local cluster, because its pods can reach this machine at the API
+/// server's address.
 pub(super) fn check(ctx: &TestContext<'_>, user: &User<'_>) -> Result<()> {
     user.run_verbatim("git init --quiet rules")?;
     let first = commit(user, 3)?;
@@ -76,7 +78,8 @@ spec: {{feed: {{git: {{url: '{origin}/rules'}}}}, corpora: [files-0]}}
     )
 }
 
-/// Waits until a resource's status satisfies `is_done`. Annotations make the operator poll the cluster sooner.
+/// Waits until a resource's status satisfies `is_done`. Periodically changes an annotation to trigger a reconcile,
+/// which refreshes the status sooner.
 fn wait_for_status(ctx: &TestContext<'_>, kind: &str, name: &str, is_done: impl Fn(&Value) -> bool) -> Result<Value> {
     let mut polls = 0_u32;
     ctx.wait_for(&format!("{kind} {name} has the expected status"), 30, || {

@@ -59,8 +59,9 @@ impl<'s> User<'s> {
 
     fn shell(&self, script: &str) -> Command {
         let mut command = self.ctx.installation().cluster().command("bash".as_ref());
-        // Set the variables in the inner shell, because the script that enters the cluster's network uses its own
-        // cache. The missing CA bundle makes any direct bucket access fail with an error.
+        // Set the variables in the inner shell, so that they do not change the cache directory of the wrapper script
+        // that enters the cluster's network. `AWS_CA_BUNDLE` names a missing file so that any direct bucket access
+        // fails.
         let settings = "export PATH=$PWD:$PATH XDG_CACHE_HOME=$PWD AWS_CA_BUNDLE=$PWD/none.pem";
         let identity = format!("[[ ! -e {KUBECONFIG} ]] || export KUBECONFIG=$PWD/{KUBECONFIG}");
         command.args(["-c", &format!("{settings}; {identity}; exec {script}")]).current_dir(self.home());

@@ -6,7 +6,7 @@ use corpus::{CatalogEntry, CatalogHeader, encode_catalog};
 use libfuzzer_sys::fuzz_target;
 use types::{FileOrdinal, SegmentOrdinal};
 
-/// Decodes a catalog under the digest that its header has, so that the fuzzer gets past the checksum.
+/// Decodes a catalog, computing the expected digest from the input itself so that fuzzed headers pass the checksum.
 fn decode(bytes: &[u8]) -> Option<Vec<CatalogEntry>> {
     CatalogHeader::decode(&CatalogHeader::digest_of(bytes)?, bytes).ok()?.decode_all(bytes).ok()
 }

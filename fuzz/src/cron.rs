@@ -2,7 +2,7 @@
 
 #![no_main]
 
-// The operator takes too long to instrument.
+// Include this one file, because building the whole operator crate with instrumentation takes too long.
 #[path = "../../operator/src/controllers/dataset/build/cron_field.rs"]
 mod cron_field;
 

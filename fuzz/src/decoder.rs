@@ -34,7 +34,7 @@ fuzz_target!(|data: &[u8]| {
 
     for (is_inline, args) in &at_once.0 {
         assert!(!args.is_empty(), "a request without a name");
-        // Inline commands are limited by line length instead.
+        // The argument limits do not apply to inline commands, which are limited by line length.
         let is_within = args.len() <= limits.arguments && args.iter().all(|arg| arg.len() <= limits.bulk);
         assert!(is_within || *is_inline, "a request exceeds the limits: {args:?}");
         let mut written = Vec::new();
@@ -90,8 +90,8 @@ fn read(input: &[u8], limits: &Limits, step: usize) -> (Vec<Request>, End) {
         };
         assert!(consumed > 0 && consumed <= end - start, "consumed {consumed} of {}", end - start);
         start += consumed;
-        // The shortest argument takes 6 bytes ("$0\r\n\r\n"), or 2 inline, and 16 in memory. Vector growth can double
-        // that.
+        // Allow 32 bytes of memory per input byte. An argument takes at least 6 bytes of input ("$0\r\n\r\n"), or 2 in
+        // an inline command. It takes 16 bytes in memory, and vector growth can double that.
         assert!(decoder.memory() <= 1_024 + 32 * input.len(), "{} bytes of memory", decoder.memory());
     }
 }

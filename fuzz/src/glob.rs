@@ -11,8 +11,8 @@ fuzz_target!(|data: &[u8]| {
     if glob_matches(pattern, text, false) {
         assert!(text.starts_with(literal_prefix(pattern)), "a match lacks the pattern's literal prefix");
     }
-    // The two results are not comparable. As in Redis, range bounds are case-folded too, so `[A-z]` matches less when
-    // ignoring case.
+    // Check only that case-insensitive matching does not panic. It can reject text that matched above: as in Redis,
+    // range bounds are case-folded too, so `[A-z]` matches fewer characters.
     glob_matches(pattern, text, true);
     assert!(glob_matches(b"*", text, false));
 });

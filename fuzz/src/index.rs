@@ -1,4 +1,5 @@
-//! Fuzzes the content index. Decoding must not panic, and a file must be a candidate for every part of itself.
+//! Fuzzes the content index. Decoding must not panic, and a search for any substring of a file must return that file as
+//! a candidate.
 
 #![no_main]
 
@@ -26,5 +27,5 @@ fuzz_target!(|data: &[u8]| {
 
     let position = usize::from(u16::from_le_bytes([position, start])) % object.len();
     object[position] ^= mask;
-    assert_ne!(candidates(&object), Ok(Vec::new()), "damage hides the file");
+    assert_ne!(candidates(&object), Ok(Vec::new()), "a corrupt index caused a false negative");
 });

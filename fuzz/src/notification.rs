@@ -1,4 +1,4 @@
-//! Fuzzes the parsers of storage events. Parsing must not panic, and every key must survive its encoding.
+//! Fuzzes the parsers of storage events. Parsing must not panic, and every object key must round-trip through an event.
 
 #![no_main]
 

@@ -10,7 +10,8 @@ use types::ArchiveLimits;
 
 fuzz_target!(init: allow_decoder_panics(), |data: &[u8]| check(data));
 
-/// Keeps libFuzzer from aborting on a panic in a third-party decoder, which the library reports as damage.
+/// Keeps libFuzzer from aborting when a third-party decoder panics. The library catches such panics and reports the
+/// archive as damaged.
 fn allow_decoder_panics() {
     let abort = panic::take_hook();
     panic::set_hook(Box::new(move |info| {

@@ -1,6 +1,7 @@
 //! Waits until all CRDs are installed and have every status field that this operator writes.
 //!
-//! A chart may install the CRDs after the operator, and a crash loop would only lengthen the wait.
+//! A chart may install the CRDs after the operator. Waiting is faster than exiting, because Kubernetes delays the
+//! restarts of a failing container.
 
 use std::time::Duration;
 

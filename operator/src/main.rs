@@ -13,7 +13,8 @@ use tokio_util::sync::CancellationToken;
 
 fn main() -> ExitCode {
     let mut args = Args::parse();
-    // Run before the async runtime starts, whose threads would count against the memory limit.
+    // Handle this subcommand before starting the async runtime, because the runtime's threads would count against the
+    // child's memory limit.
     if let Some(Task::CheckRules { task, mebibytes }) = args.task {
         return ruleset::child(task, mebibytes);
     }

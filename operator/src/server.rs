@@ -124,7 +124,7 @@ pub async fn run(config: Config, stop: CancellationToken) -> Result<(), Error> {
             return Ok(());
         }
         metrics.set_leader(true);
-        // Bounded, because the Lease is not renewed during this check.
+        // Limit the time for this check, because the Lease is not renewed while it runs.
         let inaccessible = timeout(lease_duration / 3, inaccessible_namespaces(&client, &settings.namespaces))
             .await
             .unwrap_or_default();
@@ -189,7 +189,7 @@ async fn check_access(client: &Client, namespace: &str) -> kube::Result<()> {
 fn exclude_namespaces(settings: Settings, inaccessible: &[String]) -> Settings {
     let open: Vec<_> =
         settings.namespaces.iter().filter(|namespace| !inaccessible.contains(namespace)).cloned().collect();
-    // An empty list would mean all namespaces.
+    // If no namespace is accessible, keep the original list, because an empty list would mean all namespaces.
     if open.is_empty() { settings } else { Settings { namespaces: open, ..settings } }
 }
 

@@ -19,9 +19,11 @@ use crate::{
     tenant_watch::{self, Target},
 };
 
-/// Interval for polling the cluster and the Secrets. The operator may not list Secrets, so it cannot watch them.
+/// Interval for polling the cluster and the Secrets. The operator cannot watch Secrets, because it lacks permission to
+/// list them.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(15);
-/// Interval for repeating a request, which restores secrets that were changed with the CLI or whose key was lost.
+/// Interval at which an unchanged request is sent again. This restores the cluster's copy of a secret if a user changed
+/// it with the CLI, or if its encryption key was lost.
 const RESEND_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The reason why a destination or feed does not work as its spec says.
@@ -41,7 +43,7 @@ impl Problem {
         let (reason, message) = match error.transient_reason(target) {
             None => (reason::INVALID_SPEC, format!("{target} rejected the spec: {error}")),
             Some(_) if error.has_code(Code::Unimplemented) => {
-                (reason::ORCHESTRATOR_NOT_READY, format!("the release of {target} has no {subject}; upgrade it"))
+                (reason::ORCHESTRATOR_NOT_READY, format!("{target} is too old to support {subject}; upgrade it"))
             }
             Some(_) if error.has_code(Code::FailedPrecondition) || error.has_code(Code::PermissionDenied) => {
                 (reason::ORCHESTRATOR_NOT_READY, format!("{target} refuses the request; retrying: {error}"))
@@ -99,9 +101,10 @@ impl UserSecret {
     }
 }
 
-/// The last request for each resource, with the settings that the cluster reported after it.
+/// The last request sent for each resource, and the settings that the cluster reported afterwards.
 ///
-/// The cluster fills in defaults and never returns secrets, so its copy cannot be compared with a request.
+/// These records are used to detect changes on either side. A request cannot be compared directly with the cluster's
+/// copy, because the cluster fills in defaults and never returns secrets.
 pub(crate) struct SentRequests<Request, Settings>(Mutex<BTreeMap<Key, (Request, Settings, Instant)>>);
 
 impl<Request: PartialEq, Settings: PartialEq> SentRequests<Request, Settings> {
@@ -109,7 +112,8 @@ impl<Request: PartialEq, Settings: PartialEq> SentRequests<Request, Settings> {
         Self(Mutex::default())
     }
 
-    /// Returns whether `request` was the last one, is recent, and the cluster's copy has not changed since.
+    /// Returns whether sending `request` can be skipped: it equals the last request, that request is recent, and the
+    /// cluster's `settings` have not changed since.
     pub(super) fn is_applied(&self, key: &Key, request: &Request, settings: &Settings) -> bool {
         let sent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         sent.get(key)
@@ -166,7 +170,7 @@ mod tests {
             Problem::of_call(&error, &Target::Orchestrator("main".to_owned()), "alerts")
         };
         assert_eq!(problem(Code::InvalidArgument).reason, reason::INVALID_SPEC);
-        assert_eq!(problem(Code::Unimplemented).message, "the release of Orchestrator main has no alerts; upgrade it");
+        assert_eq!(problem(Code::Unimplemented).message, "Orchestrator main is too old to support alerts; upgrade it");
         let waiting = "Orchestrator main refuses the request; retrying: no keyring";
         assert_eq!(problem(Code::FailedPrecondition), Problem::new(reason::ORCHESTRATOR_NOT_READY, waiting));
     }

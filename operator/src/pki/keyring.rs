@@ -55,7 +55,8 @@ impl Pki {
             return Ok(());
         }
         let result = self.ensure_current_key(&orchestrator.namespace().unwrap_or_default()).await;
-        // A missing permission lasts until a user grants it, so it is not retried by every reconcile.
+        // Record the check even if the API server rejected the request. A missing permission needs a user to fix it, so
+        // retrying on every reconcile would not help.
         if result.as_ref().err().is_none_or(|error| error.rejection().is_some()) {
             self.recent_keyring_checks().insert(uid, Instant::now());
         }
@@ -78,7 +79,8 @@ impl Pki {
             data: Some([(CURRENT_KEY.to_owned(), ByteString(random_token()?.into_bytes()))].into()),
             ..Secret::default()
         };
-        // With a new field manager and without force, the write conflicts with a key that was added since the read.
+        // Never overwrite a key that was added since the read. With a unique field manager and without `force`, the
+        // apply fails with a conflict in that case.
         let manager = format!("{FIELD_MANAGER}-keyring-{}", pods::digest_of(&random_token()?));
         self.metrics.request("apply");
         let written = secrets.patch(SECRET, &PatchParams::apply(&manager), &Patch::Apply(&secret)).await;

@@ -22,9 +22,9 @@ use crate::{
     runtime::{Error, orchestrators::GRPC_PORT, pods::digest_of},
 };
 
-/// Directory of the router's volume with the certificate that it presents to clients.
+/// Directory in the router's volume that holds the certificate which the router presents to clients.
 pub(crate) const IDENTITY_DIR: &str = "identity";
-/// Directory of both volumes with one certificate directory for each cell.
+/// Directory in the router's and the controller's volumes that has one certificate subdirectory per cell.
 pub(crate) const CELLS_DIR: &str = "cells";
 
 impl Pki {
@@ -60,7 +60,8 @@ pub(crate) fn router_address(namespace: &str, site: &str) -> String {
     format!("{site}-router.{namespace}.svc:{GRPC_PORT}")
 }
 
-/// Returns the trust domain of a Site. No Orchestrator's domain has a third label `site`.
+/// Returns the trust domain of a Site, normally `SITE.NAMESPACE.site`. The suffix keeps it distinct from every
+/// Orchestrator's domain.
 pub(super) fn trust_domain(namespace: &str, site: &str) -> Result<Name, Error> {
     parse_name(&format!("{site}.{namespace}.site"))
         .or_else(|_| parse_name(&format!("{site}.{}.ns.site", digest_of(namespace))))
@@ -73,8 +74,8 @@ pub(crate) fn router_volume(name: &str, site: &str, cells: &[String]) -> Volume 
     volume_of(name, &dirs)
 }
 
-/// Returns the volume with a controller's certificates, or `None` without cells, because a volume without items would
-/// contain the whole Secret.
+/// Returns the volume with a controller's certificates. Returns `None` if there are no cells, because a volume with an
+/// empty item list would expose the whole Secret.
 pub(crate) fn controller_volume(name: &str, site: &str, cells: &[String]) -> Option<Volume> {
     (!cells.is_empty()).then(|| volume_of(name, &cell_dirs(site, cells, Role::Admin)))
 }

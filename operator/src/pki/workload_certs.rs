@@ -108,7 +108,7 @@ impl SecretEntry {
                 .ok()
                 .filter(|found| found.identity == *identity)
                 .map(|found| found.expires_at),
-            // Host names derive from the owner's name, so they never change.
+            // Check only the expiry. Host names derive from the owner's name, so they never change.
             Subject::Host(_) | Subject::Token(_) => certificate::expiry_from_pem(&pem.0).ok(),
         });
         data.contains_key(&self.private_key()) && until.is_some_and(|until| until > now + LIFETIME - RENEW_AFTER)
@@ -297,7 +297,8 @@ impl Pki {
         let namespace = owner.namespace().unwrap_or_default();
         let cache_key = cache_key(&namespace, SECRET, group, owner);
         self.verified.lock().unwrap_or_else(PoisonError::into_inner).remove(&cache_key);
-        // Pods of other groups mount the CA bundle, and this group may have been the last to write it.
+        // Keep the CA bundle, which other groups' pods also mount. If this group is the bundle's only field manager,
+        // omitting it would delete it.
         let (mut found, _) = self.read(&namespace, SECRET, owner).await?;
         found.retain(|key, _| key == CA_BUNDLE);
         self.write(&namespace, SECRET, group, owner, found).await
@@ -377,7 +378,8 @@ fn field_manager<K: Resource<DynamicType = ()>>(namespace: &str, owner: &K, grou
         EntryGroup::Host => own + "-host",
         EntryGroup::WorkerPassword => own + "-lookups",
         EntryGroup::Metrics => own + "-metrics",
-        // With a dash, this could equal the field manager of a resource whose name ends in `-web`.
+        // Use a dot as the separator. With a dash, the name could collide with the field manager of a resource whose
+        // name ends in `-web`.
         EntryGroup::Web => own + ".web",
     }
 }

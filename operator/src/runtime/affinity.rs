@@ -104,7 +104,8 @@ pub(super) fn affinity(
         };
         let nodes = affinity.node_affinity.get_or_insert_default();
         match &mut nodes.required_during_scheduling_ignored_during_execution {
-            // Terms are alternatives, so each needs the requirement, except an empty term, which matches no node.
+            // Node selector terms are ORed, so add the architecture requirement to each of them. Leave empty terms
+            // alone, because they match no node.
             Some(required) => {
                 let terms = required.node_selector_terms.iter_mut();
                 for term in terms.filter(|term| **term != NodeSelectorTerm::default()) {

@@ -35,7 +35,8 @@ type Key = (String, String, String);
 #[derive(Debug)]
 struct Entry {
     digest: [u8; 32],
-    /// The generation if the kind has one, so that status updates are ignored. Otherwise the resource version.
+    /// A value that changes when the object is modified. It is based on the generation if the kind has one, so that
+    /// status updates are ignored, and otherwise on the resource version.
     token: String,
 }
 
@@ -218,7 +219,7 @@ fn key_of<K: Resource<DynamicType = ()>>(meta: &ObjectMeta) -> Key {
 fn token(meta: &ObjectMeta) -> String {
     match meta.generation {
         Some(generation) => {
-            // A change of owners does not increase the generation.
+            // Include the owners, because changing them does not increase the generation.
             let owners: Vec<&str> = meta.owner_references.iter().flatten().map(|owner| owner.uid.as_str()).collect();
             format!("{}/{generation}/{}", meta.uid.as_deref().unwrap_or_default(), owners.join(","))
         }

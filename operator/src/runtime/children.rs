@@ -28,8 +28,8 @@ use tracing::warn;
 
 use super::{apply::ApplyCache, labels};
 
-/// Kind, namespace and name of a resource whose owned object changed. `None` means a relist, which does not report
-/// deletions.
+/// Kind, namespace and name of a resource whose owned object changed. `None` means that a watch relisted. A relist does
+/// not report deletions, so any resource may be affected.
 pub type ChangeNotice = Option<(crd::Kind, String, String)>;
 
 /// Capacity of the notification channel. A controller that falls further behind reconciles everything.
@@ -83,7 +83,8 @@ pub struct Children {
     pub deployments: ObjectCache<Deployment>,
     pub claims: ObjectCache<PersistentVolumeClaim>,
     pub jobs: ObjectCache<Job>,
-    /// Startup does not wait for this cache, because only web servers with an Ingress need the permission.
+    /// Startup does not wait for this cache, because the operator may lack permission to watch Ingresses. Only web
+    /// servers with an Ingress need it.
     pub ingresses: ObjectCache<Ingress>,
     changes: broadcast::Sender<ChangeNotice>,
 }
@@ -217,7 +218,8 @@ fn handle_event<K: Resource<DynamicType = ()>, O: Resource<DynamicType = ()>>(
     let meta = object.meta();
     applied.observe::<K>(meta, deleted);
     if let Some((kind, name)) = meta.labels.as_ref().and_then(labels::owner) {
-        // There are no subscribers before the controllers start, and they begin by reconciling everything.
+        // Sending fails if no controller has started yet. That is harmless, because controllers begin by reconciling
+        // everything.
         let _ = changes.send(Some((kind, meta.namespace.clone().unwrap_or_default(), name.to_owned())));
     }
 }

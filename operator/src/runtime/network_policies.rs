@@ -1,5 +1,5 @@
-//! Ingress NetworkPolicies for managed pods. Egress is not restricted here, because only the resource's owner knows
-//! where object storage is.
+//! Creates NetworkPolicies that restrict incoming traffic to managed pods. Egress is not restricted, because only the
+//! user knows where object storage is.
 //!
 //! Only new resources get a policy, so that existing clients keep working. After that, the operator updates a policy
 //! only if it still exists, so a user can opt out by deleting the policy.

@@ -200,8 +200,10 @@ pub fn problem_reason(problem: &str) -> &'static str {
 /// Linux's error for an executable of another architecture.
 const EXEC_FORMAT_ERROR: &str = "exec format error";
 
-/// Returns a hint about which field to check for a pod that does not start. `secrets` holds a pair of field path and
-/// Secret name for each field, other than `spec.storage.credentialsSecret`, that refers to a Secret.
+/// Returns a hint about which field to check for a pod that does not start.
+///
+/// `secrets` lists the spec's references to Secrets as (field path, Secret name). It omits
+/// `spec.storage.credentialsSecret`.
 pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str)]) -> String {
     let lower = problem.to_lowercase();
     if problem.starts_with(NOT_CREATED) {

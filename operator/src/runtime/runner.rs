@@ -119,7 +119,8 @@ async fn run_for_api<K, F, Fut>(
             let (store, on_delete) = (store.clone(), Arc::clone(&on_delete));
             Box::pin(async move {
                 let reconciled = reconcile_once(Arc::clone(&watched), ctx, kind, reconcile, &retries).await;
-                // The resource was deleted during the reconcile, which may have cached state again.
+                // If the resource was deleted during the reconcile, clean up again, because the reconcile may have
+                // cached new state for it.
                 if store.get(&ObjectRef::from_obj(watched.as_ref())).is_none() {
                     on_delete(&key(watched.as_ref()));
                     return Ok(Action::await_change());
@@ -148,7 +149,8 @@ async fn run_for_api<K, F, Fut>(
     let mut tracker = DeletionTracker::default();
     let watched = watcher(api, watcher::Config::default()).default_backoff().reflect(writer);
     let watched = watched.inspect_ok(move |event| tracker.handle(event).iter().for_each(|deleted| on_delete(deleted)));
-    // Ignore status changes, which are the operator's own writes and would defeat every requeue delay.
+    // Ignore status changes. They are the operator's own writes, so each reconcile would otherwise trigger the next one
+    // without its requeue delay.
     let external_change = predicates::generation
         .combine(predicates::finalizers)
         .combine(predicates::labels)
@@ -224,8 +226,10 @@ where
     Ok(stub)
 }
 
-/// Yields objects once `store` has them. During a relist, the store receives them only after the last page. An earlier
-/// reconcile would not find the object and would be dropped.
+/// Yields objects from watch events, but only once they are in `store`.
+///
+/// During a relist, the store is updated only after the last page. A reconcile that was triggered before then would not
+/// find its object and would be dropped.
 fn once_cached<K>(
     events: impl Stream<Item = watcher::Result<watcher::Event<K>>>,
     store: Store<K>,
@@ -274,7 +278,8 @@ fn received<T: Clone + Send + 'static>(receiver: tokio::sync::broadcast::Receive
     .boxed()
 }
 
-/// Yields the named resources, and all resources in place of each `None`.
+/// Converts change notifications to the resources to reconcile. `None` means that notifications were lost, and expands
+/// to all resources.
 fn expand_lost<K>(
     named: impl Stream<Item = Option<ObjectRef<K>>> + Send + 'static,
     store: Store<K>,

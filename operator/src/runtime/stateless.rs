@@ -1,4 +1,4 @@
-//! The objects and the state of a program that runs in a Deployment and keeps no data.
+//! Builds the Kubernetes objects for a stateless program that runs in a Deployment, and reports the state of its pods.
 
 use k8s_openapi::{
     api::{

@@ -28,9 +28,10 @@ use super::{Context, Error, apply};
 /// The spec field that sets the volume size.
 const FIELD: &str = "spec.volume.size";
 
-/// Annotations that stop GitOps tools from pruning an object. Argo CD treats an object as its own if the object has
-/// Argo CD's label and no owner, as happens while the StatefulSet is recreated. Flux prunes only its own objects, but
-/// is covered too.
+/// Annotations that stop GitOps tools from pruning an object.
+///
+/// Argo CD may prune any object that has its label and no owner, and objects have no owner while their StatefulSet is
+/// being recreated. Flux prunes only the objects that it created, so its annotation is just a precaution.
 const PROTECTION: [(&str, &str); 3] = [
     ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
@@ -117,7 +118,7 @@ pub(crate) fn capacity(claim: &PersistentVolumeClaim) -> u128 {
     capacity.and_then(crd::bytes_of).unwrap_or(0)
 }
 
-/// Returns the largest capacity among the PVCs, which is the minimum valid size.
+/// Returns the largest capacity among the PVCs. Volumes cannot shrink, so this is the lowest valid `spec.volume.size`.
 pub(crate) fn largest<'c>(claims: impl Iterator<Item = &'c PersistentVolumeClaim>) -> Option<Quantity> {
     let largest = claims.max_by_key(|claim| capacity(claim))?;
     largest.status.as_ref()?.capacity.as_ref()?.get("storage").cloned()
@@ -239,7 +240,7 @@ where
     K: Resource<DynamicType = ()>,
 {
     let name = claim.name_any();
-    // The resource version guards against a volume being bound at this moment.
+    // Delete the PVC only if it is unchanged, in case it was bound to a volume after it was read.
     if !apply::delete_unchanged(ctx, claim).await? {
         return Ok(());
     }

@@ -154,8 +154,10 @@ pub(crate) struct HuntStatus {
 #[derive(Debug)]
 pub(crate) struct TenantClient {
     key: TenantKey,
-    /// Identity of the intended cluster, sent with each call. A tenant controls the DNS names that the operator dials,
-    /// and could point them at another tenant's Orchestrator. A router always uses mTLS, which identifies it.
+    /// Identity of the intended cluster. It is sent with each call so that any other cluster rejects the call. A tenant
+    /// controls the DNS names that the operator connects to, and could point them at another tenant's Orchestrator.
+    ///
+    /// `None` for a Site, because mTLS always verifies the router's identity.
     addressee: Option<AsciiMetadataValue>,
     leader: LeaderClient,
     access: Access,
@@ -172,7 +174,8 @@ impl TenantClient {
         let Endpoints { addresses, access, dialer } = endpoints;
         let has_certificate = dialer.has_credentials();
         let (status, closed) = (watch::Sender::new(None), watch::Sender::new(false));
-        // The server may run a tenant's own image, so it must not redirect the operator to arbitrary addresses.
+        // Follow redirects only to the target's own addresses. The server may run a tenant's image, so it cannot be
+        // trusted.
         let (members, addressee) = match &key.target {
             Target::Orchestrator(name) => (
                 (0..MAX_MEMBERS).map(|ordinal| member_address(&key.namespace, name, ordinal)).collect(),

@@ -68,8 +68,8 @@ pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &C
     Some(DeletionBlocked { reason, message, retry_after })
 }
 
-/// Warns about a resource that is deleted without cleanup because its Site is gone. Unlike an Orchestrator, a Site
-/// leaves its tenants' data behind.
+/// Warns that a resource is being deleted without cleanup because its Site is gone. Deleting a Site does not delete its
+/// cells, so the resource stays active there.
 pub(crate) async fn warn_if_orphaned<K>(ctx: &Context, object: &K, site: Option<&str>, resolved: Option<&Resolved>)
 where
     K: Resource<DynamicType = ()>,

@@ -69,7 +69,8 @@ impl TenantClient {
     }
 }
 
-/// Treats a deletion as successful if the cluster's release has no such objects.
+/// Treats `Unimplemented` as a successful deletion. A cluster that is too old to support destinations or feeds has none
+/// to delete.
 fn ignore_unsupported(deleted: Result<(), Error>) -> Result<(), Error> {
     deleted.or_else(|error| if error.has_code(Code::Unimplemented) { Ok(()) } else { Err(error) })
 }

@@ -24,8 +24,8 @@ pub(crate) struct Reference<'a> {
     pub(crate) site: Option<&'a SiteRef>,
     /// The Orchestrator in the status, which is used if the spec has no reference.
     pub(crate) previous: Option<&'a str>,
-    /// Whether the resource is being deleted from a Site that has it. That works even if the Site no longer lists the
-    /// namespace.
+    /// Whether the resource is registered with a Site and is being deleted. Cleanup is allowed even if the Site no
+    /// longer lists the resource's namespace.
     pub(crate) is_leaving_site: bool,
 }
 
@@ -36,11 +36,11 @@ pub(crate) struct Resolved {
     pub(crate) is_terminating: bool,
     /// Whether the Orchestrator was restored from a backup, and so may hold another cluster's state.
     pub(crate) is_restored: bool,
-    /// URLs below which the tenant's corpora must be, in a Site.
+    /// URL prefixes that the tenant's corpora may use. Only a Site sets this restriction.
     pub(crate) allowed_prefixes: Option<Vec<String>>,
     /// URLs at or below which feeds are approved.
     pub(crate) allowed_feeds: Vec<String>,
-    /// URLs at or below which corpora may choose an SQS queue.
+    /// URL prefixes of the SQS queues that corpora may use.
     pub(crate) allowed_queues: Vec<String>,
     /// URL of the target's web UI, if it has one.
     pub(crate) web_url: Option<String>,
@@ -48,7 +48,8 @@ pub(crate) struct Resolved {
 }
 
 impl Resolved {
-    /// Returns whether the target can hold a resource whose `status.orchestrator` is `registered_with`.
+    /// Returns whether the target may have a copy of a resource whose `status.orchestrator` is `registered_with`. This
+    /// is true if the names match, if no Orchestrator is recorded, or if the target was restored from a backup.
     pub(crate) fn may_hold(&self, registered_with: Option<&str>) -> bool {
         self.is_restored || registered_with.is_none_or(|name| self.target.orchestrator().as_deref() == Some(name))
     }
@@ -82,7 +83,8 @@ async fn resolve_orchestrator(
     // The addresses do not depend on the number of members, because changing them would discard the cached status.
     let access = entry.0.as_ref().map(|orchestrator| access::member_mode(ctx, orchestrator)).unwrap_or_default();
     let dialer = ctx.pki.dialer(namespace, &name, access).await.unwrap_or_else(|error| {
-        // The Orchestrator's own status reports this error. Calls without a certificate fail with a clear message.
+        // Continue without a certificate. The Orchestrator's own status reports this error, and calls that need a
+        // certificate fail with a clear message.
         warn!(%error, namespace, orchestrator = name, "no client certificate is available");
         Dialer::default()
     });

@@ -1,6 +1,7 @@
 //! Triggers a reconcile of the resources whose Site was created, changed or deleted.
 //!
-//! It polls the cache that reconciles read. A watch of its own could report a change before that cache has it.
+//! This module polls the same Site cache that reconciles read. With a separate watch, a reconcile could start before
+//! the change has reached that cache.
 
 use std::{
     collections::BTreeMap,

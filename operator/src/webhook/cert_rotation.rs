@@ -144,7 +144,8 @@ async fn renew(secrets: &Api<Secret>, names: &Names<'_>, before: Option<&Secret>
     }
 }
 
-/// Returns the new CA followed by the previous one, whose certificate is still being served.
+/// Returns a CA bundle with the new CA followed by the previous one. The previous CA is needed because replicas still
+/// serve a certificate that it signed.
 fn bundle(new: &str, before: Option<&[u8]>) -> Vec<u8> {
     const END: &str = "-----END CERTIFICATE-----";
     let before = String::from_utf8_lossy(before.unwrap_or_default());
@@ -165,7 +166,7 @@ async fn update_ca_bundle(client: &Client, names: &Names<'_>, authorities: &[u8]
     let found =
         configurations.get_opt(name).await.map_err(api(|| format!("read ValidatingWebhookConfiguration {name}")))?;
     let Some(found) = found else {
-        // The chart creates it, possibly later.
+        // The chart may not have created the webhook configuration yet.
         return Ok(false);
     };
     let bundle = ByteString(authorities.to_vec());

@@ -72,7 +72,8 @@ impl Reviewer {
             Err(Rejection { message, .. }) => return Outcome::Invalid { errors: vec![message] },
         };
         let gathered = gather_inline(&spec.sources);
-        // Invalid inline rules are skipped if sources in ConfigMaps may compile.
+        // With `skipInvalid`, admit the ruleset even if no inline rule compiles, as long as a ConfigMap may provide
+        // valid rules.
         let has_other_sources = options.skip_invalid && spec.sources.iter().any(|source| source.config_map.is_some());
         drop(spec);
         let Gathered { sources, locations } = match gathered {

@@ -34,8 +34,8 @@ const SMALL_BODY_BYTES: u32 = 64 << 10;
 /// Memory budget shared by all large bodies that are being read. It fits 12 bodies of the maximum size, or 48 bodies of
 /// 1 MiB.
 const BODY_BUDGET_BYTES: usize = 48 << 20;
-/// Length of the steps in which the wait for a body is measured. A step starts only when this process sees the previous
-/// step end, so a stall of this process counts as only one step towards the sender's timeout.
+/// Tick interval for timing the arrival of a request body. The timeout counts ticks rather than elapsed time. If this
+/// process stalls, the stall counts as only one tick and does not use up the sender's time.
 const STEP: Duration = Duration::from_millis(10);
 /// Time in which a healthy API server delivers a large body.
 const FAST_BODY_TIME: Duration = Duration::from_millis(250);
@@ -120,7 +120,8 @@ async fn validate(
     let started = Instant::now();
     let steps = stream::repeat(STEP).then(sleep);
     let body = read(body, &budget, parameters.time_limit(), steps).await?;
-    // The connection counts as busy only now, so that a client that sends its body slowly can be evicted.
+    // Mark the connection as busy only after the body has arrived, so that a client that sends its body slowly can
+    // still be evicted.
     let _busy = permit.start_request();
     respond(&reviewer, parameters.time_limit().saturating_sub(started.elapsed()), body).await
 }
@@ -145,7 +146,8 @@ async fn read(
     };
     let (mut reading, mut steps, mut waited) = (pin!(collect_body(body)), pin!(steps), Duration::ZERO);
     while waited < BODY_TIMEOUT {
-        // The semaphore gives all free permits to waiters, so none are available while there are waiters.
+        // Reject a slow sender if other requests are waiting for the budget. The semaphore hands all free permits to
+        // waiters, so 0 available permits is the sign that requests are waiting.
         if permit.is_some() && waited >= FAST_BODY_TIME && budget.available_permits() == 0 {
             return Err(busy());
         }
@@ -165,7 +167,7 @@ async fn collect_body(body: Body) -> Result<Vec<u8>, Rejection> {
     if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
         return Err(too_large());
     }
-    // Growing by doubling would exceed the reserved budget.
+    // Allocate the declared size up front. A vector that grows by doubling could exceed the reserved budget.
     let mut buffer = Vec::with_capacity(usize::try_from(body.size_hint().lower()).unwrap_or(0));
     let mut chunks = body.into_data_stream();
     let broken = |error: axum::Error| (StatusCode::BAD_REQUEST, error.to_string());

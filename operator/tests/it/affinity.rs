@@ -48,7 +48,7 @@ fn make_node(kubectl: &Kubectl, name: &str, zone: &str, architecture: &str) {
     });
     let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "labels": labels } });
     kubectl.apply(&node.to_string()).unwrap();
-    // New nodes are tainted as not ready.
+    // Remove the not-ready taint that every new node gets.
     kubectl.patch("node", name, &json!({ "spec": { "taints": null } })).unwrap();
     let capacity = json!({ "cpu": "8", "memory": "16Gi", "pods": "100" });
     let status = json!({ "status": { "capacity": capacity, "allocatable": capacity } }).to_string();

@@ -222,7 +222,7 @@ fn new_cluster_is_strict_and_existing_cluster_stays_open() {
     });
     assert_eq!(identity_flags(&set("main").unwrap()), [""; 0]);
 
-    // There are no pods to wait for.
+    // The change completes without a rolling update, because this test has no pods.
     kubectl.patch("orchestrator", "main", &json!({ "spec": { "access": "strict" } })).unwrap();
     operator.eventually("the cluster becomes strict", || {
         let is_strict = identity_flags(&set("main")?).first().is_some_and(|word| word == "--access=strict");
@@ -528,7 +528,8 @@ fn api_server_error_appears_in_the_dataset_status() {
     let Some(server) = ApiServer::start_or_skip(test) else { return };
     let kubectl = server.kubectl();
     install_crds(&kubectl);
-    // Nothing listens there, which is a server error and not a rejection.
+    // Register a webhook at an address where nothing listens. Writes then fail with a server error rather than a
+    // rejection.
     let broken = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration",
         "metadata": { "name": "broken" },
@@ -616,7 +617,7 @@ fn idle_reconciles_make_no_api_requests() {
         let requests = sum(&text, "dragnet_operator_api_requests_total");
         Some((reconciles("Orchestrator").min(reconciles("BatchDataset")), requests))
     };
-    // It keeps reconciling while it waits for pods that never become ready.
+    // The operator keeps reconciling, because the pods never become ready. These reconciles must make no API requests.
     let mut settled = counts().unwrap();
     operator.eventually("each resource is reconciled 3 times without an API request", || {
         let now = counts()?;

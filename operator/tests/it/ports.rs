@@ -282,7 +282,8 @@ fn each_port_serves_the_documented_clients() {
         for (documented_port, program, requests, audience) in TABLE {
             let uses_tls = match audience {
                 Audience::Anyone | Audience::Operator => false,
-                // The operator uses its own CA here, which is only in its Secret.
+                // Connect to the operator's port without TLS. Its certificate comes from the operator's own CA, which
+                // is stored only in a Secret.
                 Audience::Scrapers => is_secured && *documented_port != 8080,
                 Audience::Users => is_secured,
                 Audience::OverTls => true,
@@ -302,7 +303,7 @@ fn each_port_serves_the_documented_clients() {
                     Audience::Anyone | Audience::OverTls => true,
                     Audience::Users => !is_secured || caller.token == Some(PASSWORD),
                     Audience::Scrapers if !is_secured => true,
-                    // No port serves metrics without TLS, except the one from which the operator reads error counts.
+                    // The test connects to the operator's port without TLS, so every metrics request must be rejected.
                     Audience::Scrapers if *documented_port == 8080 => false,
                     Audience::Scrapers => {
                         caller.token == Some(METRICS) || (*documented_port == 9121 && caller.token == Some(ADMIN))

@@ -90,7 +90,8 @@ async fn reconcile(
     finalizer::add(ctx, corpus, FINALIZER).await?;
     match &resolved {
         Ok(resolved) if !corpus.spec.paused => clients.declare_corpus(resolved.client.key(), &key.1),
-        // A paused corpus that was never sent belongs to no Orchestrator. If it was sent, the cluster reports it.
+        // Do not expect a paused or unresolved corpus in any Orchestrator, because it may never have been sent. If it
+        // was sent earlier, it still appears in the cluster's own list of corpora.
         Ok(_) | Err(_) => clients.withdraw_corpus(&key.0, &key.1),
     }
     let missing = missing_datasets(corpus, &key.0, ctx);
@@ -133,8 +134,8 @@ async fn reconcile(
             (status, updates)
         }
     };
-    // The Orchestrator that accepted the corpus keeps it, even if the spec now names another. If that Orchestrator is
-    // gone, only one that was restored from its backup can have the corpus.
+    // Keep recording the Orchestrator that accepted the corpus, even if the spec now names a different one. If that
+    // Orchestrator is gone, the corpus can exist only in a cluster that was restored from its backup.
     let previous = before.orchestrator.clone().filter(|previous| match &resolved {
         Ok(now) => now.may_hold(Some(previous)),
         Err(unresolved) => unresolved.reason != reason::ORCHESTRATOR_AMBIGUOUS,
@@ -206,7 +207,7 @@ async fn sync(
     }
     let is_changed = existing.is_some_and(|existing| !is_same(&wanted, &existing));
     let response = client.put_corpus(wanted.clone()).await.map_err(failed)?;
-    // An older release ignores the setting.
+    // An older Orchestrator silently ignores `spec.archives`, so check that the response includes the setting.
     if wanted.archives.is_some_and(|setting| setting.enabled) && response.archives.is_none() {
         let message = "spec.archives: the Orchestrator's release cannot open archives; upgrade it, or remove the field";
         return Err(Failure::Rejected(message.to_owned()));

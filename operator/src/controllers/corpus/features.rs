@@ -5,7 +5,7 @@ use protocol::v1;
 
 use crate::controllers::ruleset::is_below;
 
-/// Adds the settings to a request. An omitted one is turned off.
+/// Copies these settings from `spec` to `request`. Events and the index are explicitly disabled if the spec omits them.
 pub(super) fn apply(spec: &CorpusSpec, request: &mut v1::PutCorpusRequest) {
     let kind = match spec.events.as_ref().map(|events| events.source) {
         None => v1::EventSourceKind::Unspecified,
@@ -22,8 +22,10 @@ fn queue_of(spec: &CorpusSpec) -> Option<&str> {
     spec.events.as_ref()?.queue_url.as_deref()
 }
 
-/// Returns whether a corpus has the requested settings. A release that reports none has them all off, and lists at a
-/// fixed interval whatever is requested.
+/// Returns whether the cluster's copy of a corpus has the requested settings.
+///
+/// `existing` is `None` if the Orchestrator is too old to support them. Events and the index then count as disabled,
+/// and adaptive listing and compaction are not compared.
 pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::CorpusFeatures>) -> bool {
     let wanted = v1::CorpusFeatures {
         adaptive_listing: existing.is_some() && wanted.adaptive_listing.unwrap_or_default(),
@@ -34,8 +36,10 @@ pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpu
     wanted == existing.cloned().unwrap_or_default()
 }
 
-/// Checks that an administrator has allowed the corpus's queue. Workers read and delete its messages with their own
-/// credentials, and the operator calls the cluster as an admin, so the cluster cannot tell who chose it.
+/// Checks that an administrator has allowed the corpus's SQS queue.
+///
+/// Workers use their own credentials to read and delete the queue's messages, so users must not be able to choose any
+/// queue. The cluster cannot enforce this, because the operator sends every request as an admin.
 pub(super) fn check_queue(spec: &CorpusSpec, allowed_queues: &[String]) -> Result<(), String> {
     match queue_of(spec).is_none_or(|url| allowed_queues.iter().any(|prefix| is_below(url, prefix))) {
         true => Ok(()),

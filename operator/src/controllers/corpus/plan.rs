@@ -40,7 +40,7 @@ pub(crate) fn request(name: &str, spec: &CorpusSpec) -> Result<v1::PutCorpusRequ
 }
 
 fn archive_setting(archives: &Archives) -> Result<v1::ArchiveSetting, String> {
-    // The API would replace 0 with the default, and the cluster's copy would then never match the request.
+    // Reject 0. The cluster would replace it with the default, so its copy of the corpus would never match the request.
     fn positive<T: TryFrom<u128>>(field: &str, value: Option<u128>) -> Result<T, String> {
         let value = value.filter(|value| *value > 0).and_then(|value| value.try_into().ok());
         value.ok_or_else(|| format!("spec.archives.{field} is out of range"))
@@ -54,9 +54,10 @@ fn archive_setting(archives: &Archives) -> Result<v1::ArchiveSetting, String> {
     Ok(v1::ArchiveSetting { enabled: *enabled, limits: enabled.then_some(limits) })
 }
 
-/// Checks that a corpus is below one of its tenant's allowed prefixes, if it has any.
+/// Checks that a corpus URL is below one of the tenant's allowed prefixes. `None` allows every URL.
 ///
-/// The cell checks this too, but receives a change of the Site later than the operator.
+/// The cell performs the same check, but its list may be outdated, because changes to the Site reach the operator
+/// first.
 pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> Result<(), String> {
     let Some(prefixes) = allowed_prefixes else { return Ok(()) };
     let normalized = location::normalize(url);
@@ -75,7 +76,7 @@ pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> 
 pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
     let v1::PutCorpusRequest { url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives, .. } =
         wanted;
-    // Without a setting in the request, the corpus keeps whichever it has.
+    // If the request has no archive setting, the corpus keeps its current one, so any value matches.
     archives.is_none_or(|setting| setting.limits == existing.archives)
         && features::is_same(wanted, existing.features.as_ref())
         && (url, max_file_bytes, listing_interval_ms, datasets, include, exclude)
@@ -121,7 +122,8 @@ pub(crate) enum State<'a> {
 }
 
 pub(crate) fn status(inputs: &StatusInputs<'_>) -> (CorpusStatus, Vec<ConditionUpdate>) {
-    // A corpus that no cluster accepted needs no cleanup, so it can be deleted while the Orchestrator is down.
+    // Record the Orchestrator or Site only once it has accepted the corpus. Until then there is nothing to clean up, so
+    // the resource can be deleted even while the Orchestrator is down.
     let is_registered = matches!(inputs.state, State::Present(_) | State::Pending);
     let holder = inputs.target.filter(|_| is_registered);
     let mut status = CorpusStatus {

@@ -76,8 +76,8 @@ impl AdminClient {
         Ok(to_server_report(&status, &String::from_utf8_lossy(&metrics.unwrap_or_default())))
     }
 
-    /// Sends an owned server its desired state. It is not an error if the server has a newer one, because the next
-    /// reconcile sees that in the server's status.
+    /// Sends the desired state to a server that the operator owns (see `ServerReport::is_owned`). Also succeeds if the
+    /// server already has a newer generation. The next reconcile detects that from the server's status.
     pub(crate) async fn send_desired(&self, host: &str, desired: &Desired) -> Result<(), Error> {
         let body = serde_json::to_string(desired).unwrap_or_default();
         match self.request(host, Method::PUT, &format!("/datasets/{}/desired", self.dataset), Some(body)).await {
@@ -86,7 +86,7 @@ impl AdminClient {
         }
     }
 
-    /// Asks an older server to switch to a version. Also succeeds if the switch is still in progress.
+    /// Asks a server from an older release to switch to a version. Also succeeds if the switch is still in progress.
     pub(crate) async fn switch(&self, host: &str, version: VersionId) -> Result<(), Error> {
         let body = serde_json::to_string(&SwitchRequest { version: Some(version) }).unwrap_or_default();
         self.request(host, Method::POST, &format!("/datasets/{}/switch", self.dataset), Some(body)).await.map(drop)
@@ -162,7 +162,8 @@ fn to_server_report(status: &Status, metrics: &str) -> ServerReport {
     let announcement = &report.announcement;
     let name = |version: Option<VersionId>| version.map(String::from);
     let next = observed.desired.as_ref().and_then(|desired| desired.selection.prepare).or(announcement.announced);
-    // The server drops an override from an older epoch, so it must be sent again.
+    // Ignore a version override that predates the current announcement. The server discards such an override, so the
+    // operator must send it again.
     let version_override = observed.order.filter(|order| order.epoch >= announcement.epoch);
     let built_at = status.serving_created_at_ms.and_then(|millis| i64::try_from(millis / 1000).ok());
     let count = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
@@ -206,7 +207,7 @@ fn sum_counter(metrics: &str, name: &str) -> i64 {
         let rest = rest.rsplit_once('}').map_or(rest, |(_, rest)| rest);
         rest.split_whitespace().next()?.parse::<f64>().ok()
     });
-    // Counters are integers below 2^53.
+    // The cast is lossless, because counters are integers below 2^53.
     #[expect(clippy::cast_possible_truncation, reason = "counters are integers below 2^53")]
     values.map(|value| value as i64).sum()
 }

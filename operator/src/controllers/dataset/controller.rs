@@ -176,7 +176,8 @@ async fn sync(
     let paused = dataset.spec.paused;
     let pods = ctx.children.pods.with_labels(namespace, &selector(Component::KvServer, name));
     let is_waiting = !pods.iter().all(|pod| pods::is_ready(pod));
-    // The Secret may have been deleted, and new pods would wait for it.
+    // While pods are not ready, periodically drop the cached token. They may be waiting for a Secret that was deleted,
+    // and fetching the token again recreates it.
     cached.token.take_if(|(read_at, _)| is_waiting && read_at.elapsed() >= TOKEN_REFRESH_INTERVAL);
     let token = admin_tokens(dataset, key, ctx, &pods, cached).await?;
     load_config_map(key, ctx, cached).await?;
@@ -208,7 +209,8 @@ async fn sync(
     });
     let mut switch_errors = BTreeMap::new();
     if !paused {
-        // Store the assignment before the push and the status, so that a new pod is never behind either of them.
+        // Write the assignment to the ConfigMap before sending it to servers or updating the status. New pods read the
+        // ConfigMap, so it must never hold an older assignment.
         cached.assignment = next_assignment(&owner, &decision, &servers, cached.assignment.as_ref(), Timestamp::now());
         let assignment = cached.assignment.as_ref();
         apply(ctx, &objects::config_map(dataset, topology.as_ref(), assignment)).await?;
@@ -348,7 +350,7 @@ async fn apply_servers(
         }
     }
     apply(ctx, &wanted).await?;
-    // The cached StatefulSet may predate this apply.
+    // Compare the templates too, because the cache may still hold the StatefulSet from before this update.
     let is_current = |set: &Arc<StatefulSet>| {
         is_settled(set) && upgrade_limit::is_same_template(set.annotations(), wanted.annotations())
     };
@@ -474,7 +476,7 @@ async fn send_topology(admin: &AdminClient, pods: &[Arc<Pod>], topology: Option<
         needs_update.then_some(async move {
             match admin.send_topology(&address, topology).await {
                 Ok(()) => Some(uid),
-                // The server also reads the topology from its mounted file shortly afterwards.
+                // A failure is harmless, because the server soon reads the same topology from its mounted ConfigMap.
                 Err(error) => {
                     debug!(pod = pod.name_any(), %error, "failed to send the topology to a server");
                     None

@@ -84,13 +84,14 @@ pub(crate) fn build_id(build: &BuildStatus) -> &str {
     if build.id.is_empty() { &build.input } else { &build.id }
 }
 
-/// Returns the ID of the build that follows the one in the dataset's status.
+/// Returns the ID for the dataset's next build.
 ///
-/// Returning to an earlier input gives a new ID, because the files at the source may have changed since.
+/// The ID is new even if the spec is reverted to an earlier source, because that source's files may have changed in the
+/// meantime.
 pub(crate) fn next_build_id(dataset: &BatchDataset, input: &str) -> String {
     let since = match dataset.status.as_ref().and_then(|status| status.build.as_ref()) {
         Some(build) => build_id(build).to_owned(),
-        // The same source may have been set, removed and set again.
+        // Use the generation, so that removing `spec.source` and adding it again gives a new ID.
         None => dataset.metadata.generation.unwrap_or_default().to_string(),
     };
     let seed = (dataset.uid(), input, since);

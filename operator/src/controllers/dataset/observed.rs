@@ -31,14 +31,15 @@ pub(crate) struct ServerReport {
     pub(crate) serving: Option<String>,
     /// Version that is open and warmed up, so that a switch is immediate.
     pub(crate) prepared: Option<String>,
-    /// Whether the server serves only what the operator selects. Older servers follow the announcement until they are
-    /// asked to switch.
+    /// Whether the server is owned, meaning that it serves only the version that the operator assigns. Servers from
+    /// older releases are not owned: they use the version announced in object storage until they receive a switch
+    /// request.
     pub(crate) is_owned: bool,
     /// Desired state that an owned server has accepted.
     pub(crate) desired: Option<Desired>,
     /// Whether the server is verifying or opening a version that is on its disk.
     pub(crate) is_opening: bool,
-    /// Version that an older server was asked to serve.
+    /// Version in the last switch request. Applies only to servers that are not owned.
     pub(crate) requested: Option<String>,
     /// Description of the server's current activity.
     pub(crate) state: String,
@@ -47,7 +48,8 @@ pub(crate) struct ServerReport {
     pub(crate) bytes: Option<i64>,
     /// Time at which the served version was built.
     pub(crate) built_at: Option<Timestamp>,
-    /// Epoch of the announcement. Epochs are comparable only within one lineage.
+    /// Epoch of the announcement. It restarts under a new `lineage` if the announcement is recreated, so compare epochs
+    /// only if their lineages are equal.
     pub(crate) epoch: u64,
     pub(crate) lineage: Option<String>,
     /// Time at which the server last read the announcement.
@@ -77,8 +79,9 @@ pub(crate) struct VersionError {
     pub(crate) text: String,
 }
 
-/// Returns the report with the most recent announcement. Servers poll it at different times, and the most recent one
-/// may name an older version, for example after a rollback.
+/// Returns the report of the server that has seen the most recent announcement. Reports can differ because servers poll
+/// object storage at different times. The most recent announcement may name an older version, for example after a
+/// rollback.
 pub(crate) fn latest_announcement(servers: &[Server]) -> Option<&ServerReport> {
     let reports =
         servers.iter().filter_map(|server| server.report.as_ref()).filter(|report| report.selected().is_some());

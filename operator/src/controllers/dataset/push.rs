@@ -1,7 +1,7 @@
-//! Tells servers over HTTP which version to serve.
+//! Sends each server the version that it should serve, through the admin HTTP API.
 //!
-//! Owned servers also read their desired state from the mounted ConfigMap, but the kubelet can take a minute to update
-//! it. Older servers depend on switch requests alone.
+//! Current servers also read their desired state from the mounted ConfigMap, but the kubelet can take a minute to
+//! update it. Servers from older releases support only HTTP switch requests.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -47,8 +47,8 @@ pub(super) async fn push_versions(
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Returns the request that a server needs, if any. Each server's own report selects the protocol, because a rolling
-/// update mixes both kinds.
+/// Returns the request that a server needs, if any: the desired state for an owned server, or a switch request for an
+/// older one. This is decided per server, because both kinds run side by side during a rolling update.
 fn request_for(server: &Server, decision: &Decision, assignment: Option<&Assignment>) -> Option<Request> {
     let report = server.report.as_ref()?;
     if report.is_owned {

@@ -31,7 +31,8 @@ pub(crate) fn plan_resize<'a>(
         differs && claim.metadata.deletion_timestamp.is_none()
     };
     let to_resize: Vec<String> = claims.filter(differs).map(|claim| claim.name_any()).collect();
-    // To revert a size, update the PVCs first, because the template's size identifies them.
+    // When an expansion is reverted, update the PVCs before the claim template. The PVCs to revert are recognized by
+    // having the same size as the template.
     match to_resize.is_empty() {
         true if 0 < wanted
             && template_size.is_some_and(|template_size| wanted < template_size && template_size < u128::MAX) =>

@@ -29,7 +29,8 @@ const FINALIZER: &str = "dragnet.dev/stop-alerts";
 /// Requeue delay while waiting for the Orchestrator.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 
-/// The settings and the origin of the cluster's copy, and whether it is approved.
+/// The fields of a destination that the cluster reports: its settings, the origin of its URL, and whether it is
+/// approved.
 type Visible = (Option<v1::DestinationSettings>, String, bool);
 type Sent = SentRequests<v1::PutDestinationRequest, Visible>;
 
@@ -102,7 +103,8 @@ async fn sync(
     let (Resolved { client, target, web_url, .. }, spec) = (resolved, &resource.spec);
     let failed = |error| Problem::of_call(&error, target, "alerts");
     let secrets = read_secrets(spec, &key.0, ctx).await;
-    // A missing Secret is reported first, because the cluster may still be starting.
+    // If both the Secret and this call failed, report the Secret. The call may have failed only because the cluster is
+    // still starting.
     *existing = client.destination(&key.1).await.map_err(|error| match &secrets {
         Ok(_) => failed(error),
         Err(problem) => problem.clone(),
@@ -110,7 +112,8 @@ async fn sync(
     let wanted = match secrets {
         Ok(secrets) => request(spec, secrets, web_url.as_deref()),
         Err(problem) => {
-            // Delivery continues with the stored secrets, so it must still be possible to pause it.
+            // Apply `spec.paused` even though the Secret cannot be read, because the cluster keeps delivering alerts
+            // with the secrets that it stored earlier.
             if let Some(request) = existing.as_ref().and_then(|existing| pause_request(existing, spec.paused)) {
                 *existing = client.put_destination(&key.1, request).await.map_err(failed)?.destination;
             }
@@ -137,7 +140,8 @@ fn visible(destination: &v1::Destination) -> Visible {
 
 async fn read_secrets(spec: &AlertDestinationSpec, namespace: &str, ctx: &Context) -> Result<Secrets, Problem> {
     let mut secrets = Secrets { url: None, secret: None };
-    // Both values come from one read if they share a Secret, so that a new URL is never paired with an old token.
+    // If the URL and the token are in the same Secret, read it only once, so that a new URL is never paired with an old
+    // token.
     let mut last: Option<UserSecret> = None;
     let parts = [
         ("spec.urlFrom", &spec.url_from, &mut secrets.url),

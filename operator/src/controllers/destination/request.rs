@@ -9,7 +9,8 @@ pub(super) struct Secrets {
     pub(super) secret: Option<v1::Secret>,
 }
 
-/// Builds the request for `spec`. `web_url` is the default target of links. The client fills in the key.
+/// Builds the request for `spec`. `web_url` is the default base URL for links in alerts. The client adds the
+/// destination's tenant and name.
 pub(super) fn request(
     spec: &AlertDestinationSpec,
     secrets: Secrets,
@@ -22,7 +23,7 @@ pub(super) fn request(
         AlertFormat::SplunkHec => v1::AlertFormat::SplunkHec,
         AlertFormat::Slack => v1::AlertFormat::Slack,
     };
-    // The schema rejects negative numbers.
+    // `unsigned_abs` only converts the type here, because the schema rejects negative numbers.
     let settings = v1::DestinationSettings {
         format: format.into(),
         filter: Some(filter(&spec.filter)),
@@ -47,7 +48,8 @@ pub(super) fn pause_request(existing: &v1::Destination, paused: bool) -> Option<
     let settings = existing.settings.clone().filter(|settings| settings.paused != paused)?;
     Some(v1::PutDestinationRequest {
         settings: Some(v1::DestinationSettings { paused, ..settings }),
-        // These settings may be an analyst's, which no administrator has seen.
+        // Do not approve the destination as a side effect. An analyst may have written these settings without an
+        // administrator's review.
         request_approval: true,
         mode: v1::PutMode::Update.into(),
         ..v1::PutDestinationRequest::default()

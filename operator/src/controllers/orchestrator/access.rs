@@ -114,8 +114,8 @@ pub(crate) fn stage(ctx: &Context, orchestrator: &Orchestrator) -> Stage {
 fn decide(inputs: &StageInputs) -> Stage {
     let StageInputs { requested, before, set, pods, cluster_exists, default, paused, pools } = inputs;
     let now = set.or_else(|| pods.iter().min().copied());
-    // An existing cluster without a recorded mode predates `spec.access`. The StatefulSet records the mode too, in case
-    // the status is lost.
+    // An existing cluster without a recorded mode was created before `spec.access` existed, so it is open. Losing the
+    // status does not lead to this case, because the StatefulSet also records the mode.
     let initial = now.unwrap_or(if *cluster_exists { Access::Open } else { *default });
     let wanted = requested.or(*before).unwrap_or(initial);
 

@@ -114,7 +114,7 @@ impl RunningBackups {
         let baseline = growth_baseline(state.baseline, leader);
         state.baseline = Some(baseline);
         let grown = leader.log_bytes - baseline.log_bytes >= spec.log_mib.unsigned_abs() << 20;
-        // Both triggers require a new backup, even if a recent one exists.
+        // Both log growth and a changed annotation force a new backup, even if a recent one exists.
         let trigger = orchestrator.annotations().get(BACKUP).cloned();
         let done = before.as_ref().and_then(|before| before.asked.clone());
         let grown = grown || (trigger.is_some() && trigger != done);
@@ -163,7 +163,7 @@ fn is_due(
         return false;
     }
     let last = before.and_then(|backup| backup.last_time.as_ref());
-    // A time in the future came from a wrong clock.
+    // If the last backup's time is in the future, a clock was wrong, so treat a backup as due.
     grown || last.is_none_or(|last| last.0 > now || now.duration_since(last.0) >= interval)
 }
 
@@ -183,7 +183,8 @@ async fn write(
     before: Option<BackupStatus>,
 ) -> Result<BackupStatus, Error> {
     let BackupRequest { spec, cluster_id, interval, grown, trigger, started_at } = request;
-    // If listing fails, writing fails too, and the member then counts the failure and reports the reason.
+    // Ignore a listing error and attempt the backup anyway. The write will fail too, and the leader then counts the
+    // failure and reports the reason.
     let stored = leader.list_backups(&spec.url).await.unwrap_or_default();
     let unrecorded = unrecorded_backup(before.as_ref(), &stored, &cluster_id, interval, started_at).filter(|_| !grown);
     if let Some(taken_at) = unrecorded {

@@ -122,7 +122,8 @@ pub(crate) async fn step(
         }
         Step::FindBackup { ordinals, from, lost_cluster_id, cluster_id } => {
             let backup = find_backup(ordinals, member_client, from, lost_cluster_id, orchestrator).await?;
-            // The first pod may have started restoring a previously requested backup.
+            // Delete the first pod and its volume if this recovery created them. The pod may have started restoring the
+            // backup from an earlier request.
             let started = ctx.children.claims.get(&namespace, &format!("data-{}", pod_name(&0)));
             let started = started.filter(|claim| claim.labels().get(objects::RECOVERY) == Some(cluster_id));
             if let Some(claim) = started {

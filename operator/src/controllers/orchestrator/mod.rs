@@ -136,7 +136,7 @@ async fn reconcile(orchestrator: &Orchestrator, ctx: &Context, state: &Controlle
     }
 
     let (done, failed) = match certificate_error {
-        // Pods would wait indefinitely for their certificates.
+        // Skip the plan if the certificates could not be issued, because new pods would wait for them indefinitely.
         Some(error) => ((None, false), Some(error)),
         None => execute_plan(ctx, &dialer, &observed, &planned).await,
     };

@@ -105,8 +105,8 @@ pub(crate) fn supporting_objects(orchestrator: &Orchestrator) -> SupportingObjec
             spec: Some(PodDisruptionBudgetSpec {
                 max_unavailable: Some(IntOrString::Int(1)),
                 selector: Some(LabelSelector { match_labels: Some(selector.clone()), ..LabelSelector::default() }),
-                // Before bootstrap no pod is ready, which would block draining a node with two of them. Afterwards, an
-                // unready pod may be needed for a quorum.
+                // Allow evicting unready pods only before bootstrap. No pod is ready then, so the budget would block
+                // draining a node that runs two of them. After bootstrap, an unready pod may be needed for a quorum.
                 unhealthy_pod_eviction_policy: (!is_bootstrapped(orchestrator)).then(|| "AlwaysAllow".to_owned()),
                 ..PodDisruptionBudgetSpec::default()
             }),
@@ -119,7 +119,8 @@ fn is_bootstrapped(orchestrator: &Orchestrator) -> bool {
     orchestrator.status.as_ref().is_some_and(|status| status.founded)
 }
 
-/// Returns the authentication mode of the current stage.
+/// Returns the authentication mode in which members should start. It can differ from `spec.access` while a change is in
+/// progress.
 fn access(orchestrator: &Orchestrator) -> Access {
     let status = orchestrator.status.as_ref();
     status.and_then(|status| status.access.as_ref()).map(|access| access.members).unwrap_or_default()
@@ -182,7 +183,7 @@ pub(crate) fn template(settings: &Settings, orchestrator: &Orchestrator) -> PodT
     ];
     // The operator schedules backups. This is the default URL for manual ones.
     env.extend(spec.backup.as_ref().map(|backup| pods::variable("DRAGNET_BACKUP_DEFAULT_URL", &backup.url)));
-    // An environment variable, which an older image ignores.
+    // Use an environment variable rather than a flag, because an older image would reject an unknown flag.
     let forget_after = spec.forget_after.as_ref().map(|after| seconds(after, 0).to_string());
     env.extend(forget_after.map(|after| pods::variable("DRAGNET_FORGET_AFTER_S", &after)));
     env.extend(web_url(orchestrator).map(|url| pods::variable("DRAGNET_WEB_URL", url)));
@@ -245,7 +246,7 @@ pub(crate) fn requested(orchestrator: &Orchestrator) -> String {
     let spec = &orchestrator.spec;
     let inputs =
         serde_json::json!([spec.image, spec.storage, spec.resources, spec.snapshots, spec.session_ttl, spec.pods]);
-    // Leaving out unset fields keeps the digest that older operators computed, so that no pods are replaced.
+    // Omit unset fields, so that the digest matches the one that older operators computed and no pods are replaced.
     let backup = spec.backup.as_ref().map(|backup| serde_json::json!([backup.url, backup.credentials]).to_string());
     let forget_after = spec.forget_after.as_ref().map(|after| serde_json::json!({ "forgetAfter": after }).to_string());
     let optional = [backup.as_deref(), forget_after.as_deref(), web_url(orchestrator)].map(Option::unwrap_or_default);

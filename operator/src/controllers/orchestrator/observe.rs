@@ -48,7 +48,8 @@ pub(crate) async fn observe(
     let problem = pods::startup_problem(kube_pods.iter().map(Arc::as_ref))
         .map(|problem| format!("{problem}{}", pods::remedy(&problem, class, &backup_secret)));
     let set = ctx.children.stateful_sets.get(&namespace, &set_name);
-    // The StatefulSet of a just-deleted Orchestrator is about to be deleted with its pods.
+    // Ignore a StatefulSet that belongs to a deleted Orchestrator with the same name. Kubernetes is about to delete it
+    // and its pods.
     let is_ours = |set: &&StatefulSet| {
         let owner = set.owner_references().iter().find(|owner| owner.controller == Some(true));
         owner.is_none_or(|owner| Some(&owner.uid) == orchestrator.metadata.uid.as_ref())

@@ -23,7 +23,7 @@ pub(crate) struct Observed {
     pub(crate) template: String,
     /// Digest of the pod template inputs that come from the Orchestrator resource.
     pub(crate) requested: String,
-    /// Current stage of the authentication mode.
+    /// Progress towards the authentication mode in `spec.access`.
     pub(crate) stage: Stage,
     /// Whether a rolling update caused by an operator upgrade may start or continue.
     pub(crate) may_upgrade: bool,
@@ -54,7 +54,7 @@ pub(crate) struct Set {
     pub(crate) restarted: String,
     /// Size in the claim template, in bytes.
     pub(crate) claim_bytes: u128,
-    /// Recovery label of its PVCs.
+    /// Value of the `dragnet.dev/recovery` label on the StatefulSet's PVCs.
     pub(crate) recovery: Option<String>,
     pub(crate) terminating: bool,
 }

@@ -170,8 +170,8 @@ pub(crate) fn plan(observed: &Observed) -> Plan {
 /// Returns whether the template changed only because of an operator upgrade, and the update must wait.
 fn is_staged(observed: &Observed) -> bool {
     let Some(set) = &observed.set else { return false };
-    // A newer operator may compute a different digest for the same spec, so the generation shows whether a user changed
-    // it.
+    // A changed digest alone does not prove that a user edited the spec, because a newer operator may compute the
+    // digest differently. The generation must have changed too.
     let restarted = observed.resource.status.as_ref().and_then(|status| status.restarted.clone()).unwrap_or_default();
     let user_requested = set.access != observed.stage.access.members
         || (set.requested != observed.requested && set.generation != observed.resource.metadata.generation)
@@ -204,12 +204,12 @@ fn set_plan(observed: &Observed, staged: bool) -> SetPlan {
     let recovery = recovering(observed);
     let wanted = observed.resource.spec.replicas;
     let Some(set) = &observed.set else {
-        // A new StatefulSet would reuse the lost cluster's PVCs.
+        // Wait until the lost cluster's PVCs are gone, because a new StatefulSet would reuse them.
         if recovery.is_some() && observed.claims.values().any(|claim| claim.recovery.as_deref() != recovery) {
             return SetPlan::Leave;
         }
-        // The StatefulSet is missing, or volumes were retained. Keep as many members as the leader knows, or else as
-        // there are PVCs, regardless of the spec.
+        // Members may exist even without a StatefulSet, for example on retained volumes. Create a pod for each, even if
+        // the spec asks for fewer. Take their number from the leader, or from the PVCs if there is no leader.
         let claimed = || observed.claims.keys().max().map(|highest| highest + 1);
         let members = members_by_leader(observed).or_else(claimed).unwrap_or(0);
         return SetPlan::Apply { replicas: wanted.max(members), recovery: recovery.map(str::to_owned) };
@@ -221,14 +221,15 @@ fn set_plan(observed: &Observed, staged: bool) -> SetPlan {
         return SetPlan::Leave;
     }
     let wanted_bytes = crd::bytes_of(&observed.resource.spec.volume.size).unwrap_or(0);
-    // Update the template before existing PVCs, so that new ones are large enough even if the storage class cannot
-    // expand old ones. To revert a size, update the PVCs first, because the template's size identifies them.
+    // When volumes grow, update the claim template first, so that new PVCs are large enough even if existing ones
+    // cannot be expanded. When an expansion is reverted, update the PVCs first, because they are recognized by having
+    // the same size as the template.
     let is_reverted = 0 < wanted_bytes && wanted_bytes < set.claim_bytes && set.claim_bytes < u128::MAX;
     if !staged && (set.claim_bytes < wanted_bytes || (is_reverted && claims_to_resize(observed).is_empty())) {
         return SetPlan::Orphan;
     }
-    // Keep a pod until its member is removed. Without a leader no removal can be confirmed, and every known member
-    // needs a pod to return.
+    // Keep each pod until its member has been removed from the Raft cluster. Without a leader, removals cannot be
+    // confirmed, so run a pod for every known member to let it rejoin.
     let highest = highest_member(observed);
     let keep = match (observed.leader(), highest) {
         (Some(_), Some(highest)) => set.replicas.min(highest + 1),
@@ -330,8 +331,8 @@ fn bootstrap(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
     }
 }
 
-/// Handles an unresponsive pod before bootstrap. The pod is replaced if it is outdated, for example because its image
-/// or Secret was corrected, since Kubernetes does not replace these pods. The pod's volume is kept.
+/// Handles an unresponsive pod before bootstrap. Replaces the pod if its template is outdated, for example because a
+/// user corrected the image or a Secret. The StatefulSet does not replace pods by itself. The pod's volume is kept.
 fn replace_or_wait_for(observed: &Observed, ordinal: i32, staged: bool) -> Step {
     if !staged && let Some(step) = replace_broken(observed) {
         return step;
@@ -459,7 +460,8 @@ fn member_step(observed: &Observed, leader: &MemberReport) -> Option<Step> {
     for (ordinal, pod) in observed.pods.range(..wanted) {
         let Some(report) = pod.report.as_ref().filter(|_| !pod.terminating) else { continue };
         let address = member_address(&namespace, &name, *ordinal);
-        // An earlier member at this address lost its volume. A node ID is never reused without its log.
+        // If a member with a different node ID has this address, the pod has lost its volume. Remove that member,
+        // because a node ID must never be reused without its Raft log.
         let before = leader.members.iter().find(|member| member.address == address && member.node_id != report.node_id);
         if let Some(before) = before {
             let name = format!("{name}-orchestrator-{ordinal}");
@@ -551,8 +553,9 @@ fn rolling_update(observed: &Observed, leader_ordinal: i32, leader: &MemberRepor
             ),
         };
     }
-    // Do not take down a second member, which would leave no fault tolerance. Other unhealthy outdated members do not
-    // block replacing an unhealthy one, but a pod that was not recreated does.
+    // Wait while any other member is down, because taking down a second one would leave no fault tolerance. As an
+    // exception, if the candidate is itself unhealthy, ignore other unhealthy pods that are also outdated. A missing
+    // pod always blocks the update.
     let is_down = |ordinal: &i32| match observed.pods.get(ordinal) {
         Some(pod) => !healthy.contains(ordinal) && (lagging.is_none() || pod.template == observed.template),
         None => true,

@@ -74,8 +74,8 @@ pub(crate) fn may_recover(observed: &Observed, confirmed: bool) -> bool {
     let mut reported = conditions.filter(|condition| condition.type_ == ConditionType::QuorumHealthy.as_str());
     let reported_long_enough = is_loss_reported(observed)
         && reported.any(|condition| observed.now.duration_since(condition.last_transition_time.0) >= RECOVERY_DELAY);
-    // Another process may have reported a loss that has healed since, so this process must have observed it for as
-    // long.
+    // The condition may come from an earlier operator process, and the quorum may have returned since. Unless the loss
+    // is confirmed, this process must also have observed it for `RECOVERY_DELAY`.
     reported_long_enough && (confirmed || observed.time_without_quorum() >= RECOVERY_DELAY)
 }
 
@@ -117,7 +117,7 @@ fn voters(observed: &Observed) -> Voters {
             (Some(MemberReport { node_id, .. }), Some(voter)) if *node_id == voter => voters.alive += 1,
             (Some(_other), Some(_voter)) => voters.lost += 1,
             (Some(MemberReport { node_id: 0, .. }), None) => voters.lost += 1,
-            // It has a node ID but no membership yet, because it has just started.
+            // A pod that has just started can have a node ID but no membership yet. Count it as unresponsive.
             (Some(_) | None, _) => voters.unresponsive.extend(ordinal),
         }
     }

@@ -68,7 +68,8 @@ impl UpgradeLimiter {
             observed.may_upgrade = state.acquire(key, started, is_fully_healthy(observed), observed.now, limit);
             planned = plan(observed);
         } else {
-            // An earlier process started this update, or a user caused it, in which case it is exempt.
+            // Track an update that did not have to wait for a slot. If an earlier operator process started it, it keeps
+            // its recorded exemption status. If a user caused it, it is exempt from the limit.
             state.updating.entry(key.clone()).or_insert(started.is_some_and(|roll| !roll.aside));
         }
         if let Some(roll) = &mut planned.roll {

@@ -1,10 +1,13 @@
 //! Compiles and splits rules in sandboxed child processes.
 //!
 //! libyara is written in C, and any user who can create a YaraRuleset controls its input. A crash, an endless loop or
-//! excessive memory use must end only the child. Kubernetes kills a whole container that runs out of memory, so each
-//! child gets only a share of the container's memory limit. A child that dies is retried once with the memory of all
-//! children. A child is sandboxed like a scanner and cannot open files, such as the operator's token. Without the
-//! sandbox, no rules are compiled.
+//! excessive memory use must end only the child.
+//!
+//! Kubernetes kills a whole container that runs out of memory, so each child gets only a share of the container's
+//! memory limit. If a child dies, the task is retried once in a child that gets all the shares.
+//!
+//! A child is sandboxed like a scanner and cannot open files, such as the operator's token. If the sandbox is
+//! unavailable, no rules are compiled.
 
 use std::{
     collections::BTreeMap,
@@ -268,7 +271,8 @@ pub fn child(task: Task, memory_mib: Option<u64>) -> ExitCode {
     let (code, output) = match task {
         Task::Compile => {
             let report = compile(sources, &definitions, options.skip_invalid);
-            // libyara reports running out of memory as a rule error, but the rules may compile with more.
+            // Detect out-of-memory errors. libyara reports them as errors in the rules, but a retry with more memory
+            // may succeed.
             let is_out_of_memory = |problem: &Problem| problem.message.to_lowercase().contains("enough memory");
             if report.problems.iter().chain(&report.skipped).any(is_out_of_memory) {
                 return ExitCode::FAILURE;

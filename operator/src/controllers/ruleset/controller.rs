@@ -136,7 +136,8 @@ async fn reconcile(ruleset: &YaraRuleset, ctx: &Context, shared: &Shared) -> Res
     let report = checked.rules.as_ref().map(|entry| Arc::clone(&entry.report)).unwrap_or_default();
     let mut desired = Desired::new(&ruleset.spec, report.digest, now);
     let feed = Box::pin(feed::sync(ruleset, &key, desired.intent, resolved.as_ref().ok(), ctx, &shared.feeds)).await;
-    // A feed that is not deleted yet would replace the pushed rules.
+    // Do not push rules while the cluster may still have a feed for this ruleset, because the feed would overwrite
+    // them.
     desired.digest = desired.digest.filter(|_| feed.status.is_none());
     let mut requeue_after = None;
     let (mut existing, mut unreachable) = (None, None);

@@ -42,7 +42,7 @@ pub(crate) enum Step {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub(crate) step: Option<Step>,
-    /// Whether to delete the ruleset's feed before the step. It would replace the pushed rules again.
+    /// Whether to delete the ruleset's feed before the step, so that the feed does not overwrite the pushed rules.
     pub(crate) deletes_feed: bool,
     /// Requeue delay.
     pub(crate) requeue_after: Option<Duration>,

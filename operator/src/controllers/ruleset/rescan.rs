@@ -34,7 +34,8 @@ fn parse_request(text: Option<&str>, hunts: &[HuntStatus], now: Timestamp) -> Re
         return RescanRequest::Later(remaining);
     }
     let since = u64::try_from(at.as_millisecond()).unwrap_or(0);
-    // Release 0.1 reports 0 and does not support rescans. A retired hunt keeps its results.
+    // Skip retired hunts, whose results are final. Also skip hunts with an `answers_since_ms` of 0, which come from
+    // release 0.1. That release does not support rescans.
     let is_older = |HuntStatus { hunt, .. }: &HuntStatus| {
         hunt.state() != HuntState::Retired && (1..since).contains(&hunt.answers_since_ms)
     };

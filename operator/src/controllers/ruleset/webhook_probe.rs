@@ -83,7 +83,7 @@ async fn is_webhook_called(ruleset: &YaraRuleset, ctx: &Context) -> Option<bool>
     let params = PatchParams { dry_run: true, ..PatchParams::default() };
     ctx.metrics.request("patch");
     match api.patch(&ruleset.name_any(), &params, &Patch::Merge(&broken)).await {
-        // The webhook allows any change to a resource that is being deleted.
+        // Success proves nothing if the resource is being deleted, because the webhook then allows any change.
         Ok(written) => written.metadata.deletion_timestamp.is_none().then_some(false),
         Err(kube::Error::Api(status)) if status.message.contains(DENIED) => Some(true),
         Err(error) => {

@@ -141,7 +141,8 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) 
     let now = state.started_at.elapsed();
     {
         let mut histories = state.histories.lock().unwrap_or_else(PoisonError::into_inner);
-        // Do this even without a response from the leader, because this reconcile overwrites the condition.
+        // Restore the manual scaling state from the status even if the leader did not respond. This reconcile
+        // overwrites the condition that records it.
         history_of(&mut histories, &key, worker.uid()).restore_manual(is_manually_scaled(&worker), now);
     }
     let recommendation = match (&worker.spec.autoscaling, &pool_load) {
@@ -176,7 +177,7 @@ async fn reconcile(worker: &ScanWorker, ctx: &Context, state: &ControllerState) 
     if failed.is_none()
         && let Some(orchestrator) = &orchestrator
     {
-        // Also while paused, because a pause can outlast a certificate.
+        // Renew the credentials even while paused, because certificates could expire during a long pause.
         failed = issue_credentials(ctx, &worker, orchestrator).await.err();
     }
     let (mut staged, mut outdated) = (false, false);
@@ -361,7 +362,8 @@ fn dependencies(
     }
     let certified = access::stage(ctx, orchestrator).certified_workers;
     if certified {
-        // This can change long after the Orchestrator's spec did.
+        // Track the use of certificates as a separate dependency. Access changes are applied in stages, so it can
+        // change long after the Orchestrator's generation did.
         generations.insert(format!("certificates of {}", orchestrator.name_any()), 1);
     }
     Dependencies {
@@ -427,7 +429,7 @@ async fn set_deletion_costs(ctx: &Context, (namespace, name): &Key, leases: &BTr
         let body = json!({ "metadata": { "annotations": { DELETION_COST: cost.to_string() } } });
         ctx.metrics.request("patch");
         if let Err(error) = api.patch_metadata(&pod, &PatchParams::default(), &Patch::Merge(&body)).await {
-            // If the pod is removed, its jobs are reassigned.
+            // A failure is harmless. At worst a busy pod is removed, and its jobs are reassigned.
             debug!(pod, %error, "failed to set the pod's deletion cost");
         }
     }
@@ -495,7 +497,7 @@ async fn execute(ctx: &Context, worker: &ScanWorker, dependencies: &Dependencies
     }
     network_policies::ensure(ctx, worker, Component::ScanWorker, existing.is_none()).await?;
     if keeps_template && let Some(existing) = &existing {
-        // The number of replicas may still change.
+        // Keep the existing pod template, but still apply a change in the number of replicas.
         let replicas = existing.spec.as_ref().and_then(|spec| spec.replicas);
         if replicas == Some(worker.spec.replicas) {
             return Ok(());

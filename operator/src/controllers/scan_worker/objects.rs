@@ -58,9 +58,9 @@ pub(crate) fn name(worker: &ScanWorker) -> String {
 
 /// Returns whether `pod` belongs to the Deployment.
 ///
-/// Kubernetes names a pod by appending a digest and a random suffix to the Deployment's name. The two are separated by
-/// a dash unless the name is too long. Pods of a Deployment with a longer name, such as `a-scan-worker-b`, have more
-/// dashes.
+/// Kubernetes names a pod `DEPLOYMENT-DIGEST-SUFFIX`, and drops the second dash if the name is too long. The text after
+/// `DEPLOYMENT-` therefore has at most one dash. More dashes indicate another Deployment with a longer name, such as
+/// `a-scan-worker-b`.
 pub(crate) fn is_pod_of(deployment: &str, pod: &str) -> bool {
     let rest = pod.strip_prefix(deployment).and_then(|rest| rest.strip_prefix('-'));
     rest.is_some_and(|rest| rest.matches('-').count() <= 1)
@@ -96,7 +96,7 @@ fn requested(worker: &ScanWorker) -> serde_json::Value {
         spec.resources,
         spec.pods
     ]);
-    // Leaving out unset inputs keeps the digest that older operators computed.
+    // Omit unset inputs, so that the digest matches the one that older operators computed.
     if let (Some(secret), Some(inputs)) = (&spec.archive_passwords_secret, inputs.as_array_mut()) {
         inputs.push(serde_json::json!(secret));
     }
@@ -148,8 +148,8 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies:
     let mut env = vec![
         pods::from_field("POD_NAME", "metadata.name"),
         pods::variable("DRAGNET_LOG_FORMAT", "json"),
-        // Forbid local corpora, because the pod's files may include a cloud token. An older image would reject this as
-        // a flag.
+        // Forbid corpora on the local file system, because the pod's files may include a cloud token. This is an
+        // environment variable because an older image would reject an unknown flag.
         pods::variable("DRAGNET_BUCKETS_ONLY", "true"),
     ];
     env.extend(pods::tracing_env(settings));
@@ -180,7 +180,7 @@ pub(crate) fn deployment(settings: &Settings, worker: &ScanWorker, dependencies:
     let mut annotations = upgrade_limit::annotations(&template, &requested(worker), worker.metadata.generation);
     let Dependencies { orchestrators, storage, certified, datasets, access, candidates, generations } = dependencies;
     let mut inputs = serde_json::json!([orchestrators, storage, datasets]);
-    // Leaving out unset inputs keeps the digest that older operators computed.
+    // Omit unset inputs, so that the digest matches the one that older operators computed.
     if let (true, Some(inputs)) = (*certified || !access.is_empty(), inputs.as_array_mut()) {
         inputs.push(serde_json::json!([certified, access]));
     }

@@ -19,7 +19,7 @@ pub(crate) struct History {
     recommended: VecDeque<(Duration, i32)>,
     /// Size that the operator last wrote. If the current size differs, a user has set it.
     written: Option<i32>,
-    /// Size of the last failed write, which may have been applied anyway.
+    /// Size that the operator last tried to write, if that request failed. The API server may have applied it anyway.
     attempted: Option<i32>,
     manual: Option<Duration>,
     started_at: Option<Duration>,
@@ -55,8 +55,8 @@ impl History {
 /// Annotation that makes Kubernetes remove pods with lower values first.
 pub(crate) const DELETION_COST: &str = "controller.kubernetes.io/pod-deletion-cost";
 
-/// Returns the pods whose deletion cost differs from their number of running jobs, with that number. A missing
-/// annotation means 0.
+/// Returns the pods whose deletion cost needs an update, each with its new cost. The cost is the pod's number of
+/// running jobs. A missing annotation counts as 0.
 pub(crate) fn deletion_costs<'p>(
     pods: impl Iterator<Item = &'p Pod>,
     leases: &BTreeMap<String, u32>,

@@ -41,7 +41,8 @@ fn missing(site: &Site, cell: &str) -> Unresolved {
     }
 }
 
-/// Reports a cell that accepts clients without a certificate, which could bypass the router and read every tenant.
+/// Reports a cell that accepts clients without a certificate. Such clients could bypass the router and read every
+/// tenant's data.
 fn weak_access(cell: &Orchestrator) -> Option<Unresolved> {
     let recorded = cell.status.as_ref().and_then(|status| Some(status.access.as_ref()?.wanted));
     let access = cell.spec.access.or(recorded).filter(|access| *access != Access::Strict)?;
@@ -60,7 +61,8 @@ fn shared_storage(site: &Site, cell: &Orchestrator) -> Option<Unresolved> {
     })
 }
 
-/// Reports a cell that another Site has. Two placements of the same cells could create a tenant twice.
+/// Reports a cell that already belongs to another Site. Two Sites that share cells would place tenants independently,
+/// and could create the same tenant twice.
 fn other_owner(site: &Site, cell: &str, sites: &[&Site]) -> Option<Unresolved> {
     // A Site that already uses the cell keeps it. Otherwise the older Site gets it.
     let claim = |site: &Site| {

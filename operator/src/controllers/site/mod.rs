@@ -31,7 +31,7 @@ use crate::{
     },
 };
 
-/// Poll interval for the placement. Polling makes no requests to the API server.
+/// Interval for polling the router for the tenants' placement. Polling makes no requests to the API server.
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Poll interval while pods start or a tenant moves.
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -50,7 +50,8 @@ async fn reconcile(stored: &Site, ctx: &Context) -> Result<Outcome, Error> {
     let cells = cells::check(ctx, &site);
     let file = cells.conflict.map_or_else(|| site_file::render(&site), Err);
 
-    // Also while paused or invalid, because either can outlast a certificate.
+    // Renew the certificates even while the Site is paused or its spec is invalid, because they could expire in the
+    // meantime.
     let mut failed = issue_certificates(ctx, &site).await.err();
     if let (Ok(file), None, false) = (&file, &failed, site.spec.paused) {
         failed = execute(ctx, &site, file).await.err();
@@ -81,7 +82,8 @@ async fn reconcile(stored: &Site, ctx: &Context) -> Result<Outcome, Error> {
     }
 }
 
-/// Returns a copy of `stored` with the status fields that record settings instead of observations.
+/// Returns a copy of `stored` with `status.architecture`, `status.restarted` and `status.signer` filled in. These
+/// fields record settings rather than observed state.
 fn with_recorded_settings(ctx: &Context, stored: &Site) -> Site {
     let mut site = stored.clone();
     let status = site.status.get_or_insert_default();
@@ -91,7 +93,8 @@ fn with_recorded_settings(ctx: &Context, stored: &Site) -> Site {
     site
 }
 
-/// Issues the certificates for the cells of the spec, and renews those that pods of an earlier spec still mount.
+/// Issues or renews the certificates for connecting to the Site's cells. Includes cells that were removed from the
+/// spec, as long as pods still mount their certificates.
 async fn issue_certificates(ctx: &Context, site: &Site) -> Result<(), Error> {
     let mut cells = objects::cell_names(site);
     let namespace = site.namespace().unwrap_or_default();

@@ -58,7 +58,7 @@ impl Program {
         }
     }
 
-    /// Rewrites the pod settings that a hint names to their paths in a Site.
+    /// Rewrites the field paths in an error hint for this program. For example, `spec.pods` becomes `spec.router.pods`.
     pub(super) fn qualify_fields(self, hint: &str) -> String {
         let qualify =
             |hint: &str, name| hint.replace(&format!("spec.{name}"), &format!("spec.{}.{name}", self.field()));
@@ -90,7 +90,7 @@ fn config_map_name(site: &Site) -> String {
     format!("{}-site", site.name_any())
 }
 
-/// Returns the ConfigMap with the site file. Pods reread it, so a change of the tenants replaces none of them.
+/// Returns the ConfigMap with the site file. Running pods reload the file, so changing the tenants restarts no pod.
 pub(super) fn config_map(site: &Site, file: &str) -> ConfigMap {
     ConfigMap {
         metadata: ObjectMeta { name: Some(config_map_name(site)), ..stateless::meta(site, Component::Router) },

@@ -35,7 +35,8 @@ impl fmt::Display for PinChange {
 /// The state of the pins that come from the spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pins {
-    /// Tenants that the spec pins, or pinned until a change that has not been applied yet.
+    /// Tenants that the spec pins. If a pin is removed from the spec, the tenant stays in this set until the router has
+    /// unpinned it.
     pub(super) by_spec: BTreeSet<String>,
     /// The first error of this reconcile's changes.
     pub(super) error: Option<String>,
@@ -50,7 +51,8 @@ impl Pins {
         Self { by_spec, error: None }
     }
 
-    /// Returns the changes that make `placement` agree with the spec. A pin waits until its cell responds.
+    /// Returns the pin changes that make `placement` match the spec. Postpones a pin while its target cell does not
+    /// respond.
     pub(super) fn plan(&self, site: &Site, placement: &v1::ListTenantsResponse) -> Vec<PinChange> {
         let responds = |name: &str| placement.cells.iter().any(|cell| cell.name == name && cell.error.is_empty());
         let changes = self.by_spec.iter().filter_map(|tenant| {
@@ -68,7 +70,7 @@ impl Pins {
         match result {
             Ok(()) if change.cell.is_none() => drop(self.by_spec.remove(&change.tenant)),
             Ok(()) => {}
-            // The router has yet to see the site file that lists a new tenant.
+            // This error is temporary: the tenant is new, and the router has not loaded the updated site file yet.
             Err(error) if error.contains("is not in the site file") => {}
             Err(error) => drop(self.error.get_or_insert(error)),
         }

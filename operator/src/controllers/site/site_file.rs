@@ -21,7 +21,8 @@ pub(super) fn render(site: &Site) -> Result<String, Unresolved> {
     let mut document = json!({
         "storage": spec.storage.url,
         "cells": cells.collect::<Map<String, Value>>(),
-        // Pods see a new file late. Until then, a new tenant must not be created without its prefixes.
+        // Reject unlisted tenants. An updated file reaches the pods with a delay, during which a new tenant could
+        // otherwise be created without its `allowedPrefixes` restriction.
         "listed_tenants_only": true,
         "tenants": tenants.collect::<Map<String, Value>>(),
     });
@@ -32,17 +33,19 @@ pub(super) fn render(site: &Site) -> Result<String, Unresolved> {
         document["isolate_after"] = after.to_string().into();
     }
     let text = format!("{document:#}\n");
-    // Running pods would ignore an invalid file, but new ones would not start.
+    // Validate the file before publishing it. Running pods would ignore an invalid file, but new pods would fail to
+    // start.
     SiteFile::parse(&text, Path::new("/")).map_err(|error| invalid(format!("the spec is invalid: {error}")))?;
     Ok(text)
 }
 
-/// Rejects prefixes that are not in object storage. The site file would take them as paths in the pods.
+/// Rejects prefixes that are not object storage URLs. The site file's parser would treat them as local paths inside the
+/// pods.
 fn check_prefixes(tenant: &SiteTenant) -> Result<(), Unresolved> {
     let is_bucket = |url: &str| ["s3://", "gs://", "az://"].iter().any(|scheme| url.starts_with(scheme));
     let Some(prefix) = tenant.allowed_prefixes.iter().find(|url| !is_bucket(url)) else { return Ok(()) };
     Err(invalid(format!(
-        "spec.tenants: the allowedPrefixes of {} must begin with s3://, gs:// or az://, unlike {prefix:?}",
+        "spec.tenants: the allowedPrefixes of {} must begin with s3://, gs:// or az://, but {prefix:?} does not",
         tenant.namespace
     )))
 }

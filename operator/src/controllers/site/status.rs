@@ -17,7 +17,8 @@ use crate::runtime::{
     stateless::Workload,
 };
 
-/// Maximum number of tenants in a status. It exceeds the maximum of the spec, whose tenants come first.
+/// Maximum number of tenants in a status. The spec's tenants always fit, because they are listed first and the spec has
+/// a lower limit.
 const MAX_TENANTS: usize = 1000;
 
 /// The results of one reconcile.
@@ -87,7 +88,8 @@ fn tenant_status(placed: &v1::PlacedTenant, pins: &Pins) -> SiteTenantStatus {
     }
 }
 
-/// A site is ready once any cell serves, because an outage of one cell does not affect the tenants of the others.
+/// Returns the `Ready` condition. One serving cell is enough, because an outage of one cell does not affect the tenants
+/// of other cells.
 fn ready(observed: &Observed<'_>, status: &SiteStatus) -> ConditionUpdate {
     let serving = status.cells.iter().filter(|cell| cell.ready).count();
     match (&observed.placement, &observed.invalid) {

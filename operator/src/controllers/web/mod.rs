@@ -1,6 +1,7 @@
 //! Reconciles `spec.web` for the controllers of Orchestrators and Sites.
 //!
-//! A problem with the web server affects only the condition `WebReady`, so it never delays the rest of its owner.
+//! A problem with the web server affects only the `WebReady` condition. It never blocks the rest of the Orchestrator's
+//! or Site's reconcile.
 
 mod objects;
 #[cfg(test)]
@@ -31,9 +32,11 @@ use crate::{
 
 pub(crate) use objects::public_url;
 
-/// Returns the URL to which an Orchestrator's members link by default: that of its Site's web server, or else its own.
+/// Returns the default web UI URL for the links in an Orchestrator's alerts. Prefers the Site's web server to the
+/// Orchestrator's own.
 ///
-/// A change replaces the members' pods, so a server that is reachable only through a forwarded port does not count.
+/// Ignores a server that is reachable only through port forwarding. Changing the URL restarts the members, which is not
+/// worthwhile for such a server.
 pub(super) fn link_url<'a>(orchestrator: &'a Orchestrator, sites: impl Iterator<Item = &'a Site>) -> Option<String> {
     let name = orchestrator.name_any();
     let own_sites = sites.filter(|site| site.spec.cells.iter().any(|cell| cell.name == name));
@@ -56,7 +59,7 @@ pub(super) struct Server<'a, K> {
 }
 
 impl<'a> Server<'a, Orchestrator> {
-    /// The server changes to and from mTLS when the workers do.
+    /// Describes an Orchestrator's web server. The server uses a client certificate (mTLS) whenever the workers do.
     pub(super) fn of_orchestrator(owner: &'a Orchestrator, workers_use_certificates: bool) -> Self {
         Self {
             owner,
@@ -91,7 +94,8 @@ impl<'a> Server<'a, Site> {
 impl<K: Resource<DynamicType = ()> + Debug> Server<'_, K> {
     /// Creates, updates or removes the server, and updates `WebReady` among its owner's conditions.
     pub(super) async fn reconcile(&self, ctx: &Context, all: &mut Vec<Condition>) {
-        // The condition records that objects may exist, even if the Deployment was never created or is already gone.
+        // Use the previous `WebReady` condition to tell whether there is anything to clean up. Checking the Deployment
+        // is not enough, because the other objects can exist without it.
         let is_recorded = conditions::find(all, WebReady)
             .is_some_and(|before| ![reason::NOT_CONFIGURED, reason::UNKNOWN].contains(&before.reason.as_str()));
         let result = match self.spec {
@@ -112,7 +116,7 @@ impl<K: Resource<DynamicType = ()> + Debug> Server<'_, K> {
 
     async fn ensure(&self, ctx: &Context, web: &Web) -> Result<(), Error> {
         let (owner, component) = (self.owner, self.component);
-        // Also while paused, because a pause can outlast a certificate.
+        // Renew the certificate even while paused, because it could expire during a long pause.
         ctx.pki.ensure_web(owner, component.kind()).await?;
         if self.is_paused {
             return Ok(());
@@ -162,7 +166,8 @@ impl<K: Resource<DynamicType = ()> + Debug> Server<'_, K> {
     }
 }
 
-/// Returns the general remedy for a pod that does not start, with the paths that its fields have in `spec.web`.
+/// Returns a hint about which field to check for a pod that does not start. Field paths in the hint are adjusted to
+/// point into `spec.web`.
 fn remedy(problem: &str) -> String {
     let fields = [("pods", "pods"), ("resources", "resources"), ("storage", "uploads")];
     fields.iter().fold(pods::remedy(problem, None, &[]), |hint, (general, own)| {

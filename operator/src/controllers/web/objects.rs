@@ -26,14 +26,15 @@ use crate::{
 pub(super) const WEB_PORT: i32 = 7680;
 /// Port for metrics and health checks.
 const HTTP_PORT: i32 = 7693;
-/// It is in the pod's `emptyDir`, because the findings index can be rebuilt.
+/// The server's state directory. An `emptyDir` volume is enough, because the findings index can be rebuilt.
 const STATE_DIR: &str = "/tmp/web";
 const IDENTITY_DIR: &str = "/etc/dragnet/identity";
 const KEY_DIR: &str = "/etc/dragnet/session";
 const OIDC_FILE: &str = "oidc.yaml";
 const CLIENT_SECRET: &str = "client-secret";
 const CA_BUNDLE: &str = "ca.crt";
-/// Pod annotation with a digest of the OpenID Connect file, which the server reads only when it starts.
+/// Pod annotation with a digest of the OpenID Connect configuration. The server reads that file only at startup, so the
+/// annotation restarts the pods when the file changes.
 const OIDC_DIGEST: &str = "dragnet.dev/oidc";
 
 /// Returns the URL at which users reach the server.
@@ -46,8 +47,8 @@ pub(crate) fn public_url(web: &Web) -> String {
     }
 }
 
-/// Returns the NetworkPolicy peers in addition to the chart's clients. An Ingress controller can be in any namespace,
-/// or be a load balancer outside the cluster.
+/// Returns the peers that the NetworkPolicy allows in addition to the chart's clients. With an Ingress, all sources are
+/// allowed, because the Ingress controller can be in any namespace or outside the cluster.
 pub(super) fn more_clients(web: &Web) -> Vec<NetworkPolicyPeer> {
     let pods = NetworkPolicyPeer { namespace_selector: Some(LabelSelector::default()), ..NetworkPolicyPeer::default() };
     let block = |cidr: &str| NetworkPolicyPeer {
@@ -82,7 +83,8 @@ impl<K: Resource<DynamicType = ()>> Server<'_, K> {
         stateless::name(self.owner, self.component)
     }
 
-    /// Returns the ConfigMap. It exists even without a provider, so that old pods can restart during an update.
+    /// Returns the ConfigMap with the OpenID Connect configuration. Without a provider it is empty rather than absent,
+    /// so that old pods that mount it can still restart during a rolling update.
     pub(super) fn config_map(&self, web: &Web) -> ConfigMap {
         let data = web.oidc.as_ref().map(|oidc| [(OIDC_FILE.to_owned(), oidc_file(oidc))].into());
         ConfigMap { metadata: stateless::meta(self.owner, self.component), data, ..ConfigMap::default() }

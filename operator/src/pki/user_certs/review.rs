@@ -43,7 +43,8 @@ async fn in_cluster(
     roles::identity(namespace, name, role, user(spec)).map(Ok)
 }
 
-/// Decides the request of a user of `namespace` for the Site `name` in the namespace `home`.
+/// Decides a certificate request for a Site. `name` and `home` are the Site's name and namespace, and `namespace` is
+/// the user's namespace.
 async fn in_site(
     ctx: &Context,
     spec: &CertificateSigningRequestSpec,
@@ -73,8 +74,8 @@ fn user(spec: &CertificateSigningRequestSpec) -> Name {
     roles::name(spec.username.as_deref().unwrap_or_default())
 }
 
-/// Returns the user's most powerful role in `namespace`. An admin must be allowed to update `orchestrator`, or every
-/// Orchestrator if that is `None`.
+/// Returns the user's most powerful role in `namespace`. The admin role requires permission to update `orchestrator`,
+/// or to update all Orchestrators if `orchestrator` is `None`.
 async fn role(
     ctx: &Context,
     spec: &CertificateSigningRequestSpec,

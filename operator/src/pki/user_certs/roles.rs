@@ -33,8 +33,8 @@ pub(super) fn site_admin(site: &Site, name: Name) -> Result<Identity, Error> {
     Ok(Identity { domain, tenant: None, role: Role::Admin, name })
 }
 
-/// Returns the identity in a site of a user of `namespace`, or `None` if the Site does not list that namespace. Every
-/// role, including admin, is limited to the namespace's tenant.
+/// Returns a user's identity in a Site, or `None` if the Site does not list the user's `namespace`. Every role,
+/// including admin, is limited to that namespace's tenant.
 pub(super) fn site_member(site: &Site, namespace: &str, role: Role, name: Name) -> Result<Option<Identity>, Error> {
     if site.spec.tenant(namespace).is_none() {
         return Ok(None);

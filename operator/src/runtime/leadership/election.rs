@@ -99,7 +99,8 @@ impl Election {
         match &self.observed {
             None => Step::Create,
             Some((lease, since)) => {
-                // If the Lease already has this identity, this replica restarted, because identities are unique.
+                // A Lease that already has this replica's identity can be taken immediately, because no other replica
+                // uses that identity.
                 if lease.holder.is_empty() || lease.holder == self.identity || now >= *since + self.timeouts.term {
                     Step::Write { version: lease.version.clone(), transitions: lease.transitions.saturating_add(1) }
                 } else {

@@ -112,7 +112,7 @@ fn run(seed: u64) -> usize {
         for replica in &mut replicas {
             step_replica(replica, now, &mut server, &mut rng);
         }
-        // A suspended replica acts as soon as it wakes, so it counts too.
+        // Count suspended replicas too. One that still considers itself the leader would act as soon as it wakes.
         let leaders: Vec<&str> = replicas
             .iter()
             .filter(|replica| replica.restart_at.is_none() && replica.election.is_leader(replica.clock(now)))

@@ -16,7 +16,8 @@ const SEARCH_DAYS: usize = 8 * 366 + 1;
 /// A recurring series of times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Schedule {
-    /// Every multiple of this interval since the Unix epoch, so that late builds do not shift later ones.
+    /// Runs at every multiple of this interval since the Unix epoch. A delayed build therefore does not shift the
+    /// schedule.
     Every {
         seconds: i64,
     },

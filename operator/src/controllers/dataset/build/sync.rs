@@ -55,7 +55,7 @@ pub(crate) async fn sync_build(
         }
         None => {}
     }
-    // The failure is already recorded, and the Job would otherwise run until its deadline.
+    // Delete the Job of a failed build, which would otherwise run until its deadline. The failure is already recorded.
     if current.phase == FAILED && job.as_deref().is_some_and(is_running) {
         delete_job(ctx, namespace, &build_name).await?;
     }
@@ -63,7 +63,7 @@ pub(crate) async fn sync_build(
         let version = status.version.as_deref().unwrap_or("unknown");
         let (reason, note) = match status.unchanged {
             true if let Some(bad) = &status.rolled_back => {
-                ("BuildSkipped", format!("the source is still that of version {bad}, which was rolled back"))
+                ("BuildSkipped", format!("the source is unchanged since version {bad}, which was rolled back"))
             }
             true => ("BuildSkipped", format!("the source has not changed since version {version} was built")),
             false => ("Built", format!("version {version} was built and announced")),

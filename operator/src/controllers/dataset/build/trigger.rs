@@ -23,7 +23,8 @@ pub(crate) fn next_build_time(spec: &BatchDatasetSpec, build: &BuildStatus) -> O
 
 /// Returns the build in the dataset's status, or the initial status of a new build if one should start.
 ///
-/// A new build's ID does not depend on `now`, so its Job is found again if the status could not be written.
+/// A new build's ID does not depend on `now`. If writing the status fails, the next reconcile therefore computes the
+/// same ID and finds the existing Job.
 pub(super) fn current_build(dataset: &BatchDataset, source: &DatasetSource, now: Timestamp) -> BuildStatus {
     let input = names::build_input(dataset, source);
     let before = dataset.status.as_ref().and_then(|status| status.build.as_ref());
@@ -38,7 +39,8 @@ pub(super) fn current_build(dataset: &BatchDataset, source: &DatasetSource, now:
         id,
         phase: RUNNING.to_owned(),
         start_time: Some(format!("{now:.0}")),
-        // A change to `spec.source` forces a build, and so do the retries of that build.
+        // Only a routine scheduled build may be skipped when the files are unchanged. After a change to `spec.source`,
+        // builds run unconditionally until one succeeds.
         if_changed: same.is_some_and(|build| build.phase == SUCCEEDED || build.if_changed),
         ..BuildStatus::default()
     }
@@ -50,8 +52,10 @@ fn is_next_due(dataset: &BatchDataset, build: &BuildStatus, now: Timestamp) -> b
         && !is_rolling_out(dataset, now)
 }
 
-/// Returns whether a rollout is making progress. A new version would supersede it, so frequent builds could keep every
-/// rollout from completing. A rollout that is stuck does not count, because a new version may be the remedy.
+/// Returns whether a rollout is making progress, in which case scheduled builds wait.
+///
+/// Each new version supersedes the running rollout, so frequent builds could otherwise keep every rollout from
+/// completing. A stuck rollout does not delay builds, because a new version may fix it.
 fn is_rolling_out(dataset: &BatchDataset, now: Timestamp) -> bool {
     let Some(rollout) = dataset.status.as_ref().and_then(|status| status.rollout.as_ref()) else { return false };
     let rules = &dataset.spec.rollout;

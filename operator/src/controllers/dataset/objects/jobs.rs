@@ -72,13 +72,14 @@ pub(crate) fn finish_job(
     let (mut container, volumes) = builder(settings, dataset, source, status);
     container.args.get_or_insert_default().push("--finish".to_owned());
     if let Some(keep) = dataset.spec.build.as_ref().and_then(|build| build.keep) {
-        // Spare the versions that servers may still download but that the announcement does not list.
+        // Protect the versions in the spec and status from pruning. Servers may still download them, even if the
+        // announcement no longer lists them.
         let status = dataset.status.clone().unwrap_or_default();
         let named = [status.serving_version, status.previous_version, status.target_version];
         let spared: BTreeSet<String> =
             named.into_iter().flatten().chain(dataset.spec.pin().map(str::to_owned)).collect();
         let spared = Vec::from_iter(spared).join(",");
-        // Use environment variables, which an older builder image ignores.
+        // Use environment variables rather than flags, because an older builder image would reject unknown flags.
         let variables = [("DRAGNET_BUILD_KEEP", keep.to_string()), ("DRAGNET_BUILD_SPARE", spared)];
         let variables = variables.iter().filter(|(_, value)| !value.is_empty());
         container.env.get_or_insert_default().extend(variables.map(|(name, value)| pods::variable(name, value)));
@@ -135,8 +136,8 @@ fn build_args(dataset: &BatchDataset, source: &DatasetSource, status: &BuildStat
     args
 }
 
-/// Returns whether the builder reads the source from object storage itself, which it must do to select a partition or
-/// to detect changes. Other builds read a local copy, because the builders of older images accept no URL.
+/// Returns whether the builder reads the source directly from object storage. This is required to select a partition or
+/// to detect changed files. All other builds read a local copy, because older builder images do not accept a URL.
 fn reads_storage(dataset: &BatchDataset, source: &DatasetSource, status: &BuildStatus) -> bool {
     let is_scheduled = dataset.spec.build.as_ref().is_some_and(|build| build.schedule.is_some());
     source.partitioned || is_scheduled || status.if_changed
@@ -158,7 +159,8 @@ fn builder(
         args.push(format!("--from={}", source.storage.url));
         let credentials = source.storage.credentials();
         volumes.extend(storage::configure(&mut container, &credentials, "source-storage", SOURCE_ENV_PREFIX));
-        // Without any prefixed variable, the builder would read the source with the settings of `spec.versions`.
+        // Always set at least one `DRAGNET_SOURCE_` variable. Otherwise the builder would read the source with the
+        // storage settings of `spec.versions`.
         if credentials.allow_http != Some(true) {
             let variable = pods::variable(&format!("{SOURCE_ENV_PREFIX}AWS_ALLOW_HTTP"), "false");
             container.env.get_or_insert_default().push(variable);

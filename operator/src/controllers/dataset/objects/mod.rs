@@ -56,14 +56,15 @@ fn object_meta(dataset: &BatchDataset, name: String, component: Component) -> Ob
 
 /// Returns the StatefulSet of the servers.
 ///
-/// Servers that an older operator started get an owner only when their pods are replaced for another reason. Their
-/// image is probably too old to obey one, and a restart would interrupt shards that have a single replica.
+/// Two environment variables put a server's version under the operator's control. If an older operator created the
+/// StatefulSet without them, they are added only when the pod template changes for another reason. The existing image
+/// probably does not support them, and a restart would interrupt shards that have a single replica.
 pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset, existing: Option<&StatefulSet>) -> StatefulSet {
     let unchanged = existing.and_then(|existing| {
         let unowned = render_stateful_set(settings, dataset, Vec::new());
         upgrade_limit::is_same_template(existing.annotations(), unowned.annotations()).then_some(unowned)
     });
-    // Older images ignore these variables, whereas they would reject flags.
+    // Use environment variables rather than flags, because an older image would reject unknown flags.
     let owner_env = vec![
         pods::variable(DESIRED_FILE_ENV, &format!("/etc/dragnet/topology/{DESIRED_FILE}")),
         pods::from_field(SERVER_NAME_ENV, "metadata.uid"),
@@ -77,7 +78,7 @@ fn render_stateful_set(settings: &Settings, dataset: &BatchDataset, owner_env: V
     let (mut server, volumes) = server(settings, dataset);
     server.env.get_or_insert_default().extend(owner_env);
     let mut mounted = vec![
-        // Servers wait for this ConfigMap. Its files may be added later.
+        // The ConfigMap must exist before a server can start, but it may be empty at first.
         from_config_map("topology", &names::topology(&name)),
         pki::files("admin", [(names::token(&name), TOKEN_FILE.to_owned())]),
     ];
@@ -120,7 +121,7 @@ fn render_stateful_set(settings: &Settings, dataset: &BatchDataset, owner_env: V
         spec.resources,
         spec.pods
     ]);
-    // Leaving out an absent `access` keeps the digest that older operators computed.
+    // Include `access` only if it is set, so that the digest otherwise matches the one that older operators computed.
     if let (Some(access), Some(all)) = (&spec.access, requested.as_array_mut()) {
         all.push(serde_json::json!(access));
     }
@@ -161,7 +162,8 @@ fn server(settings: &Settings, dataset: &BatchDataset) -> (Container, Vec<Volume
         format!("--listen={}:{REDIS_PORT}", settings.wildcard_address()),
         format!("--admin-listen={}:{ADMIN_PORT}", settings.wildcard_address()),
         format!("--admin-token-file=/etc/dragnet/admin/{TOKEN_FILE}"),
-        // Keeps older servers, which have no owner, from switching on their own.
+        // Servers from older releases ignore the operator's assignment. This flag keeps them from switching to each
+        // announced version automatically.
         "--switch=when-told".to_owned(),
         format!("--keep={}", spec.keep.max(2) - 1),
     ];

@@ -1,8 +1,8 @@
-//! Turns a rollout decision into the assignment that owned servers obey.
+//! Converts a rollout decision to an assignment, which specifies the version that each server must serve.
 //!
-//! The default is always the version that has completed its rollout. Only pods with an override serve a newer one, and
-//! overrides are keyed by pod UID. A new or replaced pod therefore never starts with an untested or rejected version,
-//! whether or not the operator is running.
+//! An assignment has a default version and overrides for individual pods. The default is always a version that has
+//! completed its rollout. Overrides are keyed by pod UID, so a new or replaced pod gets the default. It therefore never
+//! starts with an untested or rejected version, even while the operator is down.
 
 use std::collections::BTreeMap;
 
@@ -20,9 +20,11 @@ pub(crate) fn initial_assignment(owner: &str, status: &BatchDatasetStatus, now: 
     next_assignment(owner, &decision, &[], None, now)
 }
 
-/// Returns the assignment that carries out `decision`, or `known` while there is no version to assign.
+/// Returns the assignment that carries out `decision`. If there is no version to assign, returns the previous
+/// assignment, `known`.
 ///
-/// The generation changes only if the assignment does, or if a server would refuse it.
+/// The generation increases if the assignment has changed. It also increases if a server has accepted a different state
+/// with the same or a higher generation, because that server would otherwise reject the assignment.
 pub(crate) fn next_assignment(
     owner: &str,
     decision: &Decision,
@@ -40,7 +42,8 @@ pub(crate) fn next_assignment(
     });
     let highest_conflict = conflicts.max();
     if known != Some(&next) || highest_conflict.is_some() {
-        // The clock keeps generations increasing if the ConfigMap is lost while servers are down.
+        // Use the current time as a lower bound. Generations then keep increasing even if the ConfigMap is lost and no
+        // server is up to report the last one.
         let clock = u64::try_from(now.as_millisecond()).unwrap_or(0);
         next.generation = highest_conflict.unwrap_or(generation).saturating_add(1).max(clock);
     }
@@ -65,10 +68,10 @@ fn selections(decision: &Decision, servers: &[Server]) -> Option<(Selection, BTr
     Some((default, overrides.collect()))
 }
 
-/// Returns the version for a dataset that serves nothing yet, and so needs no rollout.
+/// Returns the initial version for a dataset that serves nothing yet. This version needs no rollout.
 ///
-/// Servers with volumes from a deleted resource may be about to resume their version. That version is then adopted, and
-/// the target gets a rollout.
+/// Returns `None` while a server is opening a version from its disk, as happens with volumes retained from a deleted
+/// resource. That version becomes the served version, and the target then replaces it in a normal rollout.
 fn first_version<'a>(decision: &'a Decision, servers: &[Server]) -> Option<&'a str> {
     let is_resuming = servers.iter().any(|server| server.report.as_ref().is_some_and(|report| report.is_opening));
     decision.target.as_deref().filter(|_| !is_resuming)

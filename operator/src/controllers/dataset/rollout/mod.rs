@@ -66,7 +66,8 @@ pub(crate) struct RolloutInputs<'a> {
 pub(crate) struct Decision {
     /// Names of the pods that should serve the version being rolled out.
     pub(crate) updated: BTreeSet<String>,
-    /// Version to switch to, by pod name. Owned servers get an assignment instead.
+    /// Switch requests for servers from older releases, as a map from pod name to version. Other servers get an
+    /// assignment instead.
     pub(crate) switch: BTreeMap<String, String>,
     pub(crate) serving: Option<String>,
     pub(crate) previous: Option<String>,
@@ -147,7 +148,8 @@ fn majority_version(servers: &[Server]) -> Option<String> {
 /// Returns the version to roll out. In order of precedence, that is `spec.version`, the version pinned in storage, or
 /// the announced version. If that version was rejected, the served version stays.
 fn target(inputs: &RolloutInputs<'_>, bad: &[BadVersion], serving: Option<&str>) -> Option<String> {
-    // If no server responds, for example because the version crashes them, the rollout is still in effect.
+    // If no server responds, the announcement is unknown, so keep the target of the running rollout. The new version
+    // may have crashed all servers.
     let all_unreachable = inputs.servers.iter().all(|server| server.report.is_none());
     let in_progress =
         inputs.before.rollout.as_ref().filter(|_| all_unreachable).map(|rollout| rollout.version.as_str());
@@ -168,17 +170,18 @@ fn start(inputs: &RolloutInputs<'_>, version: &str, from: &str) -> RolloutStatus
     }
 }
 
-/// Handles the steady state, in which no rollout is running. Any server that serves another version, or is about to
-/// serve one as a new server may be, is switched to the current version.
+/// Handles the steady state, in which no rollout is running. Switches a server to the current version if it serves a
+/// different version, or if it is starting and would load a different version.
 fn steady_state(inputs: &RolloutInputs<'_>, decision: Decision) -> Decision {
     let Some(version) = decision.serving.clone() else { return decision };
     let is_bad = |version: &str| decision.bad.iter().any(|it| it.version == version);
-    // A server that was asked for a bad version would keep retrying it.
+    // A server keeps retrying a request for a bad version, so that request must be replaced.
     let requested_bad =
         |server: &Server| server.report.as_ref().and_then(|report| report.requested.as_deref()).is_some_and(is_bad);
     let serves_other = |server: &Server| server.serving().is_some_and(|serving| serving != version);
-    // An announced version that is not served has failed or is not wanted. Wait until the server has read the
-    // announcement, because reading it would discard an earlier override.
+    // A starting server loads the announced version. If that is not the current version, it has failed or is unwanted,
+    // so switch the server. Do so only after the server has read the announcement, because reading it discards any
+    // earlier switch request.
     let would_serve_other = |server: &Server| {
         let report = server.report.as_ref().filter(|report| report.serving.is_none());
         report.and_then(|report| report.announced.as_deref()).is_some_and(|announced| announced != version)
@@ -195,7 +198,8 @@ fn steady_state(inputs: &RolloutInputs<'_>, decision: Decision) -> Decision {
 fn advance(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Decision) -> Decision {
     let mut rollout = rollout.clone();
     if rollout.since.parse().is_ok_and(|since: Timestamp| since > inputs.now) {
-        // Another operator's clock was ahead, or ours was set back. Do not wait for that time.
+        // The phase's start time is in the future, because another operator's clock was ahead or this clock was set
+        // back. Restart the phase's timer now.
         rollout.since = inputs.now.to_string();
     }
     if rollout.phase == Phase::Stopped {
@@ -210,7 +214,8 @@ fn advance(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Decisi
     let canaries = canaries(inputs);
     let enter_phase =
         |rollout: &mut RolloutStatus, phase| (rollout.phase, rollout.since) = (phase, inputs.now.to_string());
-    // Older servers download an unannounced version only when they are asked to serve it.
+    // Servers from older releases download an unannounced version only when they are asked to serve it, so do not wait
+    // for them to prepare it.
     let is_announced = inputs
         .servers
         .iter()
@@ -223,7 +228,7 @@ fn advance(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Decisi
     if rollout.phase == Phase::Canary && canaries_serve {
         enter_phase(&mut rollout, Phase::Waiting);
     }
-    // Canaries that have disappeared have not validated the version.
+    // Check the canaries again, because a canary that disappeared during the wait has not tested the version.
     if rollout.phase == Phase::Waiting && canaries_serve && time_in_phase(inputs, &rollout) >= inputs.wait {
         enter_phase(&mut rollout, Phase::Everywhere);
     }
@@ -324,8 +329,8 @@ fn awaited<'a>(inputs: &RolloutInputs<'a>, rollout: &RolloutStatus) -> Vec<&'a S
     if rollout.phase == Phase::Preparing { canaries(inputs) } else { switch_targets(inputs, rollout) }
 }
 
-/// Returns the server's baseline if the server was ready at its baseline and is not terminating. Only then can a
-/// failure of the server be attributed to the new version.
+/// Returns the server's baseline, which is its state before the rollout. Returns `None` if the server was already
+/// unready then or is terminating now, because its failures cannot be attributed to the new version.
 fn valid_baseline<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a Baseline> {
     rollout.before.get(&server.pod).filter(|before| before.ready && !server.terminating)
 }
@@ -352,7 +357,8 @@ fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
     let has_recovered = !baselines.is_empty();
     rollout.before.extend(baselines);
     for server in targets {
-        // After a node reboot the counters start at zero, and this restart must not count towards the next.
+        // If a node reboot caused the restart, add it to the baseline so that it is not blamed on the version later.
+        // Also reset the request counters, which the server restarts at zero.
         if let Some(before) = rollout.before.get_mut(&server.pod)
             && server.restarts > before.restarts
             && server.restarts - server.node_reboots <= before.restarts
@@ -360,7 +366,7 @@ fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
             (before.restarts, before.requests, before.errors) = (server.restarts, 0, 0);
         }
     }
-    // A spec change may have ended a pause.
+    // A spec change also restarts the deadline, because the change may have unpaused the rollout.
     if (is_back || has_recovered || inputs.spec_changed) && rollout.phase != Phase::Waiting {
         rollout.since = inputs.now.to_string();
     }

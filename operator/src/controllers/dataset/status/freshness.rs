@@ -1,7 +1,8 @@
 //! Decides whether a dataset is stale, and names the likely cause.
 //!
-//! Only the build time of the served version counts. A stopped upstream job, failing builds, rejected versions and a
-//! forgotten pin all keep that time from advancing, whereas skipped builds would hide the first of these.
+//! Staleness depends only on when the served version was built. This detects a stopped upstream job, failing builds,
+//! rejected versions and a forgotten pin. The time of the last successful build would not reveal a stopped upstream
+//! job, because builds of an unchanged source are skipped and count as successful.
 
 use crd::{BatchDatasetSpec, BatchDatasetStatus, ConditionType::Fresh, reason};
 use jiff::Timestamp;
@@ -29,10 +30,12 @@ pub(super) fn stale_time(spec: &BatchDatasetSpec, built: Timestamp) -> Option<Ti
     if let Some(max_age) = &spec.max_age {
         return built.checked_add(max_age.duration().ok()?).ok();
     }
-    // Count scheduled times instead of intervals, so that the weekend of a weekday schedule is not a delay.
+    // Count scheduled builds rather than elapsed time, so that a dataset built only on weekdays does not become stale
+    // over the weekend.
     let schedule = schedule_of(spec).ok()??;
     let second = schedule.next_after(schedule.next_after(built)?)?;
-    // The second build and its rollout get half of the time until the third.
+    // The version becomes stale halfway between the second and third scheduled builds after it. This gives the second
+    // build time to finish and roll out.
     second.checked_add(schedule.next_after(second)?.duration_since(second) / 2).ok()
 }
 
@@ -60,8 +63,8 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus) 
     }
 }
 
-/// Returns the condition for a reconcile that failed, if the last known version has become stale. A persistent error,
-/// such as a quota that rejects every Job, must not leave the dataset looking fresh.
+/// Returns a false `Fresh` condition if the last known version has become stale. Used when a reconcile fails, so that a
+/// persistent error, such as a quota that rejects every Job, does not leave the dataset looking fresh.
 pub(crate) fn stale_after_error(before: &BatchDatasetStatus, now: Timestamp) -> Option<ConditionUpdate> {
     let stale = before.stale_time.as_ref()?.parse().ok().filter(|stale: &Timestamp| *stale <= now)?;
     let message = format!("the served version has been stale since {stale:.0}; see the Degraded condition");

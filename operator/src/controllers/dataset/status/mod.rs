@@ -177,7 +177,7 @@ fn condition_updates(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus, all
                 "the rollout is stopped; set spec.version to continue",
             ),
         },
-        // A build that just finished is announced, and servers will see it shortly.
+        // A build that has just finished still counts as progress, because servers are about to see its new version.
         (None, Some(build))
             if build.phase == RUNNING || (build.phase == SUCCEEDED && !build.unchanged && was_building(inputs)) =>
         {

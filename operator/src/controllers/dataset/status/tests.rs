@@ -41,7 +41,7 @@ struct Problems<'a> {
     now: Timestamp,
 }
 
-/// Like the function above, with all messages.
+/// Computes the status and conditions, including the conditions' messages.
 fn evaluate(
     servers: &[Server],
     decision: &Decision,

@@ -95,7 +95,8 @@ fn members(observed: &Observed, leader: Option<&MemberReport>) -> Vec<MemberStat
             name: objects::pod_name(&observed.resource, *ordinal),
             node_id: report.and_then(|report| i64::try_from(report.node_id).ok()),
             role,
-            // A lag below 100 entries is momentary and would change with every reconcile.
+            // Report a lag below 100 entries as 0. Such a lag is momentary and would change the status on every
+            // reconcile.
             lag: known.and_then(|(_, member)| member.lag).map(|lag| if lag < 100 { 0 } else { round_down(lag) }),
             ready: report.is_some_and(|report| report.ready),
             version: report.map(|report| report.version.clone()),

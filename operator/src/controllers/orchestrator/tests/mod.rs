@@ -32,7 +32,7 @@ const BACKUPS: &str = "s3://bucket/backups";
 struct Disk {
     node_id: u64,
     cluster_id: String,
-    /// Requested size, followed by the actual capacity.
+    /// Requested size of the volume. `capacity` is its actual size.
     bytes: u128,
     capacity: u128,
     recovery: Option<String>,

@@ -109,7 +109,7 @@ fn ready_but_unreachable_pods_count_as_a_live_cluster() {
     let mut sim = Simulation::settled(3);
     sim.annotate(Some(BACKUPS));
     sim.pods.values_mut().for_each(|pod| pod.unresponsive = true);
-    // Once until the loss is reported, and once until it has been reported for a minute.
+    // The first run reports the lost quorum. The second lets a minute pass after that report.
     for _ in 0..2 {
         sim.run();
     }
@@ -153,7 +153,7 @@ fn request_for_a_missing_backup_deletes_nothing() {
         }
         assert!(sim.history.iter().all(|done| *done == format!("no backup at {typo}")), "{:?}", sim.history);
         assert!(!sim.history.is_empty() && sim.disks[&2].node_id != 0, "the surviving volume is kept");
-        // Removing the annotation leaves no trace, and a corrected one is followed.
+        // Removing the annotation leaves the cluster untouched, and a corrected annotation starts the recovery.
         sim.annotate(None);
         sim.history.clear();
         let last = sim.run();

@@ -12,9 +12,9 @@ use crate::{
     runtime::conditions::ConditionUpdate,
 };
 
-/// Amends a status that was computed from the ruleset and its hunts alone.
+/// Adds the feed's state to a status that was computed from the ruleset and its hunts.
 ///
-/// A ruleset stays ready while a revision of its feed is active, even if later ones fail or are held.
+/// A ruleset stays ready while any revision of its feed is active, even if later revisions fail or are held.
 pub(in super::super) fn amend(
     synced: &Synced,
     name: &str,

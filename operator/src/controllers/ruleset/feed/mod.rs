@@ -23,7 +23,7 @@ use crate::{
 pub(super) use conditions::amend;
 pub(crate) use request::is_below;
 
-/// The settings of the cluster's copy, and whether it has credentials and an approval.
+/// The fields of a feed that the cluster reports: its settings, whether it has credentials, and whether it is approved.
 type Visible = (Option<v1::FeedSettings>, bool, bool);
 pub(crate) type SentFeeds = SentRequests<v1::PutFeedRequest, Visible>;
 
@@ -38,7 +38,8 @@ pub(super) struct Synced {
     pub(super) problem: Option<Problem>,
 }
 
-/// Creates, updates or deletes the feed. Makes no call for a ruleset that neither has nor had one.
+/// Creates, updates or deletes the ruleset's feed in the cluster. Does nothing if neither the spec nor the status has a
+/// feed.
 pub(super) async fn sync(
     ruleset: &YaraRuleset,
     key: &Key,
@@ -74,13 +75,15 @@ pub(super) async fn sync(
 }
 
 impl Synced {
-    /// Returns whether the feed waits for more than its first poll, such as an approval or a fix.
+    /// Returns whether the feed is blocked, for example by a missing approval or an error. Waiting for the first poll
+    /// does not count.
     pub(super) fn is_stalled(&self) -> bool {
         let state = self.feed.as_ref().and_then(|feed| feed.status.as_ref()).map(v1::FeedStatus::state);
         self.problem.is_some() || state.is_some_and(|it| !matches!(it, v1::FeedState::Pending | v1::FeedState::Current))
     }
 
-    /// Withdraws an approval that the allow list no longer gives, reads the cluster's copies, and plans the next step.
+    /// Reads the feed and the ruleset from the cluster, and plans the next step. First withdraws the feed's approval if
+    /// its URL was removed from the allow list.
     async fn prepare(
         &mut self,
         key: &Key,
@@ -90,7 +93,7 @@ impl Synced {
     ) -> Result<Step, Problem> {
         let failed = |error| Problem::of_call(&error, &resolved.target, "feeds");
         if !is_allowed && self.status.as_ref().is_some_and(|status| status.allowed) {
-            // An approval can be withdrawn only by creating the feed again.
+            // The only way to withdraw an approval is to delete the feed and create it again.
             self.delete(key, resolved).await?;
         }
         self.observe(resolved.client.feed(&key.1).await.map_err(failed)?, is_allowed);

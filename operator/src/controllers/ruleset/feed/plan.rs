@@ -6,10 +6,12 @@ use crate::controllers::ruleset::plan::Intent;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Creates no feed, because its first update would start scanning.
+    /// Does not create the feed yet. The ruleset is paused or expired, and the feed's first update would start
+    /// scanning.
     Wait,
     Put,
-    /// Deletes the feed and puts it again. Only a feed's first update reactivates a retired ruleset.
+    /// Deletes and recreates the feed, in order to reactivate a retired ruleset. Only the first update of a new feed
+    /// does that.
     Recreate,
 }
 
@@ -22,7 +24,7 @@ pub(super) fn plan(intent: Intent, feed: Option<&v1::Feed>, ruleset: Option<&v1:
     }
 }
 
-/// Returns whether an administrator approved `existing` with the source and the CAs of `request`.
+/// Returns whether `existing` is approved and has the same source and CA certificates as `request`.
 pub(super) fn is_approved_as(existing: &v1::Feed, request: &v1::PutFeedRequest) -> bool {
     let both = existing.settings.as_ref().zip(request.settings.as_ref());
     existing.approval.is_some() && both.is_some_and(|(old, new)| old.source == new.source && old.ca_pem == new.ca_pem)

@@ -1,4 +1,5 @@
-//! Builds the request that applies `spec.feed`, and decides whether an allow list or a Secret covers its URL.
+//! Builds the request that applies `spec.feed`. Also checks the feed's URL against the URL prefixes in an allow list or
+//! a credentials Secret.
 
 use crd::{Feed, GitSource, YaraRulesetSpec, reason};
 use protocol::v1::{self, feed_settings::Source};
@@ -6,7 +7,8 @@ use reqwest::Url;
 
 use crate::controllers::outbound::{Problem, UserSecret};
 
-/// Builds the request. It approves the feed only if `is_allowed` is set. The client fills in the key.
+/// Builds the request that creates or updates a feed. The request also approves the feed if `is_allowed` is set. The
+/// client adds the feed's tenant and name.
 pub(super) fn request(
     spec: &YaraRulesetSpec,
     feed: &Feed,
@@ -40,14 +42,15 @@ pub(super) fn request(
     })
 }
 
-/// Returns the credentials in `secret` if they are meant for `url`.
+/// Returns the credentials in `secret`. Fails unless `url` is at or below the URL stored in the Secret.
 ///
-/// Without that check, a user who may write YaraRulesets but not read Secrets could send them to any approved server.
+/// Without this check, a user who can write YaraRulesets but cannot read Secrets could send the credentials to any
+/// approved server.
 fn credentials(secret: &UserSecret, url: &str) -> Result<v1::FeedCredentials, Problem> {
     if !is_below(url, secret.get("url")?.expose()) {
         let UserSecret { field, name, .. } = secret;
         let message =
-            format!("{field}: the feed's URL is not at or below the key url of Secret {name}; correct either");
+            format!("{field}: the feed's URL is not at or below the `url` in Secret {name}; correct one of them");
         return Err(Problem::new(reason::INVALID_SPEC, message));
     }
     let username = secret.data.contains_key("username").then(|| secret.get("username")).transpose()?;
@@ -55,10 +58,12 @@ fn credentials(secret: &UserSecret, url: &str) -> Result<v1::FeedCredentials, Pr
     Ok(v1::FeedCredentials { username, password: Some(secret.get("password")?) })
 }
 
-/// Returns whether `url` has the origin of `prefix`, and a path that begins with all the segments of its path.
+/// Returns whether `url` is at or below `prefix`. Both must have the same origin, and the path of `url` must start with
+/// the path of `prefix`, compared in whole segments.
 pub(crate) fn is_below(url: &str, prefix: &str) -> bool {
     let (Ok(parsed), Ok(prefix)) = (Url::parse(url), Url::parse(prefix)) else { return false };
-    // Servers and clients disagree on how these change a path or a host, so the comparison could be wrong.
+    // Reject URLs that contain these sequences. Servers and clients interpret them differently, so such a URL could
+    // pass the check and still lead outside the prefix.
     let lowercase = url.to_ascii_lowercase();
     let is_ambiguous = ["/..", "\\", ";", "%2e", "%2f", "%5c", "%25"].iter().any(|part| lowercase.contains(part));
     let rest = parsed.path().strip_prefix(prefix.path().trim_end_matches('/'));

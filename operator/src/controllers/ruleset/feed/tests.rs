@@ -52,7 +52,7 @@ fn credentials_are_sent_only_to_the_url_in_their_secret() {
     let named = request_with(Some(&[("url", URL.as_bytes()), ("username", b"ada"), ("password", b"x")]), true);
     assert_eq!(named.unwrap().credentials.unwrap().username, "ada");
     let theirs = request_with(Some(&[("url", b"https://other.example"), ("password", b"token")]), true).unwrap_err();
-    assert!(theirs.message.contains("not at or below the key url of Secret keys"), "{theirs:?}");
+    assert!(theirs.message.contains("not at or below the `url` in Secret keys"), "{theirs:?}");
     let unrelated = request_with(Some(&[("password", b"token")]), true).unwrap_err();
     assert!(unrelated.message.ends_with("has no key url; add it"), "{unrelated:?}");
 }

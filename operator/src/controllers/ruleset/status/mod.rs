@@ -109,8 +109,8 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (YaraRulesetStatus, Vec<Condi
         corpora: truncate_corpora(corpora),
         ..YaraRulesetStatus::default()
     };
-    // Hunts are not reported yet just after the operator or a leader starts. Keep this version's last status until
-    // then.
+    // Just after the operator or a new leader starts, no hunts are known yet. Keep this version's previous status until
+    // the cluster reports them.
     let is_unreported = inputs.hunts.is_none() && number.is_some() && inputs.before.version == reported.version;
     let previous_state =
         inputs.before.state.filter(|_| is_unreported && inputs.before.observed_generation == inputs.generation);
@@ -119,7 +119,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (YaraRulesetStatus, Vec<Condi
     let status = YaraRulesetStatus {
         observed_generation: inputs.generation,
         orchestrator: inputs.target.and_then(Target::orchestrator),
-        // The cells keep the ruleset even if their Site is deleted.
+        // Keep the recorded Site even after it is deleted, because the ruleset remains in its cell.
         site: inputs.target.and_then(Target::site).or_else(|| inputs.before.site.clone()),
         state: Some(state),
         warnings,
@@ -405,12 +405,13 @@ fn completeness_condition(
             let Some(existing) = inputs.corpora else {
                 return no(reason::LISTING, "waiting for the Orchestrator's list of corpora".to_owned());
             };
-            // The cached hunts may predate the spec or a corpus, so every corpus needs its own hunt.
+            // Require a hunt for every selected corpus. The cached hunts may predate a spec change or a new corpus, so
+            // it is not enough that all of them are complete.
             let is_unreported = |name: &&String| is_selected(inputs, name) && !has_hunt(hunts, name);
             if let Some(name) = inputs.declared_corpora.iter().chain(existing).find(is_unreported) {
                 return no(reason::LISTING, format!("the Orchestrator has not reported the hunt in corpus {name} yet"));
             }
-            // No counts, for the same reason as above.
+            // The message has no counts, because each change to it would publish an Event.
             let message = match (status.excepted, status.without_some_rules) {
                 (0, _) if status.archives.as_ref().is_some_and(|archives| archives.incomplete > 0) => {
                     "every file has a result, but some archives were not fully scanned: see status.archives"

@@ -1,7 +1,8 @@
-//! The candidates of a ScanWorker's datasets, and the ConfigMap with their percentages.
+//! Configures a ScanWorker's dark reads, which send a percentage of dataset lookups to a candidate dataset.
 //!
-//! Only the candidates are part of the pod template, so changing a percentage restarts no pod. Each set of candidates
-//! has its own ConfigMap, so that pods never apply percentages that were meant for other candidates.
+//! The pod template names the candidates, and a ConfigMap holds the percentages, so changing a percentage restarts no
+//! pod. Each set of candidates has its own ConfigMap, so that pods never apply percentages that were meant for other
+//! candidates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +53,8 @@ pub(super) fn config_map(worker: &ScanWorker, candidates: &[Candidate]) -> Optio
     (!pairs.is_empty()).then(|| config_map_of(worker, config_map_name(worker, candidates), &pairs))
 }
 
-/// Returns a ConfigMap for `pairs` of dataset and candidate. It omits those that are not in the spec, which means 0%.
+/// Returns a ConfigMap with the spec's percentages for the given (dataset, candidate) `pairs`. A pair that is not in
+/// the spec is omitted, which workers treat as 0%.
 fn config_map_of(worker: &ScanWorker, name: String, pairs: &[(&str, &str)]) -> ConfigMap {
     let is_listed = |entry: &&DarkRead| pairs.contains(&(entry.dataset.as_str(), entry.candidate.as_str()));
     let percentages =
@@ -65,8 +67,10 @@ fn config_map_of(worker: &ScanWorker, name: String, pairs: &[(&str, &str)]) -> C
     }
 }
 
-/// Returns the ConfigMaps that the `kept` template and running pods mount, with the spec's percentages. This lets users
-/// lower a percentage during a stalled rollout.
+/// Returns the ConfigMaps that are still in use, updated with the spec's percentages. A ConfigMap is in use if a
+/// running pod or the pod template `kept` mounts it.
+///
+/// Updating these ConfigMaps lets users lower a percentage even while a rollout is stalled.
 pub(super) fn mounted_config_maps(worker: &ScanWorker, kept: Option<&PodSpec>, pods: &[&Pod]) -> Vec<ConfigMap> {
     let running = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let specs = running.filter_map(|pod| pod.spec.as_ref()).chain(kept);
@@ -79,15 +83,17 @@ fn mounted_name(worker: &ScanWorker, spec: &PodSpec) -> Option<String> {
     Some(volume.config_map.as_ref()?.name.clone()).filter(|name| name.starts_with(&config_map_prefix(worker)))
 }
 
-/// Returns the names of each dataset and its candidate from the arguments that [`configure`] returned.
+/// Parses the (dataset, candidate) name pairs from a pod's arguments, which [`configure`] generated.
 fn pairs_of(spec: &PodSpec) -> Vec<(&str, &str)> {
     let arguments = spec.containers.iter().flat_map(|container| container.args.iter().flatten());
     let sources = arguments.filter_map(|argument| argument.strip_prefix("--kv-candidate="));
     sources.filter_map(|source| Some((source.split_once('=')?.0, source.rsplit_once('=')?.1))).collect()
 }
 
-/// Returns whether an entry of `spec.darkReads` refers to a missing BatchDataset. New pods would then read its live
-/// keys from the current source, so the pod template must not change.
+/// Returns whether an entry of `spec.darkReads` refers to a missing BatchDataset.
+///
+/// The pod template must not change in that case. New pods would lack the candidate, so the keys that it serves would
+/// switch back to the current source.
 pub(super) fn has_unresolved(worker: &ScanWorker, candidates: &[Candidate]) -> bool {
     worker.spec.dark_reads.iter().any(|entry| candidates.iter().all(|candidate| candidate.dataset != entry.dataset))
 }
@@ -136,7 +142,8 @@ fn with_credentials(
     source
 }
 
-/// Returns the ConfigMaps of earlier candidates that only the `replaced` template or terminating pods mount.
+/// Returns the ConfigMaps of earlier candidates that can be deleted, because they are mounted only by terminating pods
+/// or by the old pod template `replaced`.
 pub(super) fn unused_config_maps(
     worker: &ScanWorker,
     candidates: &[Candidate],

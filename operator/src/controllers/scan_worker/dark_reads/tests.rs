@@ -52,7 +52,7 @@ fn percentages_reach_the_pods_of_earlier_templates() {
             assert_eq!(serde_json::from_str::<Value>(&map.data.as_ref().unwrap()[FILE]).unwrap(), expected);
         }
     }
-    // Otherwise each reconcile would apply two versions of it.
+    // Both functions must return the same ConfigMap. Otherwise each reconcile would apply two different versions of it.
     assert_eq!(mounted_config_maps(&old.0, None, &[&running]), [config_map(&old.0, &old.1.candidates).unwrap()]);
 }
 

@@ -10,7 +10,7 @@ use crate::rules::{Decision, Reason, Rules};
 #[derive(Debug)]
 pub struct Policy {
     pub rules: Rules,
-    /// Count unwanted lines, but forward them.
+    /// If true, lines that the rules would drop are counted but still forwarded.
     pub dry_run: bool,
     /// Maximum line length. Longer lines are dropped because the agent would truncate them.
     pub max_line_bytes: usize,

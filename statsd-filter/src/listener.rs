@@ -33,9 +33,11 @@ pub enum Error {
 #[derive(Debug)]
 pub(crate) struct Listener {
     fd: OwnedFd,
-    /// Maximum time the worker may sleep without reading. This is the time to fill half the receive buffer at 1 GB/s, a
-    /// rate that one core cannot reach over loopback. Zero for a Unix socket, whose queue may hold only 10 datagrams
-    /// and blocks clients when full.
+    /// Maximum time that the worker may sleep without reading the socket.
+    ///
+    /// For UDP, this is the time to fill half the receive buffer at 1 GB/s, which is faster than one core can send over
+    /// loopback. For a Unix socket it is zero, because the queue may hold only 10 datagrams and blocks clients when
+    /// full.
     pub(crate) max_sleep: Duration,
     /// The socket file to remove on drop.
     path: Option<PathBuf>,
@@ -52,8 +54,9 @@ impl Listener {
                 let address = local_address(&first).unwrap_or(*address);
                 let mut sockets = vec![first];
                 if multi_thread {
-                    // SO_REUSEPORT would also share the port with another filter process. The exclusive bind above
-                    // showed that it is free.
+                    // Replace the first socket with one SO_REUSEPORT socket per core. The first bind omitted that
+                    // option to check that the port is free. Otherwise this process could silently share the port with
+                    // another filter.
                     sockets.clear();
                     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
                     for _ in 0..cores {

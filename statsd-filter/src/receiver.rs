@@ -50,8 +50,9 @@ impl BatchReceiver {
         now: Instant,
         mut each: impl FnMut(Received<'_>),
     ) -> Result<bool, Errno> {
-        // The drop counter arrives as a control message. nix does not reset the control buffer's length between
-        // recvmmsg calls, so read the counter periodically with a single recvmsg.
+        // The drop counter arrives as a control message. `recvmmsg` cannot read it reliably, because the `nix` crate
+        // does not reset the control buffer's length between calls. Read the counter periodically with a single
+        // `recvmsg` instead.
         if now >= self.next_drop_check {
             self.next_drop_check = now + DROPS_INTERVAL;
             return self.receive_one(socket, each);

@@ -15,7 +15,8 @@ use crate::metrics::{Count, Tally};
 use crate::pack::{MAX_DATAGRAMS, Packer};
 use crate::shared::{Destination, ResolveTrigger};
 
-/// Send timeout for a slow agent, incurred at most once per flush. The filter's receive buffer fills in the meantime.
+/// Maximum time that a send blocks when the agent is slow. A flush waits for this timeout at most once. The filter's
+/// receive buffer fills up during the wait.
 const SEND_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(crate) struct BatchSender {
@@ -75,8 +76,8 @@ impl BatchSender {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 Err(error) => {
                     tally.add(Count::SendErrors, 1);
-                    // A refusal refers to an earlier datagram or to an agent that has since restarted, so retry this
-                    // datagram once.
+                    // Retry once after a refused send. The error may have been caused by an earlier datagram, or the
+                    // agent may have restarted since the socket was connected.
                     let should_retry = is_refusal(&error) && retried != Some(next);
                     if should_retry {
                         retried = Some(next);

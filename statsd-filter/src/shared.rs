@@ -103,8 +103,8 @@ impl Shared {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// Asks the resolver for an immediate lookup. Ignored if `generation` is stale, since the error concerns an old
-    /// destination.
+    /// Asks the resolver for an immediate lookup after a send error. Does nothing if `generation` is stale, because the
+    /// error then came from a previous destination.
     pub(crate) fn request_resolve(&self, generation: u64, trigger: ResolveTrigger) {
         if generation == self.generation() {
             self.wake(trigger);

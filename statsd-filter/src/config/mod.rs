@@ -194,8 +194,8 @@ impl fmt::Display for Listen {
 fn target(file: &File, settings: &Settings) -> Result<Target, Error> {
     let by_flag = (settings.target_socket.as_ref(), settings.target_host.as_ref(), settings.target_port);
     let by_file = (file.target_socket.as_ref(), file.target_host.as_ref(), file.target_port);
-    // A target given by flag overrides the file's, even if that is of the other kind. A missing host or port comes from
-    // the file.
+    // A target in the flags overrides the target in the file, even if one is a Unix socket and the other is a UDP
+    // address. If the flags give only a host or only a port, the other part comes from the file.
     let (socket, host, port) = match by_flag {
         (None, None, None) => by_file,
         (None, host, port) => (None, host.or(by_file.1), port.or(by_file.2)),

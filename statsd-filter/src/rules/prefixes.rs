@@ -151,8 +151,8 @@ impl<'a> Builder<'a> {
             return Default::default();
         }
         let root = Node { label_at: 0, label_length: 0, children: 0, first_child: 0, entry: NONE };
-        // There are at most as many inner nodes as leaves. Allocate once, because the allocator would retain the memory
-        // freed by growing.
+        // The trie has at most one leaf per entry, and no more inner nodes than leaves. Reserve that capacity now,
+        // because growing the vectors would free buffers that the allocator does not return to the OS.
         let max = 2 * self.sorted.len() + 1;
         let (mut nodes, mut first_bytes) = (Vec::with_capacity(max), Vec::with_capacity(max));
         nodes.push(root);

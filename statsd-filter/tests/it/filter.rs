@@ -175,7 +175,8 @@ pub(crate) fn get(address: SocketAddr, path: &str) -> String {
     response.split_once("\r\n\r\n").unwrap().1.to_owned()
 }
 
-/// Calls `receive`, retrying if it is interrupted. The kernel does not restart a receive that has a timeout.
+/// Calls `receive`, retrying on `EINTR`. The kernel does not restart an interrupted call if the socket has a receive
+/// timeout.
 pub(crate) fn received(mut receive: impl FnMut() -> io::Result<usize>) -> io::Result<usize> {
     let deadline = Instant::now() + TIMEOUT;
     loop {

@@ -54,8 +54,10 @@ pub enum Authenticator {
 }
 
 impl Authenticator {
-    /// Authenticates by certificate if there is a `credentials` directory, or else by account if there is a
-    /// `local_auth` directory. With `is_optional`, callers without a certificate are accepted too.
+    /// Creates an authenticator. It uses client certificates if `credentials` is set, or else local accounts if
+    /// `local_auth` is set. With neither, it accepts every caller.
+    ///
+    /// `is_optional` makes certificate authentication also accept callers without a certificate.
     pub fn new(
         credentials: Option<&Path>,
         is_optional: bool,
@@ -142,7 +144,7 @@ impl Authenticator {
         client: SocketAddr,
         permit: ConnectionPermit,
     ) -> io::Result<Connection> {
-        // Otherwise a response's trailers wait 40 ms for a delayed ACK.
+        // Disable Nagle's algorithm. Otherwise a response's trailers wait 40 ms for a delayed ACK.
         stream.set_nodelay(true)?;
         let (stream, caller): (Io, _) = match self {
             Self::Open => (Box::new(stream), Caller::Anonymous),

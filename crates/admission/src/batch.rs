@@ -28,7 +28,7 @@ pub fn admit_write(caller: &Caller, write: &mut v1::BatchWrite) -> Result<(), St
     restrict(caller, write)
 }
 
-/// Returns the name of the call that performs this write alone.
+/// Returns the name of the RPC that performs the same write outside a batch.
 pub fn write_call(write: &Write) -> &'static str {
     match write {
         Write::PutCorpus(_) => "Scan/PutCorpus",

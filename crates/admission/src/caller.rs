@@ -15,10 +15,10 @@ use crate::{ForwardedCaller, RequestContext};
 
 /// The name of a caller that is not authenticated.
 pub(crate) const ANYONE: &str = "anyone";
-/// The start of a local user's name.
+/// The prefix of a local user's caller name, which is followed by the account name.
 pub(crate) const ACCOUNT_PREFIX: &str = "account ";
 
-/// The result of authentication. It is displayed as in the audit log.
+/// The caller of a request, as determined by authentication. `Display` formats it as it appears in the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Caller {
     /// Anonymous, with full access, because authentication is not required.

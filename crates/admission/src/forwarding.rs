@@ -1,7 +1,8 @@
 //! Calls that a router or a web server makes on behalf of its users.
 //!
-//! It names the user in the request's metadata. The server then checks the call as if that user had made it. A router
-//! that passes on a web server's call also names the web server, so that the cell can check how it authenticated:
+//! The forwarding program names the user in the request's metadata. The server then checks the call as if that user had
+//! made it. A router that passes on a web server's call also names the web server, so that the cell can check how the
+//! web server authenticated:
 //!
 //! ```text
 //! dragnet-caller: USER[ with token ID][ via WEB_SERVER]
@@ -35,7 +36,7 @@ pub struct ForwardedCaller {
     token_id: Option<String>,
     /// The web server from which `peer` received the call, if any.
     origin: Option<Principal>,
-    /// The caller of the connection.
+    /// The authenticated client at the other end of the connection: the last program to forward the call.
     peer: Caller,
 }
 
@@ -84,7 +85,8 @@ impl fmt::Display for ForwardedCaller {
     }
 }
 
-/// Returns the certificate identity of the user in an audit record's caller, whether or not the call was forwarded.
+/// Parses the `caller` field of an audit record, and returns the user's certificate identity. Works for both direct and
+/// forwarded calls.
 pub fn audited_identity(caller: &str) -> Option<Identity> {
     caller.split(' ').next()?.parse().ok()
 }
@@ -109,7 +111,8 @@ impl Caller {
         caller.token_id.as_deref()
     }
 
-    /// Returns the caller of the connection, which for a forwarded call is not the user.
+    /// Returns the client at the other end of the connection. For a forwarded call, this is the router or web server
+    /// rather than the user.
     pub fn peer(&self) -> &Self {
         if let Self::Forwarded(caller) = self { &caller.peer } else { self }
     }
@@ -130,14 +133,15 @@ impl Caller {
         name.parse().map_err(|_| Status::internal(format!("failed to encode the caller {name:?}")))
     }
 
-    /// Returns the name of a directly authenticated caller for metadata, which is ASCII.
+    /// Returns the name of a directly authenticated caller in ASCII, as gRPC metadata requires.
     fn ascii_name(&self) -> String {
         let Self::LocalUser(name) = self else { return self.to_string() };
         let name: String = name.chars().flat_map(char::escape_default).take(MAX_ACCOUNT_BYTES).collect();
         format!("{ACCOUNT_PREFIX}{name}")
     }
 
-    /// Returns the caller of a request in which this connection's caller has set [`CALLER_METADATA`] to `value`.
+    /// Returns the user on whose behalf `self` makes a request, after checking that `self` may forward that user's
+    /// calls. `value` is the request's [`CALLER_METADATA`].
     pub(crate) fn on_behalf_of(&self, value: &[u8], allows_anonymous: bool) -> Result<Self, Status> {
         if !self.identity().is_some_and(may_forward) && !matches!(self, Self::Anonymous | Self::LocalUser(_)) {
             return Err(may_not_forward(self));
@@ -155,8 +159,8 @@ impl Caller {
         {
             return Err(may_not_forward(origin));
         }
-        // A router with weaker authentication than the cell's must not open the cell to more callers. That includes
-        // the origin, which can name any user.
+        // A router may use weaker authentication than this cell, and must not let callers bypass the cell's. Check both
+        // the user and the web server that the call came from (`origin`), because a web server can name any user.
         let is_authenticated = |principal: &Principal| match principal {
             Principal::Certified(_) => true,
             Principal::Account(_) => allows_anonymous || matches!(self, Self::LocalUser(_)),
@@ -164,7 +168,7 @@ impl Caller {
         };
         if !is_authenticated(&caller.user) || !caller.origin.as_ref().is_none_or(is_authenticated) {
             return Err(Status::permission_denied(
-                "the cell requires stronger authentication than the router; start the router with the same kind",
+                "the cell requires stronger authentication than the router; use the same authentication mode for both",
             ));
         }
         Ok(Self::Forwarded(Arc::new(caller)))

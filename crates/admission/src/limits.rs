@@ -19,7 +19,7 @@ use tonic::Status;
 const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// Maximum size of a request that is buffered without a permit.
 const UNMETERED_BYTES: usize = 64 << 10;
-/// Limits concurrent requests that are larger than that, which bounds their total size at 256 MiB.
+/// Maximum number of concurrent requests larger than `UNMETERED_BYTES`. This bounds their total size at 256 MiB.
 const MAX_LARGE_REQUESTS: usize = 256;
 /// Maximum size of a ruleset push, including gRPC's 5-byte message header.
 const MAX_PUSH_BYTES: usize = MAX_MESSAGE_BYTES + 5;
@@ -35,7 +35,8 @@ const UNBUFFERED: [&str; 4] =
     ["/dragnet.v1.Raft/", "/dragnet.v1.Worker/", "/dragnet.v1.OnDemand/", "/dragnet.v1.Tenancies/"];
 /// The calls that can carry rulesets.
 const PUSHES: [&str; 3] = ["/dragnet.v1.Scan/PutRuleset", "/dragnet.v1.Rules/Save", "/dragnet.v1.Batch/Write"];
-/// A rule test carries a ruleset too. It can run for a minute, so it must not hold up pushes.
+/// The call that tests draft rules. It carries a ruleset like a push, but is limited separately: a test can run for a
+/// minute, and must not block pushes.
 const RULE_TEST: &str = "/dragnet.v1.Rules/Test";
 
 /// The memory budget for the request bodies of one server.

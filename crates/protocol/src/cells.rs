@@ -16,13 +16,13 @@ pub enum Moved {
     Pending,
 }
 
-/// Returns the status of a cell that has handed `tenant` to `cell`.
+/// Returns the gRPC status that tells a caller that `tenant` has moved to `cell`.
 pub fn moved(tenant: &str, cell: &str) -> Status {
     let message = format!("tenant {tenant} has moved to cell {cell}; connect to the site's router instead of a cell");
     not_here(message, cell)
 }
 
-/// Returns the status of a cell that does not serve `tenant` at the moment, and knows no cell that does.
+/// Returns the gRPC status for a cell that does not currently serve `tenant` and does not know which cell does.
 pub fn moving(tenant: &str) -> Status {
     let message = format!(
         "tenant {tenant} is being moved, or is not placed on this cell; try again through the site's router, and see \
@@ -46,7 +46,7 @@ pub fn moved_hint(status: &Status) -> Option<Moved> {
     })
 }
 
-/// Returns the names of the cells whose tenants a merged response lacks.
+/// Returns the names of the cells that are missing from a merged response.
 pub fn missing_cells(metadata: &MetadataMap) -> Vec<String> {
     let names = metadata.get(MISSING_CELLS_METADATA).map(|names| String::from_utf8_lossy(names.as_encoded_bytes()));
     names.unwrap_or_default().split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()

@@ -15,7 +15,8 @@ impl v1::Changes {
         self.keys.len() + self.objects.len()
     }
 
-    /// Returns the sorted, distinct keys that lie in the corpus at `url`, and the number of hints that do not.
+    /// Converts the hints to keys of the corpus at `url`. Returns the sorted, distinct keys, and the number of hints
+    /// that were ignored because they name no file in the corpus.
     pub fn into_keys(self, url: &str) -> (Vec<Vec<u8>>, usize) {
         let (count, location) = (self.count(), bucket_and_prefix(url));
         let objects = self.objects.iter().filter_map(|object| {

@@ -27,7 +27,8 @@ pub fn caller_name(user: &Identity, token_id: Option<&str>) -> String {
 
 /// A connection to a member or a router, created by a [`Dialer`](crate::dialer::Dialer).
 ///
-/// If the dialer acts on behalf of a user, every request names that user, so no call can forget to.
+/// If the dialer acts on behalf of a user, the channel adds that user to every request, so that no call site can omit
+/// it.
 #[derive(Clone, Debug)]
 pub struct Channel {
     inner: transport::Channel,

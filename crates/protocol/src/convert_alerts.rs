@@ -46,7 +46,7 @@ impl TryFrom<v1::AlertFilter> for AlertFilter {
     fn try_from(filter: v1::AlertFilter) -> Result<Self, ConvertError> {
         let v1::AlertFilter { rulesets, corpora, rules, tags, min_severity: value } = filter;
         let min_severity = Severity::ALL.into_iter().find(|it| i32::from(v1::Severity::from(*it)) == value);
-        // Ignoring an unknown severity would widen the filter.
+        // Reject an unknown severity. Ignoring it would make the filter select more findings than intended.
         if min_severity.is_none() && value != i32::from(v1::Severity::Unspecified) {
             return Err(ConvertError::Unknown { field: "min_severity", value });
         }
@@ -81,8 +81,8 @@ impl v1::DestinationSettings {
         })
     }
 
-    /// Completes the settings with the format's defaults and the parts that come from the URL and the secret. The caller
-    /// must [validate](DestinationSpec::validate) the result.
+    /// Converts the settings to a spec with the given origin and encrypted secrets. Unset fields get the format's
+    /// defaults. The caller must [validate](DestinationSpec::validate) the result.
     pub fn into_spec(self, origin: String, sealed: Sealed) -> Result<DestinationSpec, ConvertError> {
         let format = self.alert_format()?;
         Ok(DestinationSpec {

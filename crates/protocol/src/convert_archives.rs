@@ -77,7 +77,7 @@ impl From<ArchiveProblem> for v1::ArchiveProblem {
     }
 }
 
-/// Returns the value of a problem in an enum field.
+/// Returns the Protobuf enum value for a problem.
 pub fn problem_number(problem: ArchiveProblem) -> i32 {
     v1::ArchiveProblem::from(problem).into()
 }
@@ -151,7 +151,7 @@ impl From<v1::ArchiveTotals> for ArchiveTotals {
     }
 }
 
-/// Also [limits the details](SegmentArchives::limit_details).
+/// The conversion also [truncates the archives' descriptions](SegmentArchives::limit_details).
 impl From<SegmentArchives> for v1::SegmentArchives {
     fn from(mut archives: SegmentArchives) -> Self {
         archives.limit_details();
@@ -170,7 +170,7 @@ impl From<SegmentArchives> for v1::SegmentArchives {
     }
 }
 
-/// Also [limits the details](SegmentArchives::limit_details).
+/// The conversion also [truncates the archives' descriptions](SegmentArchives::limit_details).
 impl TryFrom<v1::SegmentArchives> for SegmentArchives {
     type Error = ConvertError;
     fn try_from(archives: v1::SegmentArchives) -> Result<Self, ConvertError> {

@@ -4,7 +4,7 @@ use types::Digest;
 
 use crate::{ConvertError, convert::digest, v1};
 
-/// Maximum number of windows in one inspection.
+/// Maximum number of windows (byte ranges of a file) that one inspection may request.
 pub const MAX_WINDOWS: usize = 64;
 /// Maximum length of a window.
 pub const MAX_WINDOW_BYTES: u32 = 1 << 10;

@@ -55,7 +55,8 @@ pub const MOVING: &str = "-";
 /// Request metadata key for the caller on whose behalf a router or a web server makes a call.
 pub const CALLER_METADATA: &str = "dragnet-caller";
 
-/// Response metadata key for the comma-separated names of the cells whose tenants a merged result lacks.
+/// Response metadata key for the cells that are missing from a merged response. The value is a comma-separated list of
+/// names.
 pub const MISSING_CELLS_METADATA: &str = "dragnet-missing-cells";
 
 /// Maximum message size in bytes. Fits a ruleset with sources of the maximum size, plus its units.

@@ -2,7 +2,7 @@
 
 use crate::v1;
 
-/// Minimum number of known bytes in a pattern. Nearly every file contains a shorter one.
+/// Minimum number of bytes in a pattern that are not wildcards. A shorter pattern would match nearly every file.
 pub const MIN_PATTERN_BYTES: usize = 2;
 /// Maximum length of a pattern, after decoding.
 pub const MAX_PATTERN_BYTES: usize = 512;
@@ -47,7 +47,8 @@ impl v1::SearchPattern {
 
     fn text_strings(&self) -> Result<String, PatternError> {
         check_length(self.query.len(), self.query.len())?;
-        // YARA would also fold the bytes of other UTF-16 characters that look like ASCII letters.
+        // YARA's `nocase` works on single bytes. It would also case-fold a byte of a non-ASCII UTF-16 character if that
+        // byte equals an ASCII letter.
         if self.wide && self.nocase && !self.query.is_ascii() {
             return Err(PatternError::WideNocase);
         }
@@ -57,7 +58,7 @@ impl v1::SearchPattern {
         };
         let mut strings = string("text", self.query.as_bytes());
         if self.wide {
-            // YARA's `wide` only inserts zeros, which is UTF-16 for ASCII alone.
+            // Encode the UTF-16 here. YARA's `wide` modifier only inserts zero bytes, which is correct only for ASCII.
             strings += &string("wide", &self.query.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>());
         }
         Ok(strings.trim_end().to_owned())

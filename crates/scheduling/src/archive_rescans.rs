@@ -6,8 +6,9 @@
 //! | encrypted | no worker has the password list that was tried |
 //! | unsupported | every worker supports newer formats |
 //!
-//! Only workers that serve the corpus's tenant and open archives count. Under these conditions any of them produces a
-//! result that is not due again, so workers that disagree cause no loop, and a rollout causes one rescan at its end.
+//! Only workers that serve the corpus's tenant and can open archives are considered. Whichever of them runs the rescan,
+//! its result no longer meets the condition above. Workers with different settings therefore cause no rescan loop, and
+//! a rolling update causes a single rescan when it completes.
 //!
 //! This is leader policy and is not replicated. A new leader starts over from the settings recorded in the results.
 
@@ -22,11 +23,13 @@ use crate::{Command, Corpus, Event, State};
 
 /// Maximum number of segments per command. At 4096 files per segment, a command is at most about 3 MiB.
 const SEGMENTS_PER_COMMAND: usize = 256;
-/// Maximum number of requests for one segment under the same conditions, which ends rescans that keep failing. One is
-/// not enough, because a request has no effect if another rescan of its segment overtakes it.
+/// Maximum number of rescan requests for one segment under the same conditions. The limit stops a failing rescan from
+/// repeating forever. It is more than 1, because a request has no effect if another rescan of the segment commits
+/// first.
 const MAX_REQUESTS: u8 = 2;
 
-/// Tracks the workers' abilities, and the results that have to be compared with them.
+/// Finds the incomplete archives that are worth rescanning, by comparing scan results with the current limits and with
+/// the formats and passwords that workers support.
 #[derive(Debug, Default)]
 pub struct ArchiveRescans {
     workers: BTreeMap<SessionId, Worker>,
@@ -83,7 +86,8 @@ impl ArchiveRescans {
                 watch.unchecked.entry(*ruleset).or_default().insert(*segment);
             }
         } else if let Event::RulesetPut { ruleset, .. } | Event::RulesetStateSet { ruleset } = event {
-            // Its hunts may have been inactive when the conditions changed.
+            // Check all of the ruleset's results again, because its hunts may have been inactive when the conditions
+            // changed.
             for (corpus, watch) in &mut self.corpora {
                 watch.unchecked.insert(*ruleset, segments_with_archives(state, *corpus, *ruleset));
             }
@@ -93,16 +97,18 @@ impl ArchiveRescans {
         } else if let Event::CorpusPut { .. } | Event::CorpusDeleted { .. } = event {
             self.is_current = false;
         } else if let Event::TenancyChanged { tenant } = event {
-            // Start over, because the gate may have rejected requests.
+            // Check the tenant's corpora from scratch, because rescan requests may have been rejected while the tenant
+            // was fenced.
             self.corpora.retain(|id, _| state.corpus(*id).is_some_and(|corpus| corpus.key.tenant != *tenant));
             self.is_current = false;
         }
     }
 
-    /// Returns the rescans that are due. Each is returned once.
+    /// Returns the rescans that are due. Each is returned once. Examines only new results, unless the conditions have
+    /// changed.
     ///
-    /// Returns nothing while the worker of a session is unknown, as it is after a change of leader, because that worker
-    /// may have a password list that seems to be gone. Examines only new results, unless the conditions have changed.
+    /// Returns nothing until the worker of every session has connected, as after a change of leader. A worker that has
+    /// not connected yet may still use a password list that appears to have been replaced.
     pub fn take_due(&mut self, state: &State) -> Vec<Command> {
         if !self.is_current {
             if state.sessions().any(|(session, _)| !self.workers.contains_key(&session)) {
@@ -113,7 +119,8 @@ impl ArchiveRescans {
         self.corpora.iter_mut().flat_map(|(corpus, watch)| watch.take_due(state, *corpus)).collect()
     }
 
-    /// Returns the rescans that a corpus's limits make due, whatever the workers are.
+    /// Returns the rescans that are due because the corpus's limits were raised. Ignores the workers' formats and
+    /// passwords.
     pub fn due_by_limits(state: &State, corpus: CorpusId) -> Vec<Command> {
         let conditions = state.corpus(corpus).and_then(|corpus| Conditions::new(corpus, BTreeSet::new()));
         conditions.map(|conditions| Watch::new(state, corpus, conditions).take_due(state, corpus)).unwrap_or_default()
@@ -177,7 +184,7 @@ impl Watch {
 }
 
 impl Conditions {
-    /// Returns `None` if the corpus has archives off.
+    /// Returns the current conditions of a corpus, or `None` if it does not open archives.
     fn new(corpus: &Corpus, unpackers: BTreeSet<Unpacker>) -> Option<Self> {
         Some(Self { limits: corpus.spec.archives?, max_member_bytes: corpus.spec.max_file_bytes, unpackers })
     }

@@ -154,13 +154,15 @@ pub enum Command {
     SetTriage(SetTriage),
     /// Creates or revokes an API token. Format 9.
     Tokens(TokenCommand),
-    /// Only records that every member reads format 9, so that a tenant with triage or tokens can be imported.
+    /// Records that every member supports log format 9, and changes nothing else. Required before importing a tenant
+    /// that has triage or tokens.
     EnableTriage,
     /// Changes an alert destination or records deliveries. Format 10.
     Alerts(AlertCommand),
     /// Changes a feed or records the result of a poll. Format 10.
     Feeds(FeedCommand),
-    /// Only records that every member reads format 10, so that a tenant with destinations or feeds can be imported.
+    /// Records that every member supports log format 10, and changes nothing else. Required before importing a tenant
+    /// that has destinations or feeds.
     EnableAlerts,
     /// Makes a full listing due. If one is in progress, another follows it. Format 11.
     Relist {
@@ -173,7 +175,8 @@ pub enum Command {
     },
     /// Ends a compaction, or removes files that are long gone. Format 11.
     Compaction(CompactionCommand),
-    /// Only records that every member reads format 11, so that a tenant that uses it can be imported.
+    /// Records that every member supports log format 11, and changes nothing else. Required before importing a tenant
+    /// that uses features of that format.
     EnableScale,
 }
 
@@ -186,8 +189,8 @@ pub enum RescanScope {
         /// that detect the same problem.
         before: Timestamp,
     },
-    /// Rescans the excepted files of each segment that has an exception of one of these kinds. Other results are kept,
-    /// and so are those of incomplete archives.
+    /// Rescans the excepted files of each segment that has an exception of one of these kinds. Incomplete archives and
+    /// all other files keep their results.
     Exceptions {
         kinds: Vec<Exception>,
         /// Whether this is an automatic retry rather than a user's request.
@@ -280,7 +283,8 @@ impl Command {
         }
     }
 
-    /// Returns the maximum number of ID slots that the command uses.
+    /// Returns the maximum number of ID slots that the command uses. A slot number distinguishes the lease and session
+    /// IDs that are created by the same log entry.
     pub fn slots(&self) -> u32 {
         match self {
             Self::GrantLeases { grants } => u32::try_from(grants.len()).unwrap_or(u32::MAX),
@@ -413,7 +417,10 @@ impl AttemptResult {
     }
 }
 
-/// Counts the settings wherever they change, which is an upper bound because equal ones are stored once.
+/// Estimates the encoded size of a segment's archives, in bytes.
+///
+/// Counts the unpack settings again whenever they differ from the previous archive's. This may overestimate, because
+/// equal settings are stored only once.
 fn estimated_archives_size(archives: &SegmentArchives) -> usize {
     let listed = || archives.listed.values();
     let changes = listed().zip(listed().skip(1)).filter(|(first, second)| first.settings != second.settings).count();
@@ -553,7 +560,7 @@ pub enum ListingResult {
     DoneWithMounts { skipped: Skipped, mounts: Vec<types::Mount> },
     /// The failure of a listing, a range listing or a look-up.
     Failed { reason: String },
-    /// The corpus is too large for one job, and continues with pending ranges. Format 11.
+    /// The corpus is too large for one job. It is divided into key ranges, which later jobs list. Format 11.
     Split {
         /// The start of each range but the first, ascending.
         boundaries: Vec<Vec<u8>>,

@@ -37,16 +37,16 @@ pub struct Corpus {
     /// The ordinals of segments that were merged or have expired. They are never reused. Format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     dropped: Arc<RoaringBitmap>,
-    /// Format 11.
+    /// The status of segment merges. Format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compaction: Compaction,
-    /// How long gone files have been gone, for the segments that retention has examined. Format 11.
+    /// Tracks when deleted or changed files expire, for the segments that retention has examined. Format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) expiry: Arc<BTreeMap<SegmentOrdinal, Expiry>>,
-    /// Format 11.
+    /// The status of key ranges and look-ups. Format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub discovery: Discovery,
-    /// Format 11.
+    /// Tracks which segments have a content index. Format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub index: IndexState,
 }
@@ -214,7 +214,8 @@ impl Corpus {
         let positions: Vec<_> = ordinals.iter().map(|ordinal| self.live_before(*ordinal)).collect();
         let Some(&first) = positions.first() else { return };
         let was_saturated = self.bytes == u64::MAX;
-        // Merges mostly concern recent segments, so only the end of the list moves.
+        // Rewrite the list only from the first dropped segment on. This part is usually short, because most merges
+        // involve recent segments.
         let segments = Arc::make_mut(&mut self.segments);
         for (position, segment) in (first..).zip(segments.split_off(first)) {
             if positions.binary_search(&position).is_err() {
@@ -243,8 +244,10 @@ impl Corpus {
 
 /// Conversions for a move to another cell.
 impl Corpus {
-    /// Returns a copy without leases, and without the set of manifests. That set is derived, and every new segment
-    /// would change a different chunk of it.
+    /// Returns a copy for a move, without leases and without the set of manifests.
+    ///
+    /// The target can rebuild that set. Exporting it would be costly, because each new segment would change a different
+    /// chunk of the encoded set, which would then have to be sent again.
     pub(crate) fn exported(&self) -> Self {
         let listing = Listing { lease: None, ..self.listing.clone() };
         Self {

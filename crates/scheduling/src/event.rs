@@ -106,7 +106,7 @@ pub enum Event {
     TenancyChanged {
         tenant: Tenant,
     },
-    /// A replay is queued. `findings` counts them before the filters by rule, tag and severity.
+    /// A replay was queued. `findings` is the number of findings before filtering by rule, tag and severity.
     ReplayQueued {
         findings: u64,
     },
@@ -208,7 +208,7 @@ pub enum Rejection {
     TooManyFeeds,
     #[error("the feed changed during the poll or is not approved; poll it again")]
     StalePoll,
-    /// An approval names another origin or source than the destination or feed has.
+    /// The origin or source in an approval request differs from the current one of the destination or feed.
     #[error("the address to approve is now {current}; review it and approve again")]
     ApprovalMismatch { current: String },
 }

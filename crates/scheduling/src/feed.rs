@@ -39,7 +39,8 @@ pub struct AppliedRevision {
     pub revision: String,
     /// The feed's generation at the time of the update.
     pub generation: u64,
-    /// The version that has the revision's rules. It is older than the revision if no rule changed.
+    /// The ruleset version that has the revision's rules. If the revision changed no rule, this is a version that
+    /// already existed.
     pub version: RulesetVersion,
     /// The number of rules.
     pub rules: u32,
@@ -62,7 +63,8 @@ pub enum BlockKind {
     Rejected,
 }
 
-/// A change to a feed. The results of a poll carry the feed's generation, and require an approval.
+/// A change to a feed. A command that records a poll's result is accepted only if the feed is approved and still has
+/// the generation in the command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FeedCommand {
     /// Adds or changes a feed. Once an update has been applied, `spec.corpora` takes effect at once.
@@ -154,7 +156,7 @@ impl FeedCommand {
 
     /// Estimates the size of the variable parts in a log entry, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
-        /// The field names and the numbers.
+        /// Estimated size of the encoded field names and numeric fields.
         const FIXED_BYTES: usize = 256;
         let variable = match self {
             Self::Put { spec, by, .. } => estimated_spec_size(spec) + by.len(),

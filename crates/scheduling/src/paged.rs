@@ -11,14 +11,14 @@ pub(crate) trait Key: Copy + Ord {
     fn page(self) -> Self;
 }
 
-/// Finding IDs are hashes, so their first byte spreads them evenly.
+/// Pages finding IDs by their first byte. The IDs are hashes, so the pages fill evenly.
 impl Key for u128 {
     fn page(self) -> Self {
         self >> 120 << 120
     }
 }
 
-/// Revisions and sequence numbers are consecutive.
+/// Pages revisions and sequence numbers, which are consecutive, in runs of 1,024.
 impl Key for u64 {
     fn page(self) -> Self {
         self >> 10 << 10

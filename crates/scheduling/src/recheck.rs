@@ -52,7 +52,7 @@ struct Recheck {
 /// A full listing in progress, and the state of its corpus's missing files when the listing started.
 #[derive(Debug)]
 struct Listing {
-    /// The first job. A corpus with key ranges needs more.
+    /// The lease of the listing's first job. Listing a corpus with key ranges takes several jobs.
     lease: LeaseId,
     /// Segments that had missing files.
     missing: RoaringBitmap,
@@ -116,11 +116,11 @@ impl Rechecks {
         self.listings.get(&corpus).is_some_and(|listing| listing.confirm_only)
     }
 
-    /// Removes from `gone`, the files that a listing reported as gone, those that went missing after the listing
-    /// started.
+    /// Filters `gone`, the files that a listing reported as gone. Removes the files that a scan found missing after the
+    /// listing started.
     ///
     /// The scan and the listing may have hit the same short outage, so the next listing decides whether these files are
-    /// gone. Range listings are left alone, because their new catalog already lacks the files that they report.
+    /// gone. Reports of range listings are not filtered, because their new catalog already lacks the reported files.
     pub fn defer_recent(&self, state: &State, lease: LeaseId, gone: &mut [(SegmentOrdinal, Vec<FileOrdinal>)]) {
         let Some(Work::List { corpus: id }) = state.lease(lease).map(|lease| &lease.work) else { return };
         let listing = self.listings.get(id).filter(|listing| listing.lease == lease);

@@ -21,7 +21,7 @@ pub(crate) type Tokens = BTreeMap<Digest, Token>;
 pub struct Token {
     pub name: String,
     pub owner: String,
-    /// The name of a role. The service checks it against the owner's.
+    /// The name of the token's role. The service checks that it does not exceed the owner's role.
     pub role: Name,
     pub created_at: Timestamp,
     pub expires_at: Timestamp,

@@ -9,9 +9,10 @@ use crate::triage::check_user;
 /// A change to a destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlertCommand {
-    /// Adds a destination at the end of the outbox, or changes its configuration and keeps its position.
+    /// Adds a destination or changes its configuration. A new destination's cursor starts at the end of the outbox, and
+    /// an existing destination keeps its cursor.
     ///
-    /// With `approve`, the caller also approves it. Otherwise an existing approval is kept only if it
+    /// With `approve`, the caller also approves the destination. Otherwise an existing approval is kept only if it
     /// [still applies](DestinationSpec::keeps_approval_of).
     Put {
         key: DestinationKey,
@@ -29,7 +30,8 @@ pub enum AlertCommand {
         origin: String,
         by: String,
     },
-    /// Queues all current findings for one destination. Has no effect while an identical replay has not started.
+    /// Queues all current findings for one destination. Has no effect if an identical replay is already queued and has
+    /// not started.
     Replay {
         key: DestinationKey,
     },
@@ -45,9 +47,10 @@ pub struct Progress {
     pub key: DestinationKey,
     pub generation: u64,
     pub from: Cursor,
-    /// At most the [end](super::Outbox::end) of the outbox. It equals `from` if only the tallies change.
+    /// The new cursor, at most the [end](super::Outbox::end) of the outbox. It equals `from` if only the tallies
+    /// change.
     pub to: Cursor,
-    /// Added to the destination's counter, like `held_back` and `failed`.
+    /// Number of alerts delivered. Like `held_back` and `failed`, it is added to the destination's running total.
     pub delivered: u64,
     pub held_back: u64,
     pub failed: u64,
@@ -78,7 +81,7 @@ impl AlertCommand {
 
     /// Estimates the size of the variable parts in a log entry, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
-        /// The field names and the numbers.
+        /// Estimated size of the encoded field names and numeric fields.
         const FIXED_BYTES: usize = 256;
         let variable = match self {
             Self::Put { spec, by, .. } => {

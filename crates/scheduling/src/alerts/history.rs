@@ -1,7 +1,7 @@
-//! Remembers what was already reported about a segment when its coverage no longer shows it.
+//! Remembers findings and exceptions that were already reported, after they disappear from a segment's current result.
 //!
-//! A file that times out loses its findings, and a full rescan discards all exceptions. Without this history, both would
-//! cause the same alerts again.
+//! A file that times out loses its findings, and a full rescan discards all exceptions. Without this history, a later
+//! scan would treat them as new and send duplicate alerts.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(crate) struct SegmentHistory {
     pub(crate) replaced: Vec<ReplacedFindings>,
 }
 
-/// The last findings of files that have had no result since.
+/// A replaced findings object, which is kept for the files that had a result then but have had only exceptions since.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReplacedFindings {
     pub(crate) object: FindingsObject,
@@ -41,7 +41,8 @@ impl SegmentHistory {
 
     /// Returns the history after a new result, which replaces the findings in `object`.
     ///
-    /// `excepted` holds the existing files that now have no result, and `lost` those of them that had one before.
+    /// `excepted` holds the existing files that now have no result. `lost` is the subset of those files that had a
+    /// result before.
     pub(crate) fn after(
         mut self,
         object: Option<FindingsObject>,
@@ -50,7 +51,7 @@ impl SegmentHistory {
     ) -> Self {
         self.replaced.extend(object.map(|object| ReplacedFindings { object, files: lost }));
         self.replaced.retain_mut(|replaced| {
-            // Rebuilt, so that the encoding depends only on the contents.
+            // Rebuild the bitmap instead of modifying it in place, so that its encoding depends only on its contents.
             replaced.files = replaced.files.iter().filter(|file| excepted.contains(*file)).collect();
             !replaced.files.is_empty()
         });

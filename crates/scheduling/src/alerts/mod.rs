@@ -32,8 +32,8 @@ pub const MAX_DESTINATIONS: usize = if cfg!(test) { 2 } else { 100 };
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Cursor {
     pub sequence: u64,
-    /// The position among all of the entry's findings, sorted by ID, and then its unscanned files. Findings that are
-    /// not new or not selected also take a position.
+    /// The index within the entry. The entry's findings come first, sorted by ID, followed by its unscanned files.
+    /// Every finding has an index, even if it is not new or the filter excludes it.
     pub offset: u32,
 }
 
@@ -68,7 +68,7 @@ pub struct Destination {
     /// The time of the last [`Progress`] that delivered an alert.
     pub last_delivered_at: Option<Timestamp>,
     pub tallies: Tallies,
-    /// The first sequence number of the last replay, unless `spec` has changed since.
+    /// The sequence number of the first outbox entry of the last replay. Cleared when `spec` changes.
     pub(crate) replay_from: Option<u64>,
 }
 

@@ -6,17 +6,20 @@ use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersio
 use super::Cursor;
 use crate::{FindingsObject, paged::PagedMap};
 
-/// Maximum total [weight](OutboxEntry::weight) of a tenant's outbox. A full outbox takes about 700 MB encoded, which
-/// still fits into a move. It is small in this crate's tests, so that random histories reach it.
+/// Maximum total [weight](OutboxEntry::weight) of a tenant's outbox. A full outbox takes about 700 MB encoded, which is
+/// within the size limit for moving a tenant. The limit is small in this crate's tests, so that random histories reach
+/// it.
 pub(crate) const MAX_OUTBOX_WEIGHT: u64 = if cfg!(test) { 6 } else { 2_000_000 };
 /// The approximate size of an entry without unscanned files.
 const BYTES_PER_WEIGHT: usize = 256;
 
 /// A segment's result that may hold new alerts.
 ///
-/// Its alerts are the findings in `findings` whose IDs are in no object of `previous`, sorted by ID and deduplicated,
-/// followed by the files in `unscanned`. The objects, and the manifest if there are such files, are kept for as long as
-/// the entry exists, even if the corpus is deleted.
+/// The alerts are the new findings, sorted by ID and deduplicated, followed by the files in `unscanned`. A finding is
+/// new if its ID is in `findings` but in none of the `previous` objects.
+///
+/// While the entry exists, its findings objects stay in storage, even if the corpus is deleted. So does the manifest if
+/// there are unscanned files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutboxEntry {
     pub sequence: u64,
@@ -29,8 +32,9 @@ pub struct OutboxEntry {
     pub manifest: Digest,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<FindingsObject>,
-    /// The segment's earlier findings, each under its own version. This is the replaced object, and up to 3 older ones
-    /// if files have had no result since then. Empty without `findings`.
+    /// The segment's earlier findings objects, which may be from other versions. Holds the object that this result
+    /// replaced, and up to 3 older objects for files that have had no result in the meantime. Empty if `findings` is
+    /// `None`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub previous: Vec<FindingsObject>,
     /// The files that newly have no result, sorted.
@@ -41,7 +45,7 @@ pub struct OutboxEntry {
     pub corpus_url: String,
     /// Whether this is the first result of a segment that arrived after the hunt began. Otherwise it is retroactive.
     pub live: bool,
-    /// The destination that requested the entry by a replay. Other destinations skip it.
+    /// If the entry is part of a replay, the destination that it is for. Other destinations skip the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_for: Option<Name>,
 }

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use types::{Name, RulesetVersion, Timestamp};
 
-/// A destination's open cap windows and unsent retrohunt summaries.
+/// A destination's counts for the hourly per-rule cap, and for retrohunt summaries that have not been sent yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tallies {
     /// At most [`Self::MAX_WINDOWS`].
@@ -24,7 +24,7 @@ pub struct RuleKey {
     pub rule: String,
 }
 
-/// The findings of one rule in one hour.
+/// Counts one rule's findings during one hour, to enforce the destination's hourly cap.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CapWindow {
     pub started_at: Timestamp,

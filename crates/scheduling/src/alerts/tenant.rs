@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{Approval, FindingsObject, Rejection, cell::MAX_LEASE_FLOOR};
 
-/// An upper bound for the numbers in an imported outbox, which leaves room to count on.
+/// Maximum value of the counters in an imported outbox. It leaves room to increment them without overflow.
 const MAX_IMPORTED_NUMBER: u64 = 1 << 62;
 
 /// The segments of one hunt that have a history. Never empty.
@@ -20,7 +20,7 @@ type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alerts {
     destinations: BTreeMap<Name, Arc<Destination>>,
-    /// Starts at the earliest cursor.
+    /// The queued results, starting at the cursor of the destination that is furthest behind.
     outbox: Outbox,
     history: BTreeMap<HuntKey, Arc<HuntHistory>>,
 }
@@ -149,7 +149,8 @@ impl Alerts {
         }
     }
 
-    /// Appends all entries of a replay, or none if they do not fit. Does nothing if the last replay has not started.
+    /// Appends all entries of a replay, or none if they do not fit. Does nothing if the destination's previous replay
+    /// is still waiting to start.
     pub(crate) fn replay(&mut self, name: &Name, entries: Vec<OutboxEntry>) -> Result<(), Rejection> {
         let destination = self.destinations.get_mut(name).ok_or(Rejection::UnknownDestination)?;
         if entries.is_empty() || destination.replay_from.is_some_and(|first| destination.cursor <= Cursor::at(first)) {

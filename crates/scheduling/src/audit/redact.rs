@@ -22,7 +22,8 @@ pub(crate) fn redact(text: &str) -> String {
 fn without_credentials(scheme: &str, rest: &str) -> String {
     let authority = rest.split('/').next().unwrap_or_default();
     let scheme = scheme.trim_start_matches(|c: char| !c.is_ascii_alphabetic());
-    // A secret key may contain slashes, so with a password the credentials reach to the last `@` of the whole URL.
+    // If the URL has a password, mask up to the last `@` of the whole URL. The password may be a secret key that
+    // contains slashes.
     let at = match authority.contains(':') {
         true => rest.rfind('@'),
         false if CONTAINER_SCHEMES.contains(&scheme) => None,

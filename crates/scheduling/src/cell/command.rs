@@ -43,13 +43,13 @@ pub enum MoveStep {
     Revoke,
     /// Source: rejects all further changes. Requires that no job is running.
     Freeze,
-    /// Target: validates and seals the staged copy, which must be of the frozen tenant.
+    /// Target: validates and seals the staged copy, which must have been exported after the tenant was frozen.
     Prepare { digest: Digest },
     /// Source: commits the move and drops the tenant's state.
     Handoff { digest: Digest },
     /// Target: starts serving. The indexes of new leases are at least `lease_floor`.
     Activate { digest: Digest, lease_floor: u64 },
-    /// Source: gives up the move. Excludes [`MoveStep::Handoff`].
+    /// Source: aborts the move. At most one of this step and [`MoveStep::Handoff`] can succeed for a move.
     Abort,
     /// Target: drops the staged copy. The source must have committed [`MoveStep::Abort`].
     Discard,

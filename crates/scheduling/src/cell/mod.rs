@@ -25,7 +25,7 @@ pub const FREEZE_TIMEOUT_MS: u64 = 2_000;
 /// The time after which the source aborts a move whose tenant is still draining.
 pub const DRAIN_TIMEOUT_MS: u64 = 120_000;
 
-/// The largest lease index that a cell accepts from another, which leaves room to add log indexes.
+/// The largest lease index that a cell accepts from another cell. It leaves room to add a log index without overflow.
 pub(crate) const MAX_LEASE_FLOOR: u64 = 1 << 62;
 
 /// A cell's membership in a site.

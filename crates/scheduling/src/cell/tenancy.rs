@@ -76,19 +76,21 @@ pub struct Tenancy {
     pub epoch: u64,
     /// The epoch of the move in progress; 0 if there is none.
     pub move_epoch: u64,
-    /// Moves up to this epoch are refused, unless they have committed.
+    /// The highest epoch of an aborted move. Steps of moves up to this epoch are rejected, unless the move has
+    /// committed.
     pub aborted_through: u64,
     /// The other cell of the move, or the cell that a moved tenant went to.
     pub peer: Option<Name>,
     /// The digest of the state that was sealed or handed off.
     pub digest: Option<Digest>,
-    /// For a moved tenant, an index above that of every lease that the cell had granted.
+    /// For a moved tenant, a lease index that is higher than any that this cell had granted.
     pub lease_floor: u64,
     /// Whether the cell was restored from a backup, and the tenancy has not been confirmed since.
     pub suspended: bool,
     /// The time of the last change of phase or suspension.
     pub since: Timestamp,
-    /// While a moved tenant is imported again, the record to return to if that import is discarded.
+    /// Set while a tenant that had moved away is being imported again. If the import is discarded, the `Moved` tenancy
+    /// is restored from this record.
     pub redirect: Option<Redirect>,
 }
 
@@ -114,8 +116,8 @@ impl Tenancy {
         !self.suspended && matches!(self.phase, Phase::Serving | Phase::Exporting)
     }
 
-    /// Returns the cell to redirect callers to. A prepared tenant has none, because its source may already redirect
-    /// here.
+    /// Returns the cell to redirect callers to. Returns `None` for a prepared tenant: the source of its move may
+    /// already redirect callers to this cell, which would create a loop.
     pub(crate) fn moved_to(&self) -> Option<&Name> {
         match self.phase {
             Phase::Moved => self.peer.as_ref(),

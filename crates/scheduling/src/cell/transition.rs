@@ -53,7 +53,7 @@ impl Tenancy {
         }
     }
 
-    /// Returns whether the move in progress needs no change of phase for the step.
+    /// Returns whether the move in progress has already reached or passed the phase that `step` leads to.
     fn has_passed(&self, step: &MoveStep) -> bool {
         match step {
             MoveStep::BeginExport { peer } => self.phase.is_owner() && self.peer.as_ref() == Some(peer),
@@ -70,7 +70,7 @@ impl Tenancy {
         }
     }
 
-    /// Returns whether the step belongs to this cell's side of the last committed move.
+    /// Returns whether `step` repeats a step that this cell performed in the last committed move.
     fn has_committed(&self, step: &MoveStep) -> bool {
         match step {
             MoveStep::BeginExport { .. } | MoveStep::Drain | MoveStep::Revoke | MoveStep::Freeze => {
@@ -84,8 +84,8 @@ impl Tenancy {
         }
     }
 
-    /// Ends a move that has not committed. One that has not begun is recorded too, because its first step may still
-    /// arrive.
+    /// Aborts a move that has not committed. The abort is recorded even if the move has not begun here, so that its
+    /// first step is rejected if it arrives late.
     fn give_up(&self, epoch: u64, is_own_side: bool) -> Option<Self> {
         if epoch <= self.epoch {
             return None;

@@ -11,14 +11,15 @@ use types::{CorpusId, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, S
 use super::MAX_MERGE_SOURCES;
 use crate::{Corpus, Coverage, State};
 
-/// Number of segments that are merged even while new files keep arriving.
+/// Number of small segments that triggers a merge even while new files keep arriving.
 const PILE: usize = 16;
 /// Maximum number of findings per ruleset in one merge. The worker holds them in memory.
 const MAX_FINDINGS: u64 = 50_000;
 /// The [size] of a full segment.
 const FULL: u64 = MAX_SEGMENT_FILES as u64;
 
-/// Returns a segment's size in files, or in equal shares of the byte limit if that number is larger.
+/// Returns how full a segment is, on a scale where `FULL` means full. Uses its file count or its bytes, whichever is
+/// closer to the limit.
 fn size(segment: &SegmentDescriptor) -> u64 {
     u64::from(segment.files).max(segment.bytes.div_ceil(MAX_SEGMENT_BYTES / FULL))
 }
@@ -26,8 +27,8 @@ fn size(segment: &SegmentDescriptor) -> u64 {
 impl State {
     /// Returns the sources of a corpus's next compaction in ascending order, or `None` if it needs none.
     ///
-    /// While files keep arriving, only 16 or more segments are merged, unless fewer fill a segment. If the corpus
-    /// `is_quiet`, 2 are enough. Runs in O(segments × log segments), plus a few bitmap operations per ruleset.
+    /// While files keep arriving, a merge needs 16 sources, or enough to fill a segment. If the corpus `is_quiet`, 2
+    /// sources are enough. Runs in O(segments × log segments), plus a few bitmap operations per ruleset.
     pub fn compaction_candidates(&self, id: CorpusId, now: Timestamp, is_quiet: bool) -> Option<Vec<SegmentOrdinal>> {
         let corpus = self.corpus(id).filter(|it| !it.spec.no_compaction && it.compaction.lease.is_none())?;
         let small = corpus.segments().filter(|(_, segment)| size(segment) <= FULL / 2).map(|(ordinal, _)| ordinal.0);
@@ -61,7 +62,8 @@ impl State {
 
     /// Divides segments into groups that can be merged with each other.
     ///
-    /// Segments are also grouped by their number of failures, so that a damaged one cannot make new ones fail.
+    /// Segments are also grouped by their number of failed merges, so that a damaged segment cannot make the merges of
+    /// new segments fail.
     fn groups(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap) -> Vec<RoaringBitmap> {
         let mut by_failures: BTreeMap<u32, RoaringBitmap> = BTreeMap::new();
         for segment in segments {
@@ -81,7 +83,7 @@ impl State {
         let sizes = group.iter().map(SegmentOrdinal).filter_map(|it| Some((size(corpus.segment(it)?), it)));
         let mut sizes: Vec<_> = sizes.collect();
         sizes.sort_unstable();
-        // Each failure halves the limit, which separates a damaged segment from the others.
+        // Each failure halves the number of sources, which isolates a damaged segment by bisection.
         let failures = corpus.compaction.failures_of(sizes.first()?.1);
         let max_sources = (MAX_MERGE_SOURCES.min(sizes.len()) >> failures.min(u16::BITS)).max(2);
 

@@ -8,9 +8,10 @@ use types::{CorpusId, LeaseId, RulesetId, SegmentDescriptor, Timestamp};
 pub enum CompactionCommand {
     /// Ends a compaction's lease and applies its result.
     Settle { lease: LeaseId, result: CompactionResult },
-    /// Expires the files that were stamped as gone at or before `before`, drops the segments that have only expired
-    /// files, and stamps other gone files with the current time. Skips leased segments, and corpora that are unknown or
-    /// whose tenant is fenced.
+    /// Advances the retention of gone files in three steps. Files that were stamped as gone at or before `before`
+    /// expire. Segments that have only expired files are dropped. Other gone files are stamped with the current time.
+    ///
+    /// Skips leased segments, unknown corpora, and the corpora of fenced tenants.
     Expire { corpora: Vec<CorpusId>, before: Timestamp },
 }
 

@@ -4,8 +4,8 @@
 //! gone ──a retention run──► stamped ──a run after the retention period──► expired ──► dropped or omitted
 //! ```
 //!
-//! A segment has one stamp at a time. Files that go while it exists wait for the next one, so a file expires one to two
-//! periods after the first run that sees it gone.
+//! A segment stores only one timestamp. Files that disappear after it was set are not stamped until the earlier files
+//! have expired. A file therefore expires one to two retention periods after the first run that sees it as gone.
 
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ use types::{FileOrdinal, SegmentOrdinal, Timestamp};
 use super::Layout;
 use crate::Corpus;
 
-/// A compaction omits a segment's expired files if they are at least 1 in this many of its files.
+/// A compaction removes a segment's expired files only if they make up at least `1 / OMIT_RATIO` of its files.
 const OMIT_RATIO: u64 = 4;
 
 /// The gone files of one segment that retention has seen. The two sets are disjoint.
@@ -41,7 +41,7 @@ impl Expiry {
     /// Expires the stamped files and stamps all other gone files.
     fn advance(&mut self, gone: &RoaringBitmap, now: Timestamp) {
         self.expired.extend(&self.stamped);
-        // Collected, so that the encoding depends only on the contents.
+        // Build the bitmap from an iterator, so that its encoding depends only on its contents.
         self.stamped = gone.iter().filter(|file| !self.expired.contains(*file)).collect();
         self.stamped_at = now;
     }
@@ -64,8 +64,8 @@ impl Corpus {
         (expired.len() * OMIT_RATIO >= u64::from(self.segment(segment)?.files)).then_some(expired)
     }
 
-    /// Returns the segments that [`Self::expire`] would change. Those that are leased are left for a later run, so a
-    /// compaction omits the same files from its grant to its result.
+    /// Returns the segments that [`Self::expire`] would change. Leased segments are left for a later run, so that the
+    /// set of files that a compaction omits cannot change while the compaction runs.
     pub(crate) fn due_for_expiry(&self, before: Timestamp) -> impl Iterator<Item = SegmentOrdinal> {
         let free = self.gone().filter(|(segment, _)| !self.leased.contains(segment.0));
         let due = free.filter(move |(segment, gone)| self.expiry.get(segment).is_none_or(|it| it.is_due(gone, before)));

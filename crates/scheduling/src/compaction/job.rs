@@ -43,13 +43,13 @@ pub struct MergeTarget {
 pub struct MergeInput {
     pub segment: SegmentOrdinal,
     pub findings: Option<FindingsObject>,
-    /// Whether there is a list of rule failures. It is stored under the lease of `findings`. Without findings the state
-    /// records no lease, and the list with the highest lease applies.
+    /// Whether the source has a stored list of rule failures. The list's key has the same lease as `findings`. If there
+    /// are no findings, the state records no lease, and the worker uses the list with the highest lease.
     pub has_rule_failures: bool,
 }
 
 impl State {
-    /// Returns the inputs of a running compaction, or `None` if the lease is not one.
+    /// Returns the inputs of a running compaction, or `None` if `lease` does not belong to a compaction.
     pub fn compaction_job(&self, lease: LeaseId) -> Option<CompactionJob> {
         let Work::Compact { corpus: id, sources } = &self.lease(lease)?.work else { return None };
         let corpus = self.corpus(*id)?;

@@ -11,7 +11,7 @@ pub(crate) struct Layout(Vec<Part>);
 /// A source and its position in the merged segment.
 pub(crate) struct Part {
     source: MergeSource,
-    /// Number of files that precede it.
+    /// Number of files that precede this source's files in the merged segment.
     offset: u32,
 }
 
@@ -36,7 +36,7 @@ impl Part {
 }
 
 impl Layout {
-    /// Returns `None` if a source is not a live segment.
+    /// Computes the layout for merging `sources`. Returns `None` if a source is not a live segment.
     pub(crate) fn new(corpus: &Corpus, sources: &[SegmentOrdinal]) -> Option<Self> {
         let mut parts: Vec<Part> = Vec::with_capacity(sources.len());
         for ordinal in sources.iter().copied() {
@@ -75,7 +75,8 @@ impl Layout {
         is_useful && (1..=MAX_SEGMENT_FILES).contains(&(self.files() as usize))
     }
 
-    /// Returns whether `merged` can be the result. The sizes of omitted files are known only to the worker.
+    /// Returns whether the file count and size of `merged` are consistent with this layout. If files are omitted, any
+    /// size up to the sources' total is accepted, because only the worker knows the sizes of those files.
     pub(crate) fn describes(&self, merged: &SegmentDescriptor) -> bool {
         let bytes = self.source_bytes();
         merged.files == self.files() && if self.omitted() == 0 { merged.bytes == bytes } else { merged.bytes <= bytes }

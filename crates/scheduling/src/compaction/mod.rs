@@ -43,7 +43,7 @@ pub struct Compaction {
     pub merges: u64,
     /// The error of the last job, if it failed.
     pub last_error: Option<String>,
-    /// The sources of failed jobs.
+    /// The retry backoff of each segment that was a source of a failed merge.
     pub(crate) backoffs: Arc<BTreeMap<SegmentOrdinal, Backoff>>,
 }
 

@@ -21,7 +21,7 @@ pub struct MergePlanner {
 
 #[derive(Clone, Debug, Default)]
 struct Watch {
-    /// Number of segments that listings have added, and when it last changed.
+    /// Number of segments that listings have added. `arrived_at` is the time at which this number last changed.
     arrivals: u64,
     arrived_at: Timestamp,
     /// The corpus's number of merges at the last search.
@@ -31,9 +31,10 @@ struct Watch {
 }
 
 impl MergePlanner {
-    /// Returns the sources of a corpus's next compaction, which `state` would accept apart from running listings.
+    /// Returns the sources of a corpus's next compaction. `state` would accept a grant for them, provided that no
+    /// listing is running, which the caller must check.
     ///
-    /// Calls are cheap, because the result of [`State::compaction_candidates`] is reused for a second.
+    /// Calls are cheap, because the result of [`State::compaction_candidates`] is cached for 1 s.
     pub fn next(&mut self, state: &State, id: CorpusId, now: Timestamp) -> Option<Vec<SegmentOrdinal>> {
         let corpus = state.corpus(id)?;
         if !self.corpora.contains_key(&id) {

@@ -42,7 +42,8 @@ impl Coverage {
         let files = |(file, _)| file;
         let excepted: BTreeSet<_> = self.excepted_of(segment).map(files).collect();
         let mut repeated: BTreeSet<_> = match self.archive_rescans.get(&segment) {
-            // The previous version's units may not have seen the members that can be opened now.
+            // For a new version, scan incomplete archives with all units. Members that could not be opened before may
+            // open now, and the older units have not run on them.
             _ if target.from != Some(target.to) => self.incomplete_of(segment).chain(excepted.clone()).collect(),
             None => self.plain_exceptions_of(segment).map(files).collect(),
             Some(rescan) if rescan.with_exceptions => {
@@ -50,7 +51,7 @@ impl Coverage {
             }
             Some(rescan) => rescan.files.clone(),
         };
-        // A matched archive that no longer exists keeps its findings.
+        // Do not rescan an archive that matched and no longer exists, so that it keeps its findings.
         repeated.retain(|file| excepted.contains(file) || !corpus.is_gone(segment, *file));
         repeated
     }
@@ -101,8 +102,8 @@ impl Coverage {
         marked
     }
 
-    /// Includes every incomplete archive at `version` in its segment's rescan. Returns those segments, which the caller
-    /// must mark.
+    /// Adds every incomplete archive at `version` to its segment's rescan. Returns the affected segments, which the
+    /// caller must mark for a rescan.
     pub(super) fn include_all_archives(&mut self, version: RulesetVersion) -> RoaringBitmap {
         let mut segments = RoaringBitmap::new();
         let Some(done) = self.done.get(&version) else { return segments };
@@ -116,7 +117,7 @@ impl Coverage {
         segments
     }
 
-    /// Extends the pending rescans of archives in `segments` to the other exceptions.
+    /// Widens the pending archive rescans of `segments`, so that they also cover each segment's other exceptions.
     pub(super) fn include_exceptions(&mut self, segments: &RoaringBitmap) {
         for segment in segments {
             if let Some(rescan) = self.archive_rescans.get_mut(&SegmentOrdinal(segment)) {

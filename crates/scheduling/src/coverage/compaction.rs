@@ -15,14 +15,16 @@ impl Coverage {
     pub(crate) fn unmergeable(&self, segments: &RoaringBitmap) -> RoaringBitmap {
         let mut found = segments & &self.marked_for_rescan;
         found.extend(self.abandoned.keys().map(|segment| segment.0).filter(|segment| segments.contains(*segment)));
-        // Findings outlive their result during a full rescan.
+        // A segment that has findings but is not done is awaiting a full rescan, which keeps the old findings visible.
         let not_done = self.done.values().fold(segments.clone(), |rest, done| rest - done);
         found.extend(not_done.iter().filter(|segment| self.findings.contains_key(&SegmentOrdinal(*segment))));
         found
     }
 
-    /// Divides segments into those that are done at each version, those that are fresh, and the rest of the sweep. No
-    /// part is empty. Only segments of the same part can be merged.
+    /// Groups segments by scan progress, because only segments with equal progress can be merged.
+    ///
+    /// Done segments form one group per version. Unscanned segments form two groups: fresh ones, and those of the
+    /// sweep. Empty groups are omitted.
     pub(crate) fn split_by_progress(&self, mut segments: RoaringBitmap) -> Vec<RoaringBitmap> {
         let mut parts: Vec<_> = self.done.values().map(|done| &segments & done).collect();
         parts.push(self.fresh(&segments));
@@ -32,10 +34,12 @@ impl Coverage {
         parts
     }
 
-    /// Returns whether a worker's totals can be those of the merged sources. Without omitted files they must be equal.
+    /// Returns whether the totals that a worker reported for a merge are consistent with the sources. If no files are
+    /// omitted, the totals must equal the sums over the sources.
     pub(crate) fn accepts_merge(&self, layout: &Layout, reported: &MergedResult) -> bool {
         let (mut matched, mut findings, mut rule_failures) = (0, 0, 0);
-        // Counts of the files that are kept. An incomplete archive that is not an exception is a match.
+        // These two counts cover only the files that the merge keeps. An incomplete archive is never clean, so if it
+        // has no exception, it must have matched.
         let (mut excepted, mut known_matches) = (0, 0);
         for part in layout.parts() {
             let source = part.ordinal();
@@ -60,8 +64,8 @@ impl Coverage {
             && reported.rule_failures <= files
     }
 
-    /// Gives the merged segment the results of its sources. `corpus` must have both, and the caller must then
-    /// [drop](Self::drop_segments) the sources.
+    /// Copies the results of the sources to the merged segment. `corpus` must contain the sources and the merged
+    /// segment. The caller must [drop](Self::drop_segments) the sources afterwards.
     pub(crate) fn copy_results(
         &mut self,
         layout: &Layout,
@@ -88,7 +92,8 @@ impl Coverage {
         }
         self.copy_exceptions(layout, merged);
         self.copy_archives(layout, merged);
-        // Omitted files may have been among the excluded ones, which are only counted.
+        // The state records how many files the index excluded, but not which. The merge may have omitted some of them,
+        // so cap the count at the number of clean files.
         let clean = layout.files() - matched - u32::try_from(self.excepted_of(merged).count()).unwrap_or_default();
         let excluded: u32 = layout.parts().map(|part| self.index_excluded_of(part.ordinal())).sum();
         self.set_index_excluded(merged, excluded.min(clean));
@@ -123,7 +128,8 @@ impl Coverage {
             let listed = source.listed.iter().filter_map(|(file, it)| Some((part.renumber(*file)?, it.clone())));
             archives.listed.extend(listed);
         }
-        // Complete archives are only counted, so omitted ones stay in the count as long as it fits the segment.
+        // The state records how many archives were fully scanned, but not which, so omitted ones cannot be subtracted.
+        // Cap the count so that the segment has no more archives than files.
         archives.files = archives.files.min(u64::from(layout.files()).saturating_sub(archives.listed.len() as u64));
         if !archives.is_empty() {
             Arc::make_mut(&mut self.archives).insert(merged, archives);
@@ -144,7 +150,7 @@ impl Coverage {
         }
     }
 
-    /// Keeps files that left the corpus in the receipts of superseded hunts.
+    /// Records files that retention removed from the corpus, so that the receipts of superseded hunts still count them.
     pub(crate) fn record_expired(&mut self, files: u64, bytes: u64, current: RulesetVersion) {
         for (_, hunt) in self.hunts.iter_mut().filter(|(version, _)| **version != current) {
             hunt.expired_files = hunt.expired_files.saturating_add(files);
@@ -168,7 +174,7 @@ impl Coverage {
             archive_rescans,
             backdated,
             index_excluded: _,
-            // These do not describe single segments.
+            // These fields hold no per-segment data.
             first_fresh: _,
             hunts: _,
             reset_at: _,
@@ -191,7 +197,7 @@ impl Coverage {
     }
 }
 
-/// Removes a row, without copying a shared map that lacks it.
+/// Removes a segment's entry from a copy-on-write map. Avoids copying the map if there is no such entry.
 fn remove_shared<T: Clone>(rows: &mut Arc<BTreeMap<SegmentOrdinal, T>>, segment: SegmentOrdinal) {
     if rows.contains_key(&segment) {
         Arc::make_mut(rows).remove(&segment);

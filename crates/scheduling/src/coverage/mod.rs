@@ -71,8 +71,8 @@ pub struct Coverage {
     /// The incomplete archives to rescan, for some of the segments in `marked_for_rescan`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     archive_rescans: BTreeMap<SegmentOrdinal, ArchiveRescan>,
-    /// Merged segments without a result that belong to the sweep, although their ordinal is at least `first_fresh`.
-    /// Format 11.
+    /// Merged, unscanned segments that count as sweep work. Their new ordinals are at least `first_fresh`, so they
+    /// would otherwise count as fresh. Format 11.
     #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
     backdated: RoaringBitmap,
     /// For each segment, the number of clean files that the content index excluded. No entry is 0. Format 11.
@@ -111,8 +111,8 @@ pub struct Hunt {
     /// Files among `outcomes.clean` that were not read, because the content index excluded them. Format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub index_excluded: u64,
-    /// Files that retention removed from the corpus after this hunt was superseded. Its receipt still counts them as
-    /// stored, because the results that it counted have been replaced and cannot be subtracted. Format 11.
+    /// Number of files that retention removed from the corpus after this hunt was superseded. The receipt still counts
+    /// them as stored: a newer version has replaced their results, so their outcomes cannot be subtracted. Format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub expired_files: u64,
     /// Total size of those files. Format 11.
@@ -461,7 +461,8 @@ impl Coverage {
         let &ScanDone { matched, findings, scanned_bytes, .. } = done;
         let ScanDone { excepted, reasons, rule_failures, archives, .. } = done;
         let clean = u64::from(segment.files) - u64::from(matched) - excepted.len() as u64;
-        // A rescan at the same version repeats only some files, so the others remain excluded.
+        // A rescan at the same version covers only some files, so carry over the earlier count of files that the index
+        // excluded.
         let earlier = self.index_excluded.get(ordinal).filter(|_| self.done_version(ordinal) == Some(version));
         let earlier = earlier.map_or(0, |files| u32::try_from(clean).unwrap_or(u32::MAX).min(*files));
         let index_excluded = done.index_excluded.max(earlier);

@@ -94,7 +94,8 @@ impl Coverage {
         }
     }
 
-    /// Sums the results at a version, without their sizes. Requires [`Self::check_segments`].
+    /// Recomputes a hunt's totals from the results at `version`, except for byte counts. [`Self::check_segments`] must
+    /// have passed.
     fn sum_results(&self, version: RulesetVersion, corpus: &Corpus) -> Hunt {
         let mut sum = Hunt { archives: ArchiveTotals::new(self.opens_archives), ..Hunt::default() };
         let done = self.done.get(&version).into_iter().flatten().map(SegmentOrdinal);

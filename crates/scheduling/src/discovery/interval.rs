@@ -4,12 +4,14 @@ use types::Timestamp;
 
 use crate::Corpus;
 
-/// The interval as a multiple of a listing's cost. Listing then takes at most 5% of one job slot, or 0.05% with events.
+/// The adaptive listing interval, as a multiple of the last listing's job time. Listing then takes at most 5% of one
+/// job slot. With `COST_FACTOR_WITH_EVENTS`, it takes 0.05%.
 const COST_FACTOR: u64 = 20;
 const COST_FACTOR_WITH_EVENTS: u64 = 2_000;
 const MIN_INTERVAL_WITH_EVENTS_MS: u64 = 3_600_000;
 const MAX_ADAPTIVE_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
-/// The tail may hold this many files, or 1% of the corpus, before a listing is due. Workers keep it in memory.
+/// Limit on the tail, which is the set of files that are in no catalog yet. Workers keep the tail in memory, so a
+/// listing becomes due when it exceeds both this number and 1% of the corpus.
 const MAX_TAIL_FILES: u64 = 200_000;
 
 impl Corpus {
@@ -24,12 +26,14 @@ impl Corpus {
         adaptive_ms.min(MAX_ADAPTIVE_INTERVAL_MS).max(self.spec.listing_interval_ms)
     }
 
-    /// Returns whether a full listing has begun and not ended. With ranges, none of its jobs may be running.
+    /// Returns whether a full listing is in progress. For a corpus with key ranges, this is also true between jobs,
+    /// while ranges are still pending.
     pub fn is_listing(&self) -> bool {
         self.listing.lease.is_some() || self.discovery.pending > 0
     }
 
-    /// Makes a full listing due now, or after the current one, which may have passed the files in question.
+    /// Makes a full listing due now. If one is in progress, schedules another after it, because the current listing may
+    /// already have passed the changed files.
     pub(crate) fn request_listing(&mut self, now: Timestamp) {
         if self.is_listing() {
             self.discovery.relist = true;
@@ -38,7 +42,7 @@ impl Corpus {
         }
     }
 
-    /// Counts files that are in no catalog, and requests a listing if there are too many.
+    /// Adds `files` to the number of files that are in no catalog, and requests a listing if there are too many.
     pub(crate) fn grow_tail(&mut self, files: u64, now: Timestamp) {
         if !self.discovery.has_ranges() {
             return;

@@ -1,8 +1,10 @@
 //! The replicated state of incremental discovery: key ranges, look-ups and the interval between listings.
 //!
-//! A small corpus has no ranges, and one job lists all of it. A large one is divided into ranges, each with a catalog
-//! of its files. The known files of a range are those in its catalog and in the *tail*: the live segments from the
-//! range's `through` on that are not catalogued.
+//! A small corpus has no ranges, and one job lists all of it. A large corpus is divided into ranges, each with a
+//! catalog of its files.
+//!
+//! A catalog covers the segments before its range's `through` ordinal. The remaining live segments form the range's
+//! *tail*, except for those marked as catalogued. The known files of a range are those in its catalog and in its tail.
 
 mod interval;
 mod ranges;
@@ -27,11 +29,13 @@ pub struct Discovery {
     pub(crate) ranges: Arc<BTreeMap<Vec<u8>, KeyRange>>,
     /// Number of pending ranges. A full listing is in progress while it is not 0.
     pub(crate) pending: u32,
-    /// The segments whose files are all in catalogs, whatever the `through` of their ranges.
+    /// The segments whose files are all in catalogs. They are not part of a range's tail, even if their ordinal is at
+    /// or after the range's `through`.
     pub(crate) catalogued: Arc<RoaringBitmap>,
     /// The running range listings.
     pub(crate) jobs: BTreeMap<LeaseId, RangeJob>,
-    /// The most files that a range has ever had. It reveals the workers' limit, and bounds coalescing.
+    /// The most files that a range has ever had. The planner uses it as an estimate of the workers' limit per range
+    /// when it combines small ranges into one job.
     pub(crate) largest_range: u64,
     /// Number of files that have entered the tail since the last full listing began.
     pub(crate) tail_files: u64,
@@ -81,7 +85,8 @@ pub struct RangeView<'a> {
 pub(crate) struct RangeJob {
     pub(crate) start: Vec<u8>,
     pub(crate) end: Option<Vec<u8>>,
-    /// The corpus's next ordinal at the grant. Only this job adds files of its ranges to later segments.
+    /// The corpus's next segment ordinal when the job was granted. While the job runs, no other job adds files in its
+    /// ranges.
     pub(crate) through: SegmentOrdinal,
     /// The segments that the job has appended.
     pub(crate) appended: RoaringBitmap,

@@ -24,7 +24,8 @@ const MAX_DOUBLINGS: u32 = 5;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewRange {
     pub start: Vec<u8>,
-    /// `None` if the range is still pending. The job's segments must hold none of its keys.
+    /// The outcome of listing the range, or `None` if the range is still pending. The job must not have appended any
+    /// file of a pending range.
     pub listed: Option<ListedRange>,
 }
 
@@ -129,14 +130,16 @@ impl Discovery {
                 new.insert(start.clone(), KeyRange { catalog, through, files, skipped, ..KeyRange::default() });
                 continue;
             }
-            // A range has one catalog, so a pending one keeps the old boundaries inside it.
+            // This range was not listed, and may span several old ranges. Keep their boundaries, because each of them
+            // has its own catalog and a range can refer to only one.
             let starts = std::iter::once(start.as_slice()).chain(self.ranges_in(start, end).map(|it| it.start));
             new.extend(starts.filter_map(|start| Some((start.to_vec(), self.remainder(start, end)?))));
         }
         new
     }
 
-    /// Returns the pending part of the range that contains `start`, from there up to at most `end`.
+    /// Returns a pending range that begins at `start` and inherits the catalog of the existing range that contains
+    /// `start`. It extends to `end` or to the end of the existing range, whichever comes first.
     fn remainder(&self, start: &[u8], end: Option<&[u8]>) -> Option<KeyRange> {
         let old = self.range_of(start)?;
         let is_whole = old.start == start && end.is_none_or(|end| !contains(old.start, old.end, end));

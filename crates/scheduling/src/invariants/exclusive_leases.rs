@@ -1,5 +1,5 @@
-//! Invariant: no two leases scan or merge the same segment or may store the same key, and each belongs to a live
-//! session.
+//! Invariant: no two leases scan or merge the same segment, and no two can add the same file to a corpus. Every lease
+//! belongs to a live session.
 
 use super::Step;
 use crate::Work;

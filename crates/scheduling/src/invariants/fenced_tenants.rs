@@ -1,5 +1,5 @@
-//! Invariant: a cell holds state only of tenants that it owns, never changes one that is frozen or suspended, and
-//! starts no job for one that is draining or for a corpus outside the allowed prefixes.
+//! Invariant: a cell holds state only for tenants that it owns, and never changes a frozen or suspended tenant. It
+//! starts no job for a draining tenant, or for a corpus outside the allowed prefixes.
 
 use super::Step;
 use crate::{Event, Phase};

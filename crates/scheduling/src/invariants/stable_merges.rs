@@ -1,4 +1,5 @@
-//! Invariant: a segment never changes or returns, and a merge changes no receipt and queues no alert.
+//! Invariant: segments are immutable, and a dropped segment never reappears. A merge changes no receipt and queues no
+//! alert.
 
 use types::CorpusId;
 

@@ -9,7 +9,8 @@ const SLOTS: u32 = 3;
 
 /// Checks that the state accepts every planned grant, and that the plan fills as many slots as it can.
 ///
-/// Every other plan is for a worker that runs all kinds of job. Only its validity is checked.
+/// At even log indexes, the plan is for a worker that supports all kinds of job. For those plans, the number of grants
+/// is not checked.
 pub(super) fn check(step: &Step<'_>) {
     let Some((session, _)) = step.after.sessions().next() else {
         return;

@@ -1,4 +1,4 @@
-//! Destinations in the reference model. It shares the limits and the checks of a command's sizes with the core.
+//! Alert destinations in the reference model. Limits and command size checks are shared with the core implementation.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -15,7 +15,7 @@ type Result<T> = std::result::Result<T, Rejection>;
 /// The tables of log format 10.
 #[derive(Default)]
 pub(super) struct AlertTables {
-    /// Whether a command of that format has been applied.
+    /// Whether a command of log format 10 has been applied.
     pub(super) is_enabled: bool,
     /// Only tenants that have a destination.
     pub(super) tenants: BTreeMap<Tenant, AlertRows>,
@@ -54,7 +54,8 @@ impl AlertTables {
     }
 }
 
-/// Returns the state's histories. One whose hunt is unknown gets the ID 0, which the model never has.
+/// Converts the state's alert histories to rows. A history of an unknown hunt gets the ID 0, which the model never
+/// uses, so it shows up as a difference.
 pub(super) fn history_rows(state: &State) -> impl Iterator<Item = (SegmentKey, HistoryRow)> {
     let all = state.all_alerts().flat_map(|(tenant, alerts)| alerts.histories().map(move |it| (tenant, it)));
     all.map(|(tenant, (hunt, segment, history))| {

@@ -33,7 +33,7 @@ impl Model {
         vec![Event::RescanScheduled { corpus, ruleset, segments }]
     }
 
-    /// Returns the hunt's segments that are leased for it, each with the archives that it rescans.
+    /// Returns the segments that are being scanned for the hunt, each with its archive rescan, if any.
     pub(super) fn leased_rescans(
         &self,
         corpus: CorpusId,
@@ -66,7 +66,8 @@ impl Model {
         )
     }
 
-    /// Restarts the active hunts whose results do not match their corpus's setting. Runs after every command.
+    /// Restarts the active hunts whose results were produced with a different archive setting (on or off) than their
+    /// corpus has now. Runs after every command.
     pub(super) fn restart_switched_hunts(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         for ((corpus, ruleset), opens_archives) in self.opens_archives.clone() {

@@ -54,8 +54,8 @@ impl CellRows {
 }
 
 impl Model {
-    /// Removes the items of fenced tenants from a command, and returns the rejection of the first. Fails if the whole
-    /// command is about a fenced tenant.
+    /// Removes the items that belong to fenced tenants from a command, and returns the rejection for the first such
+    /// tenant. Fails if the whole command is about a fenced tenant.
     pub(super) fn gate(&self, command: &mut Command) -> Result<Option<Rejection>> {
         let fence = |tenant: &Tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting, Phase::Draining]);
         let of_corpus = |corpus: &CorpusId| fence(&self.corpora.get(corpus)?.key.tenant);

@@ -95,7 +95,8 @@ impl Model {
         Ok(attempt)
     }
 
-    /// Starts a merge and returns its attempt number. Sources that catalogs describe move to the tail.
+    /// Starts a merge and returns its attempt number. The merged segment will be in the tail, so the files of
+    /// catalogued sources are added to the tail's size.
     pub(super) fn start_merge(&mut self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Result<u32> {
         let attempt = self.check_merge(corpus, sources)?;
         let row = &self.corpora[&corpus];

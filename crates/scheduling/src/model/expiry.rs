@@ -81,7 +81,8 @@ impl Model {
         }
     }
 
-    /// Removes segments and all rows about them. `files` and `bytes` measure the part that leaves the corpus.
+    /// Removes segments and all rows about them. `files` and `bytes` count only the files that leave the corpus, not
+    /// those that move to a merged segment.
     pub(super) fn drop_segments(&mut self, corpus: CorpusId, segments: &[SegmentOrdinal], files: u64, bytes: u64) {
         for ruleset in self.hunted_rulesets(corpus) {
             let current = self.current(ruleset);

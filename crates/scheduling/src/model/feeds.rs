@@ -1,4 +1,4 @@
-//! Feeds in the reference model. It shares the limits and the checks of a command's sizes with the core.
+//! Feeds in the reference model. Limits and command size checks are shared with the core implementation.
 
 use types::{FeedRevision, FeedSpec, RulesetKey};
 

@@ -96,13 +96,14 @@ impl Model {
     }
 
     pub(super) fn results_since(&self, corpus: CorpusId, ruleset: RulesetId) -> Timestamp {
-        // The latest rescan request wins, even if an earlier one specified a time in the future.
+        // Use the reset time of the most recent rescan request, even if an earlier request specified a time in the
+        // future.
         let forgotten = self.reset_at.get(&(corpus, ruleset)).copied();
         let first = self.hunts.range(all_hunts(corpus, ruleset)).next().map(|(_, row)| row.started_at);
         forgotten.max(first).unwrap_or_default()
     }
 
-    // These run after every command.
+    // The following methods run after every command.
 
     /// Ensures that each active ruleset has a hunt at its current version in every corpus that it selects.
     pub(super) fn open_hunts(&mut self) {

@@ -35,7 +35,7 @@ impl Merge {
 }
 
 impl Model {
-    /// Checks the grant of a merge, apart from running listings, and returns its attempt number.
+    /// Checks that a merge can be granted, and returns its attempt number. Does not check for running listings.
     pub(super) fn check_merge(&self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Result<u32, Rejection> {
         if sources.is_empty() || sources.len() > 512 || sources.windows(2).any(|pair| pair[0] >= pair[1]) {
             return Err(malformed("a compaction has 1 to 512 ascending sources"));
@@ -141,13 +141,13 @@ impl Model {
         }
     }
 
-    /// Returns whether the totals differ from those of the sources only by what omitted files can explain.
+    /// Returns whether the reported totals equal the sums over the sources, allowing for omitted files.
     fn is_plausible(&self, merge: &Merge, reported: MergedResult) -> bool {
         let Some(sum) = self.concatenate(merge, reported.ruleset) else { return true };
         let (files, omitted) = (u64::from(merge.files()), u64::from(merge.omitted));
         let is_near = |reported: u64, sum: u64| reported <= sum && sum - reported <= omitted;
         let least_findings = if omitted == 0 { sum.findings } else { reported.matched };
-        // An incomplete archive that is not an exception has matched.
+        // An incomplete archive is never clean, so if it has no exception, it must have matched.
         let incomplete = sum.archives.iter().flat_map(|archives| archives.incomplete());
         let least_matched = count(incomplete.filter(|(file, _)| sum.excepted.iter().all(|(it, _)| it != file)));
         is_near(reported.matched.into(), sum.matched.into())

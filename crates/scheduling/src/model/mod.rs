@@ -173,7 +173,8 @@ pub struct Model {
     reset_at: BTreeMap<(CorpusId, RulesetId), Timestamp>,
     /// For each ruleset that has hunted in a corpus, whether its results were produced with archives on.
     opens_archives: BTreeMap<(CorpusId, RulesetId), bool>,
-    /// For each such ruleset, the first segment that arrived after the hunt or its last full rescan began.
+    /// For each ruleset that has hunted in a corpus, the first segment that arrived after the hunt or its last full
+    /// rescan began.
     first_fresh: BTreeMap<(CorpusId, RulesetId), SegmentOrdinal>,
     /// Merged segments without a result whose sources were not fresh.
     backdated: BTreeSet<SegmentKey>,

@@ -70,7 +70,7 @@ impl Model {
             (Phase::Prepared, true) => return Ok(Vec::new()),
             _ => return Err(conflict("staging", epoch, tenant, &row)),
         }
-        // Of equal indexes, the last wins, which is the staged one.
+        // `max_by_key` returns the last of equal elements, so the already staged manifest wins a tie.
         let newest = manifest.into_iter().chain(self.cell.manifests.remove(tenant)).max_by_key(|it| it.source_index);
         let named: BTreeSet<_> = newest.iter().flat_map(|manifest| manifest.chunks.clone()).collect();
         self.cell.manifests.extend(newest.map(|manifest| (tenant.clone(), manifest)));
@@ -158,7 +158,8 @@ impl Model {
     }
 }
 
-/// Returns whether a step of the current or the last committed move has nothing left to change in the tenancy.
+/// Returns whether `step` would leave the tenancy unchanged, because it repeats a step of the current move or of the
+/// last committed move.
 fn is_repeated(row: &Tenancy, epoch: u64, step: &MoveStep) -> bool {
     let is_in = |phases: &[Phase]| epoch == row.move_epoch && phases.contains(&row.phase);
     let has_left = epoch == row.epoch && row.phase == Phase::Moved;

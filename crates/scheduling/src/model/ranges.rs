@@ -94,7 +94,8 @@ impl CorpusRow {
         Ok(())
     }
 
-    /// Returns the ranges that replace those that start at `old`. Old boundaries remain among the pending keys.
+    /// Returns the ranges that replace the job's old ranges, whose start keys are `old`. An old boundary is kept if it
+    /// lies in a range that is still pending.
     fn new_ranges(
         &self,
         through: SegmentOrdinal,
@@ -118,7 +119,8 @@ impl CorpusRow {
         starts.iter().copied().zip(ends).map(range).collect()
     }
 
-    /// Returns a pending range that lies within one existing range. It keeps the counts only if it is all of it.
+    /// Returns a pending range for `keys`, which must lie within one existing range. The existing range's counts are
+    /// kept only if `keys` covers that whole range.
     fn pending_part(&self, keys: Keys<'_>) -> KeyRange {
         let ranges = &self.discovery.ranges;
         let (start, old) = ranges.range(..=keys.start.to_vec()).next_back().expect("the ranges cover all keys");
@@ -127,7 +129,8 @@ impl CorpusRow {
         if is_whole { KeyRange { files: old.files, skipped: old.skipped, ..part } } else { part }
     }
 
-    /// Replaces the mount points whose files begin in a range that the job has just listed.
+    /// Replaces the recorded mount points in the ranges that the job has just listed. A mount point belongs to the
+    /// range that contains its path followed by `/`.
     fn replace_mounts(&mut self, keys: Keys<'_>, reported: Vec<Mount>) {
         let mut mounts = BTreeMap::new();
         for mount in std::mem::take(&mut self.mounts) {

@@ -1,4 +1,5 @@
-//! Triage and API tokens in the reference model. It shares the limits and the checks of a command's sizes with the core.
+//! Triage and API tokens in the reference model. Limits and command size checks are shared with the core
+//! implementation.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +20,7 @@ type Result<T> = std::result::Result<T, Rejection>;
 /// The tables of log format 9.
 #[derive(Default)]
 pub(super) struct TriageTables {
-    /// Whether a command of that format has been applied.
+    /// Whether a command of log format 9 has been applied.
     pub(super) is_enabled: bool,
     pub(super) tenants: BTreeMap<Tenant, TriageRows>,
     pub(super) tokens: BTreeMap<(Tenant, Digest), Token>,

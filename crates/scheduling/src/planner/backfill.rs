@@ -9,7 +9,7 @@ use types::{CorpusId, SegmentOrdinal, SessionId};
 use super::{FreeSlots, capabilities::Fleet, due::Round};
 use crate::{Corpus, Grant, MAX_GRANTS_PER_COMMAND, Work};
 
-/// Maximum number of segments without an index that a plan examines for one worker and corpus.
+/// Maximum number of unindexed segments to examine per worker and corpus in one plan.
 const MAX_EXAMINED: usize = 4096;
 
 #[derive(Clone, Debug, Default)]
@@ -71,8 +71,9 @@ impl Backfill {
     }
 }
 
-/// Returns the job for the oldest segment that lacks an index of this format. A segment that is about to be scanned or
-/// merged is left out, because its scan writes the index and its merge discards it.
+/// Returns an index job for the oldest segment that lacks an index of this format. Skips segments that are about to be
+/// scanned, because a scan writes the index anyway. Also skips segments that are about to be merged, because the merge
+/// would discard the index.
 fn next_job(round: Round<'_>, (id, corpus): (CorpusId, &Corpus), format: u32, grants: &[Grant]) -> Option<Work> {
     let Round { state, reservations, now, .. } = round;
     let mut missing = corpus.live() - corpus.index.at_least(format) - &corpus.index.running - &corpus.leased;

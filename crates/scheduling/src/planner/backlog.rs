@@ -49,7 +49,8 @@ pub(crate) struct CorpusBacklog {
     corpus: CorpusId,
     /// The rulesets with pending segments and their current versions, sorted.
     rulesets: Vec<(RulesetId, RulesetVersion)>,
-    /// The rulesets among those that are weak and not urgent.
+    /// The entries of `rulesets` that are weak and not urgent. A ruleset is weak if the content index excludes few
+    /// files for it.
     weak: Vec<RulesetId>,
     /// Pending segments by class. A segment that qualifies for several classes appears only in the class with the
     /// highest priority. Segments that were granted or completed after this backlog was computed are removed lazily.
@@ -66,7 +67,7 @@ impl CorpusBacklog {
         Self::deferring(state, now, id, corpus, &Selectivity::default())
     }
 
-    /// Like [`Self::new`], but defers the sweeps of weak rulesets.
+    /// Like [`Self::new`], but defers the sweeps of weak rulesets, for which the content index excludes few files.
     fn deferring(state: &State, now: Timestamp, id: CorpusId, corpus: &Corpus, selectivity: &Selectivity) -> Self {
         let mut pending = Self {
             corpus: id,
@@ -121,7 +122,8 @@ impl CorpusBacklog {
         pending
     }
 
-    /// Adds the segments that weak rulesets sweep. Indexed ones wait while any other sweep is pending.
+    /// Adds the pending sweep segments of weak rulesets. While any other sweep is pending, the segments that have a
+    /// content index are demoted to the background class.
     fn add_weak_sweep(&mut self, mut segments: RoaringBitmap, corpus: &Corpus) {
         if !segments.is_empty() && !self.class_mut(WorkClass::Sweep).is_empty() {
             let deferred = &segments & corpus.index.at_least(0);

@@ -6,7 +6,7 @@ use types::SessionId;
 
 use crate::{Corpus, SCALE_FORMAT, Work};
 
-/// The optional features of a worker. The default is that of a release without any.
+/// The optional features of a worker. The default has none, like a worker of an older release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
     /// The worker lists corpora that have dropped segments, and runs range listings, look-ups and compactions.
@@ -35,7 +35,8 @@ impl Fleet {
     pub(super) fn can_run(&self, session: SessionId, corpus: &Corpus, work: &Work) -> bool {
         match work {
             Work::Scan { .. } => true,
-            // An older worker would give the segments after a gap the wrong ordinals.
+            // Dropped segments leave gaps in the ordinals. A worker of an older release would misnumber the segments
+            // after a gap.
             Work::List { .. } => corpus.dropped().is_empty() || self.of(session).incremental,
             Work::ListRange { .. } | Work::LookUp { .. } | Work::Compact { .. } => self.of(session).incremental,
             Work::Index { .. } => self.of(session).index_format > 0,

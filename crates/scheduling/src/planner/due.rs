@@ -9,12 +9,13 @@ use types::{CorpusId, SessionId, Timestamp};
 use super::Reservations;
 use crate::{Corpus, Grant, MAX_RANGES_PER_JOB, MergePlanner, RangeView, State, Work, discovery::contains};
 
-/// A listing by ranges starts ahead of its schedule only after this multiple of the last one's cost.
+/// Minimum pause before a corpus with key ranges is listed ahead of schedule, as a multiple of the last listing's job
+/// time.
 const EARLY_COST_FACTOR: u64 = 4;
-/// Maximum number of ranges that one job lists. Its result may hold more.
+/// Maximum number of ranges that are combined into one job. The job may split them, so its result may have more.
 const MAX_COALESCED: usize = MAX_RANGES_PER_JOB / 16;
 
-/// The leader's knowledge about the jobs that add or merge segments.
+/// The leader's state for scheduling listings, look-ups and compactions.
 #[derive(Clone, Debug, Default)]
 pub(super) struct DueJobs {
     /// Corpora to list ahead of their schedule.
@@ -40,7 +41,8 @@ pub(super) struct Round<'a> {
 }
 
 impl DueJobs {
-    /// Returns the jobs that may start in a corpus, in the order in which to grant them. One may exclude later ones.
+    /// Returns the jobs that may start in a corpus, in the order in which to grant them. Granting one job may prevent
+    /// the later ones from starting.
     pub(super) fn of(&mut self, round: Round<'_>, id: CorpusId, corpus: &Corpus) -> Vec<Work> {
         let Round { state, reservations, now, capable } = round;
         let is_reserved = reservations.listings_of(id).any(|work| !matches!(work, Work::ListRange { .. }));
@@ -58,7 +60,8 @@ impl DueJobs {
             jobs.extend(range_jobs(round, id, corpus));
         }
         if capable > 0 && corpus.discovery.jobs.is_empty() && reservations.listings_of(id).next().is_none() {
-            // The sources agree on their progress. Pending ones are scanned first, so that a merge delays no finding.
+            // Merge only segments that are not waiting for a scan, so that a merge delays no finding. All sources have
+            // the same scan progress, so checking the first is enough.
             let is_done = |sources: &Vec<_>| sources.first().is_some_and(|first| !state.is_pending(id, *first));
             let sources = self.merges.next(state, id, now).filter(is_done);
             jobs.extend(sources.map(|sources| Work::Compact { corpus: id, sources }));
@@ -101,7 +104,8 @@ impl DueJobs {
     }
 }
 
-/// Numbers the kinds of job that take turns in a corpus.
+/// Returns the index of a job's kind in `DueJobs::turns`. Returns `None` for scans and index jobs, which do not take
+/// turns.
 fn kind(work: &Work) -> Option<usize> {
     match work {
         Work::LookUp { .. } => Some(0),
@@ -111,8 +115,10 @@ fn kind(work: &Work) -> Option<usize> {
     }
 }
 
-/// Returns at most one job per capable session. Adjacent ranges share a job if together they are at most half as large as
-/// the largest range has been, which leaves room to grow. A range of unknown size has a job of its own.
+/// Returns jobs that list the corpus's key ranges, at most one per session that can run them.
+///
+/// Adjacent ranges share a job if their combined file count is at most half that of the largest range ever seen. This
+/// leaves the combined range room to grow. A range of unknown size gets its own job.
 fn range_jobs(round: Round<'_>, id: CorpusId, corpus: &Corpus) -> Vec<Work> {
     let discovery = &corpus.discovery;
     let is_reserved = |key: &[u8]| {

@@ -12,13 +12,14 @@ use crate::Work;
 
 #[derive(Debug, Default)]
 pub(super) struct Listings<'a> {
-    /// Corpora with a look-up first, and then the most overdue.
+    /// The due jobs in grant order: corpora with a look-up come first, followed by the most overdue corpora.
     due: VecDeque<(Work, &'a Tenant)>,
     /// Due listings of tenants that have used up their share.
     over_share: VecDeque<Work>,
     /// Number of additional listings that fit in each tenant's share.
     remaining: BTreeMap<&'a Tenant, u64>,
-    /// A worker lists one range of a corpus at a time. This bounds its memory, and leaves slots for other jobs.
+    /// The sessions that are listing ranges, each with the corpus. A worker runs one range listing per corpus at a
+    /// time, which bounds its memory and leaves slots for other jobs.
     range_listers: BTreeSet<(SessionId, CorpusId)>,
 }
 
@@ -76,8 +77,8 @@ impl<'a> Listings<'a> {
         self.due.remove(position).map(|(work, _)| self.take(session, work))
     }
 
-    /// Takes the next listing that fits in its tenant's share, among those that `is_eligible` accepts. A look-up is
-    /// short and a sender waits for it, so it always fits.
+    /// Takes the next listing that fits in its tenant's share, among those that `is_eligible` accepts. Look-ups are
+    /// exempt from the share, because they are short and the sender of the event is waiting for the result.
     pub(super) fn next(&mut self, session: SessionId, is_eligible: impl Fn(&Work) -> bool) -> Option<Work> {
         while let Some(index) = self.due.iter().position(|(work, _)| self.has_room(session, work) && is_eligible(work))
         {
@@ -102,7 +103,7 @@ impl<'a> Listings<'a> {
         !matches!(work, Work::ListRange { corpus, .. } if self.range_listers.contains(&(session, *corpus)))
     }
 
-    /// Drops the jobs that cannot start after `work`, and returns it.
+    /// Removes the queued jobs that conflict with `work`, and returns `work`.
     fn take(&mut self, session: SessionId, work: Work) -> Work {
         let is_range = matches!(work, Work::ListRange { .. });
         if is_range {

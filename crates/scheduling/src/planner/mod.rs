@@ -93,7 +93,7 @@ struct Running {
     cost_ms: Option<u64>,
     /// The segment of a scan.
     segment: Option<(CorpusId, SegmentOrdinal)>,
-    /// Whether the job is a compaction, whose sources may become pending while it holds them.
+    /// Whether the job is a compaction. Its source segments may become pending for a scan while they are leased.
     is_merge: bool,
     /// Whether the job runs on a worker that all tenants share. Other jobs are not charged to the tenant.
     is_shared: bool,
@@ -123,10 +123,12 @@ impl Planner {
     /// Look-ups, due listings and compactions come first, because they are short and other work depends on them. A
     /// tenant's listings exceed its share of the workers only if there is no other work. Index jobs come last.
     ///
-    /// Tenants then share the slots by weight and job cost. Within a tenant, segments are ordered by class and then by
-    /// arrival, with corpora served round robin. A sweep ends with its smallest segments. Scans and lower classes have
-    /// a minimum share. A job includes every ruleset that is pending for its segment, except that those which
-    /// defeat its content index wait for the others.
+    /// For scans, tenants share the slots by weight and job cost. Within a tenant, segments are ordered by class and
+    /// then by arrival, with corpora served round robin. A sweep ends with its smallest segments. Scans and lower
+    /// classes have a minimum share, so that they do not starve.
+    ///
+    /// A scan normally includes every ruleset that is pending for its segment. Rulesets for which the content index
+    /// excludes few files are deferred, so that they do not slow down the others.
     ///
     /// Sessions are filled round robin, one job at a time, and ended ones are skipped. The result depends only on the
     /// arguments and on earlier calls to the planner.
@@ -169,7 +171,7 @@ impl Planner {
             };
             !can_serve(session) || reachability.avoids(state, now, free, can_serve, session, id)
         };
-        // Dedicated sessions go first, which leaves the shared ones to tenants that have no others.
+        // Fill dedicated sessions first. This leaves the shared sessions to tenants that have no dedicated workers.
         let mut grants = self.plan_dedicated(state, &by_owner, &mut tenant_work, &mut listings, avoids);
         let mut without_work = BTreeSet::new();
         for session in sessions.into_iter().take(crate::MAX_GRANTS_PER_COMMAND - grants.len()) {
@@ -200,8 +202,8 @@ impl Planner {
         grants
     }
 
-    /// Sets the newest log format that every member reads. Below [`crate::SCALE_FORMAT`], which is the default, only
-    /// scans and whole listings are planned.
+    /// Sets the newest log format that every member supports. Until it is set to at least [`crate::SCALE_FORMAT`], only
+    /// scans and listings of a whole corpus are planned.
     pub fn set_format(&mut self, format: u32) {
         self.fleet.format = format;
     }
@@ -216,8 +218,8 @@ impl Planner {
         self.due.look_ups = corpora;
     }
 
-    /// Records whether a session's worker can open archives, which is the default. If not, it gets no jobs of corpora
-    /// that have archives on.
+    /// Records whether a session's worker can open archives. By default, it is assumed that it can. A worker that
+    /// cannot gets no jobs of corpora that have archives on.
     pub fn set_opens_archives(&mut self, session: SessionId, opens_archives: bool) {
         if opens_archives {
             self.outdated.remove(&session);

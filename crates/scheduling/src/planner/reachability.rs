@@ -109,7 +109,8 @@ fn evidence(state: &State, work: &Work, command: &Command) -> Option<Evidence> {
             let failed = results.iter().any(|result| match &result.outcome {
                 AttemptResult::TransientFailure { .. } => true,
                 AttemptResult::Failed { .. } => false,
-                // Files vanish on healthy workers too, so only a retry that misses them again counts.
+                // Files also vanish on healthy workers. Count a missing file against this worker only if an earlier
+                // scan of the segment already had missing files.
                 AttemptResult::Done(done) => {
                     let mut not_found = done.excepted.iter().filter(|(_, exception)| *exception == Exception::Gone);
                     not_found.any(|(file, _)| !corpus.is_gone(*segment, *file))

@@ -1,7 +1,8 @@
-//! Learns which hunts a content index serves badly.
+//! Detects *weak* rulesets, for which the content index excludes few files.
 //!
 //! A job reads every file that any of its rulesets may match, so one weak ruleset would slow down all the others. The
-//! planner therefore defers weak rulesets while others have indexed segments left. A new leader learns this again.
+//! planner therefore defers weak rulesets while others have indexed segments left. These statistics are not replicated,
+//! so a new leader collects them again.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +44,8 @@ impl Selectivity {
         let Some(descriptor) = indexed.and_then(|corpus| corpus.segment(*segment)) else { return false };
         let mut has_changed = false;
         for result in results {
-            // A job that reports on the index could not use it.
+            // Skip results with an index report. Such a job wrote the index or found it unusable, so it scanned without
+            // an index.
             let AttemptResult::Done(done @ crate::ScanDone { index: None, .. }) = &result.outcome else { continue };
             let sample = self.0.entry((*id, result.ruleset)).or_default();
             if sample.version != result.to {

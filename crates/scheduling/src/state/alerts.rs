@@ -86,7 +86,8 @@ impl State {
         if self.destination(key).is_some_and(|old| old.spec.origin != spec.origin && old.spec.sealed == spec.sealed) {
             return Err(malformed("a destination with a new origin cannot keep its secrets".to_owned()));
         }
-        // Unlike the log index, the lease index also increases when a tenant moves to another cell.
+        // Use the lease index as the generation. Unlike the log index, it keeps increasing when a tenant moves to
+        // another cell.
         let generation = self.lease_index(stamp.index);
         let alerts = self.alerts.entry(key.tenant.clone()).or_insert_with(|| Arc::new(Alerts::new()));
         Arc::make_mut(alerts).put(&key.name, spec, by, self.now, generation)

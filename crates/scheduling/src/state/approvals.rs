@@ -194,7 +194,8 @@ impl State {
         self.resume_with(id, if self.is_outside_prefixes(id) { OUTSIDE_PREFIXES } else { RESUMED }, events);
     }
 
-    /// Makes the corpus's listing due. `error` names any other reason why it remains suspended.
+    /// Resumes a corpus and makes its listing due. `error` becomes its listing error: either `RESUMED`, or another
+    /// reason why the corpus remains suspended.
     pub(super) fn resume_with(&mut self, id: CorpusId, error: &str, events: &mut Vec<Event>) {
         let now = self.now;
         if let Some(corpus) = self.corpus_mut(id) {

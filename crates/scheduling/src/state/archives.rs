@@ -42,8 +42,8 @@ impl State {
         scans.collect()
     }
 
-    /// Ends the scans whose rescan covers more files than it did `before`. Their workers do not know of the additional
-    /// files, so their results would complete the rescan without scanning those.
+    /// Ends the running scans whose archive rescan has been widened since `before`. Their workers do not know about the
+    /// added files, so their results would complete the rescan with those files unscanned.
     pub(super) fn end_widened_scans(
         &mut self,
         hunt: (CorpusId, RulesetId),
@@ -57,7 +57,8 @@ impl State {
         }
     }
 
-    /// Restarts the active hunts whose results do not match their corpus's setting.
+    /// Restarts the active hunts whose results were produced with a different archive setting (on or off) than their
+    /// corpus has now.
     ///
     /// A paused or retired hunt keeps its receipt until it becomes active again.
     pub(super) fn restart_switched_hunts(&mut self, events: &mut Vec<Event>) {
@@ -81,7 +82,8 @@ impl State {
     }
 }
 
-/// Returns whether a result was produced with the right setting. A result that has only exceptions needs none.
+/// Returns whether a result was produced with the expected archive setting. If every file has an exception, the result
+/// may omit its archive data even with archives on.
 pub(super) fn follows_setting(opens_archives: bool, segment: &SegmentDescriptor, done: &ScanDone) -> bool {
     match done.archives {
         Some(_) => opens_archives,

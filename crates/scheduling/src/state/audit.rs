@@ -11,7 +11,8 @@ impl State {
         if action.format() >= AUDIT_ARCHIVE_FORMAT {
             self.format = self.format.max(action.format());
         }
-        // Entries of older formats must give the result that older releases gave.
+        // Until the log reaches the archive's format, record actions exactly as older releases do, so that replicas do
+        // not diverge.
         let has_archive = self.format >= AUDIT_ARCHIVE_FORMAT;
         let rejection = events.iter().find_map(|event| match event {
             Event::Rejected { rejection } if has_archive => Some(truncate_error(&redact(&rejection.to_string()))),

@@ -20,8 +20,8 @@ pub(super) struct Cell {
     pub(super) tenancies: BTreeMap<Tenant, Tenancy>,
     /// The copies of the tenants that are importing or prepared.
     pub(super) staged: BTreeMap<Tenant, Arc<Staging>>,
-    /// The difference between the index of a new lease and that of its log entry. Findings are named by lease, so new
-    /// leases must exceed those that other cells granted for imported tenants.
+    /// The offset that is added to a log index to form a lease index. The keys of findings objects include the lease,
+    /// so new leases must have higher indexes than those that other cells granted for imported tenants.
     pub(super) lease_offset: u64,
     pub(super) imports_begun: u64,
 }
@@ -66,13 +66,13 @@ impl State {
         self.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(|(_, corpus)| corpus.files).sum()
     }
 
-    /// Returns the difference between the index of a new lease and that of its log entry. It never decreases.
+    /// Returns the offset that is added to a log index to form a lease index. It never decreases.
     pub fn lease_offset(&self) -> u64 {
         self.cell.as_ref().map_or(0, |cell| cell.lease_offset)
     }
 
-    /// Returns the index of a lease granted by the log entry at `log_index`. If that is the last applied entry, no
-    /// existing lease has a higher index, and every later one does.
+    /// Returns the index of a lease granted by the log entry at `log_index`. For the last applied entry, the result is
+    /// at least the index of every existing lease, and less than that of every future lease.
     pub fn lease_index(&self, log_index: u64) -> u64 {
         log_index.saturating_add(self.lease_offset())
     }
@@ -155,7 +155,7 @@ impl State {
         Ok(self.tenancy(tenant).cloned().unwrap_or_default())
     }
 
-    /// Stores a tenancy and reports it, unless it is unchanged.
+    /// Stores a tenancy and emits an event, unless the tenancy is unchanged.
     pub(super) fn set_tenancy(&mut self, tenant: &Tenant, mut tenancy: Tenancy, events: &mut Vec<Event>) {
         let before = self.tenancy(tenant).cloned().unwrap_or_default();
         if tenancy == before {

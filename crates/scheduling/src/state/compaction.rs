@@ -29,7 +29,7 @@ impl State {
         Ok(())
     }
 
-    /// Leases the sources of a merge and returns the attempt number. The caller excludes running listings.
+    /// Leases the sources of a merge and returns the attempt number. The caller must check that no listing is running.
     pub(super) fn grant_compaction(
         &mut self,
         lease: LeaseId,
@@ -43,7 +43,7 @@ impl State {
         Ok(failures.unwrap_or_default().saturating_add(1))
     }
 
-    /// Checks that a merge of these sources may start, apart from running listings.
+    /// Checks that a merge of these sources may start. Does not check for running listings.
     pub(crate) fn check_merge_grant(&self, id: CorpusId, sources: &[SegmentOrdinal]) -> Result<(), Rejection> {
         if !(1..=MAX_MERGE_SOURCES).contains(&sources.len()) || !sources.is_sorted_by(|a, b| a < b) {
             return Err(malformed(format!("a compaction has 1 to {MAX_MERGE_SOURCES} ascending sources")));
@@ -77,8 +77,8 @@ impl State {
         };
         let (id, sources) = (*corpus, sources.clone());
         self.take_lease(lease, events);
-        // The lease kept scans away, so the sources' objects are the ones that the worker read. A rescan may have been
-        // requested since the grant, which is not a failure of the job.
+        // No scan could run during the lease, so the objects that the worker read are still current. However, a rescan
+        // requested since the grant can make the sources unmergeable. That does not count as a failure of the job.
         match (result, self.merge_layout(id, &sources)) {
             (CompactionResult::Failed { reason }, _) => self.fail_compaction(id, &sources, reason, events),
             (CompactionResult::Done { .. }, None) => events.push(Event::Rejected { rejection: Rejection::NotPending }),
@@ -136,7 +136,8 @@ impl State {
         Ok(merged)
     }
 
-    /// Counts a lost worker as a failure, because the job may have crashed it. The lease must have ended.
+    /// Counts the loss of a compaction's worker as a failure, because the job may have crashed the worker. The lease
+    /// must have ended.
     pub(super) fn lose_compaction(&mut self, id: CorpusId, sources: &[SegmentOrdinal], events: &mut Vec<Event>) {
         self.fail_compaction(id, sources, "the worker was lost", events);
     }

@@ -35,7 +35,7 @@ impl Corpus {
         mounts: Vec<Mount>,
     ) -> Result<(), &'static str> {
         self.discovery.replace(job, ranges)?;
-        // The root belongs to no range. A mount point belongs to the range in which the keys below it begin.
+        // A mount point belongs to the range that contains its path followed by `/`. The root belongs to no range.
         let is_listed = |mount: &Mount| {
             let below = [mount.key.as_slice(), b"/"].concat();
             !mount.key.is_empty()
@@ -114,7 +114,8 @@ impl State {
             return Err(Rejection::NotPending);
         }
         let attempt = self.grant_compaction(lease, id, sources)?;
-        // The merged segment will be in the tail, even if catalogs describe its sources.
+        // The merged segment will be in the tail even if its sources were catalogued, so add the files of those sources
+        // to the tail's size.
         let now = self.now;
         let corpus = self.corpus_mut(id).ok_or(Rejection::UnknownCorpus)?;
         let covered = corpus.discovery.ranges().map(|it| it.range.through).min().unwrap_or_default();
@@ -138,7 +139,7 @@ impl State {
     }
 }
 
-/// Checks the settings of log format 11.
+/// Validates the corpus settings that log format 11 introduced.
 pub(super) fn check_spec(spec: &CorpusSpec) -> Result<(), Rejection> {
     spec.events.as_ref().map_or(Ok(()), |events| events.check(&spec.url)).map_err(malformed)?;
     spec.index.map_or(Ok(()), |index| index.check()).map_err(malformed)

@@ -14,8 +14,8 @@ impl State {
     /// Returns the next command needed to expire the files that have been gone for at least `after_ms` milliseconds, or
     /// `None` if there is nothing to do.
     ///
-    /// Listings do not record when a file went, so its period starts with the first such command that sees it. Takes
-    /// one pass over the segments that have gone files.
+    /// Listings do not record when a file disappeared, so its retention period starts with the first expiry command
+    /// that sees it as gone. Takes one pass over the segments that have gone files.
     pub fn next_expiry_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
         let before = Timestamp(now.0.saturating_sub(after_ms));
         let due = self.corpora().filter(|(_, corpus)| corpus.due_for_expiry(before).next().is_some());
@@ -40,8 +40,8 @@ impl State {
         events.push(Event::SegmentsDropped { corpus: id, segments, files });
     }
 
-    /// Drops live, ascending segments with their results. `files` and `bytes` measure the part of them that leaves the
-    /// corpus instead of moving to another segment.
+    /// Drops segments with their results. `segments` must be live and in ascending order. `files` and `bytes` count
+    /// only the files that leave the corpus, not those that move to a merged segment.
     pub(super) fn drop_segments(&mut self, id: CorpusId, segments: &[SegmentOrdinal], files: u64, bytes: u64) {
         self.update_coverage(id, |_, current, coverage, corpus| {
             coverage.drop_segments(segments, current, corpus);

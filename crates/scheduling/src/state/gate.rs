@@ -1,5 +1,7 @@
-//! The gate through which every command passes. It keeps a cell from changing, or granting work for, a tenant that it
-//! does not serve or that is frozen or suspended.
+//! The gate: a tenancy check that every command passes through.
+//!
+//! A tenant is *fenced* if the cell does not serve it, or if it is frozen or suspended. The gate rejects changes and
+//! job grants for fenced tenants.
 //!
 //! The match over commands has no wildcard, so a new command does not compile until it names its tenants here.
 
@@ -44,9 +46,10 @@ impl State {
         self.admits_grant(corpus) && !self.is_suspended(corpus)
     }
 
-    /// Returns the part of a command that may be applied, and reports a rejection if that is not all of it.
+    /// Returns the part of a command that may be applied. Emits a rejection if any part may not.
     ///
-    /// A command that names several tenants loses the items of fenced ones, which therefore cannot block the others.
+    /// If a command covers several tenants, only the items of fenced tenants are removed, so that a fenced tenant
+    /// cannot block the others.
     #[inline]
     pub(super) fn admit(&self, mut command: Command, events: &mut Vec<Event>) -> Option<Command> {
         if self.cell.is_none() {
@@ -90,7 +93,7 @@ impl State {
                 self.remove_fenced(corpora, |(corpus, _)| self.owner_of(*corpus), events);
                 None
             }
-            // Each grant has its own slot and event, so `grant_each` asks `admits_grant` for each.
+            // Grants are checked individually in `grant_each`, because each has its own ID slot and event.
             Command::GrantLeases { .. } | Command::GrantSegments { .. } => None,
             // These act only through leases, and a fenced tenant has none.
             Command::SettleAttempt { .. }
@@ -118,7 +121,8 @@ impl State {
         tenant.map_or(Ok(()), |tenant| self.check_write(tenant))
     }
 
-    /// Removes the items of fenced tenants. A command reports only its first such tenant.
+    /// Removes the items that belong to fenced tenants. A rejection is reported only for the first such tenant in a
+    /// command.
     fn remove_fenced<'a, T>(
         &self,
         items: &mut Vec<T>,

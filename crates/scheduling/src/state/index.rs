@@ -11,8 +11,8 @@ use crate::{Event, IndexReport, IndexResult, IndexState, Rejection, Work};
 const MAX_DOUBLINGS: u32 = 14;
 
 impl State {
-    /// Starts an index job and returns its attempt number. It excludes only other index jobs of the segment, so it never
-    /// delays a scan.
+    /// Starts an index job and returns its attempt number. The job conflicts only with other index jobs for the same
+    /// segment, so it never delays a scan.
     pub(super) fn grant_index(&mut self, id: CorpusId, segment: SegmentOrdinal) -> Result<u32, Rejection> {
         self.corpus(id).ok_or(Rejection::UnknownCorpus)?;
         let is_suspended = self.is_suspended(id);

@@ -106,7 +106,7 @@ impl ListingResult {
 }
 
 impl Corpus {
-    /// Accounts for the segments from `first` on, which the job with this lease has just appended.
+    /// Updates the discovery state after the job with this lease has appended segments, starting at ordinal `first`.
     fn note_appended(&mut self, lease: LeaseId, first: SegmentOrdinal, files: u64, now: Timestamp) {
         let next = self.next_ordinal();
         let discovery = &mut self.discovery;
@@ -122,7 +122,8 @@ impl Corpus {
         }
     }
 
-    /// Applies a result that suits its job. Returns whether a full listing has completed or had a failure.
+    /// Applies a job's result, which must be of the right kind for the job. Returns whether a full listing completed or
+    /// one of its jobs failed.
     fn settle(&mut self, lease: LeaseId, result: ListingResult, cost_ms: u64, now: Timestamp) -> bool {
         let checked = match result {
             ListingResult::Done { skipped } => return self.complete_listing(skipped, cost_ms, now),
@@ -153,7 +154,8 @@ impl Corpus {
     }
 
     fn complete_listing(&mut self, skipped: Skipped, cost_ms: u64, now: Timestamp) -> bool {
-        // Without these, the log may have no command of format 11, and older members would not record the cost.
+        // Record the cost only if the corpus uses a feature of log format 11. Otherwise the cluster may have older
+        // members, which would not record it and would diverge.
         if self.spec.adaptive_listing || self.discovery.has_ranges() {
             self.discovery.cost_ms = cost_ms;
         }

@@ -31,8 +31,8 @@ impl<'de> Deserialize<'de> for State {
 }
 
 impl State {
-    /// Returns the files of a segment for which none of the rulesets has a result. An incomplete archive was read, so it
-    /// has one. Returns `None` if the segment was never scanned.
+    /// Returns the files of a segment for which no ruleset has a result, or `None` if the segment was never scanned. An
+    /// incomplete archive counts as having a result, because it was read.
     pub fn files_without_result(&self, corpus: CorpusId, segment: SegmentOrdinal) -> Option<Vec<FileOrdinal>> {
         let scanned = self.coverage_of(corpus).filter(|(_, coverage)| coverage.done_version(segment).is_some());
         let excepted =

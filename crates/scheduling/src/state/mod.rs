@@ -85,7 +85,7 @@ pub struct State {
     audit: AuditLog,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     audit_archive: Option<AuditArchive>,
-    /// The largest ID of a ruleset that left with its tenant.
+    /// The largest ID of a ruleset that was removed because its tenant moved to another cell.
     #[serde(default, skip_serializing_if = "is_zero")]
     last_deleted_ruleset: u32,
     #[serde(default, skip_serializing_if = "prefixes::Prefixes::is_empty")]

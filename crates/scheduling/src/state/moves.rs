@@ -13,12 +13,12 @@ use crate::{
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
 const MAX_IMPORTS: usize = 16;
-/// Number of segments and results for which a tenant may stay frozen 1 ms longer. Its state is encoded and validated
-/// behind the fence, so a fixed timeout would abort every move of a large tenant.
+/// Number of segments and results that extend the freeze timeout by 1 ms. A tenant's state is encoded and validated
+/// while the tenant is frozen, so a fixed timeout would abort every move of a large tenant.
 const ROWS_PER_FROZEN_MS: u64 = 50;
-/// The same for the size of its triage.
+/// Number of bytes of triage data that extend the freeze timeout by 1 ms.
 const TRIAGE_BYTES_PER_FROZEN_MS: u64 = 4 << 10;
-/// The same for the entries in its outbox.
+/// Number of outbox entries that extend the freeze timeout by 1 ms.
 const ENTRIES_PER_FROZEN_MS: u64 = 10;
 
 impl State {
@@ -27,7 +27,8 @@ impl State {
         self.cell.as_ref()?.staged.get(tenant).map(AsRef::as_ref)
     }
 
-    /// Returns the command that must enable the format of a tenant's staged copy before it can be prepared, if any.
+    /// If a tenant's staged copy needs a newer log format than this cell uses, returns the command that enables that
+    /// format. The command must be committed before the copy can be prepared.
     pub fn format_to_enable(&self, tenant: &Tenant) -> Option<Command> {
         match self.staging(tenant)?.format().filter(|format| *format > self.format)? {
             TRIAGE_FORMAT => Some(Command::EnableTriage),
@@ -37,13 +38,14 @@ impl State {
         }
     }
 
-    /// Returns whether a tenant is importing or prepared. Storage then holds objects that the state does not refer to
+    /// Returns whether any tenant is importing or prepared. Storage then holds objects that the state does not refer to
     /// yet.
     pub fn is_importing(&self) -> bool {
         self.cell.as_ref().is_some_and(|cell| !cell.staged.is_empty())
     }
 
-    /// Returns the number of imports that have ever begun, by which the holder of an older view can detect one.
+    /// Returns the number of imports that have ever begun. Comparing it between two views of the state shows whether an
+    /// import began in between.
     pub fn imports_begun(&self) -> u64 {
         self.cell.as_ref().map_or(0, |cell| cell.imports_begun)
     }
@@ -62,8 +64,8 @@ impl State {
         self.tenancies().filter_map(|(tenant, tenancy)| self.deadline(tenant, tenancy)).min()
     }
 
-    /// Returns the time at which a tenant's move counts as stalled. A suspended tenancy has none, because the lost cell
-    /// may have committed the move.
+    /// Returns the time at which a tenant's move counts as stalled. A suspended tenancy has no deadline: it was
+    /// restored from a backup, and the move may have committed after that backup was taken.
     fn deadline(&self, tenant: &Tenant, tenancy: &Tenancy) -> Option<Timestamp> {
         let timeout_ms = match (tenancy.phase, tenancy.suspended) {
             (Phase::Draining, false) => DRAIN_TIMEOUT_MS,
@@ -196,7 +198,8 @@ impl State {
             what: format!("the staged copy of tenant {tenant} is incomplete, not frozen, or has another digest"),
         })?;
         let copy = staging.assemble().map_err(|error| malformed(error.to_string()))?;
-        // A member of an older release rejects such a copy in this way, so all others must as well.
+        // The copy may need a log format that is not enabled yet. A member of an older release cannot decode such a
+        // copy, so all members must reject it with the same error to avoid diverging.
         if copy.0.format >= TRIAGE_FORMAT && self.format < copy.0.format {
             return Err(malformed(ImportError::Undecodable.to_string()));
         }
@@ -218,13 +221,14 @@ impl State {
             return Err(malformed("the lease floor is out of range".to_owned()));
         }
         let copy = self.staged_copy(tenant, digest)?;
-        // The findings protect themselves from a floor that is too low.
+        // The given floor may be too low. Raise it above every lease that the imported findings refer to, so that new
+        // findings cannot overwrite them.
         let findings = copy.0.corpora.iter().flat_map(|it| it.hunts.values()).flat_map(|it| it.coverage.findings());
         let queued = copy.0.alerts.iter().flat_map(|alerts| alerts.objects()).map(|(.., object)| object.lease);
         let leases = findings.map(|(_, found)| found.lease).chain(queued);
         let floor = leases.map(|lease| lease.index + 1).fold(lease_floor, u64::max);
-        // The offset does not depend on the log index, so a cell that is restored and activates the tenant again
-        // still avoids the leases of the lost cell.
+        // Use the whole floor as the offset, regardless of the current log index. If this cell is restored from a
+        // backup and activates the tenant again, it then still avoids the lease IDs that it granted before the restore.
         let cell = self.cell_mut().ok_or(Rejection::NotACell)?;
         cell.lease_offset = cell.lease_offset.max(floor);
         self.insert_tenant(&copy, events);

@@ -96,7 +96,8 @@ impl State {
         }
     }
 
-    /// Returns an entry for each segment with a current result that the destination selects, except in ended hunts.
+    /// Returns the outbox entries for a replay: one for each segment that has a current result and that the destination
+    /// selects. Skips ended hunts.
     pub(super) fn replay_entries(&self, key: &DestinationKey) -> Vec<OutboxEntry> {
         let Some(spec) = self.destination(key).map(|destination| &destination.spec) else { return Vec::new() };
         let hunts = self.coverage.keys().filter(|it| self.owner_of(it.0) == Some(&key.tenant) && !self.has_ended(**it));

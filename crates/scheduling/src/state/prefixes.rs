@@ -1,8 +1,9 @@
 //! Restricts the locations of a tenant's corpora, whatever the caller's role.
 //!
 //! Shared workers can read every tenant's files, so the cluster must keep tenants from naming each other's locations.
-//! A corpus that a new restriction excludes is suspended: its jobs end and its results stay. Rejecting the restriction
-//! instead would let a tenant prevent it.
+//!
+//! If a new restriction excludes an existing corpus, the corpus is suspended: its jobs end and its results stay. The
+//! restriction is not rejected, because a tenant could then block it by adding such a corpus.
 
 use std::collections::{BTreeMap, BTreeSet};
 

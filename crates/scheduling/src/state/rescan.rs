@@ -26,7 +26,8 @@ impl State {
                     continue;
                 };
                 let Some(hunt) = coverage.hunt(ruleset.current().number) else { continue };
-                // The totals also count archives that are encrypted or damaged, which is not transient.
+                // The totals alone are not enough: they also count encrypted or damaged archives, which a retry would
+                // not fix.
                 let is_retryable = || {
                     TRANSIENT_EXCEPTIONS.iter().any(|exception| hunt.outcomes.count(*exception) > 0)
                         && coverage.segments_with(&TRANSIENT_EXCEPTIONS).next().is_some()
@@ -58,7 +59,8 @@ impl State {
             };
             let Some(coverage) = self.coverage.get_mut(&(corpus, ruleset)).map(Arc::make_mut) else { continue };
             let segments = match scope {
-                // Remember a future `before`, so that a repeated request from a fast clock is still a duplicate.
+                // A `before` in the future is recorded as the reset time, so that a repeated request from a worker with
+                // a fast clock is recognized as a duplicate. The exception is `u64::MAX`, which means "always rescan".
                 RescanScope::Everything { before: Timestamp(u64::MAX) } => {
                     coverage.discard_results(version, stored, now, now)
                 }

@@ -48,7 +48,8 @@ fn add(tokens: &mut Tokens, digest: Digest, new: Token) -> Result<(), Rejection>
     if tokens.get(&digest).is_some_and(|old| (&old.name, &old.owner, &old.role) == (&new.name, &new.owner, &new.role)) {
         return Ok(());
     }
-    // Clients choose digests, so one could pick the ID of another user's token.
+    // Reject a duplicate ID. An ID is a prefix of a digest that the client supplies, so a client could deliberately
+    // collide with another user's token.
     if tokens.keys().any(|other| other.as_bytes()[..8] == digest.as_bytes()[..8]) {
         return Err(malformed("another token has the same ID".to_owned()));
     }

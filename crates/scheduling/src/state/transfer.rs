@@ -71,7 +71,8 @@ impl State {
         TenantState(Contents { format: contents.required_format(), ..contents })
     }
 
-    /// Returns a standalone state with only this tenant, whose IDs follow the given ones.
+    /// Returns a standalone state with only this tenant. Its corpus and ruleset IDs start after `last_corpus` and
+    /// `last_ruleset`.
     pub(crate) fn with_tenant(copy: &TenantState, last_corpus: u32, last_ruleset: u32) -> Self {
         let mut state =
             Self { last_deleted_corpus: last_corpus, last_deleted_ruleset: last_ruleset, ..Self::default() };
@@ -88,7 +89,8 @@ impl State {
         }
     }
 
-    /// Adds a tenant that has no state here, under new IDs. Requires [`Self::check_free_ids`].
+    /// Adds a tenant that has no state here, and gives its corpora and rulesets new IDs. [`Self::check_free_ids`] must
+    /// have passed.
     pub(super) fn insert_tenant(&mut self, TenantState(copy): &TenantState, events: &mut Vec<Event>) {
         let Contents {
             format: _,

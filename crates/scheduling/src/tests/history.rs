@@ -432,7 +432,8 @@ type Files = (u32, u32, Vec<(u32, Exception)>);
 
 fn done_result((matched, findings, excepted): Files, scanned_bytes: u64, rule_failures: u64) -> AttemptResult {
     let excepted: Vec<_> = excepted.into_iter().map(|(file, exception)| (FileOrdinal(file), exception)).collect();
-    // Rule names without files must be ignored, because log entries omit them.
+    // Deliberately name a failed rule when no file has a failure. The state must ignore such names, because they are
+    // not serialized in log entries.
     let rules =
         if rule_failures == 0 { [("slow".to_owned(), "too slow".to_owned())].into() } else { Default::default() };
     let rule_failures = RuleFailures { files: rule_failures, rules };

@@ -67,8 +67,8 @@ pub(super) fn catalog(start: &str, files: u64) -> Digest {
     Digest::of(format!("{start} {files}").as_bytes())
 }
 
-/// Returns a result with these ranges. Each has a start, and its number of files unless it is pending. A listed range
-/// has skipped 1 entry.
+/// Returns a listing result with these ranges. Each is a start key and a file count, which is `None` for a pending
+/// range. Every listed range reports 1 skipped entry.
 pub(super) fn ranges(ranges: &[(&str, Option<u64>)]) -> ListingResult {
     let skipped = Skipped { symlinks: 1, ..Skipped::default() };
     let range = |&(start, files): &(&str, Option<u64>)| NewRange {

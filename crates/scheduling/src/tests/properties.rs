@@ -113,7 +113,7 @@ fn format_history(log: &[(Stamp, Command)], panic: &(dyn std::any::Any + Send)) 
     text
 }
 
-/// Names the cases of an event that its name does not show.
+/// Returns labels for the special cases that an event represents, such as a merge that omits files.
 fn rare_cases(state: &State, event: &Event) -> Vec<&'static str> {
     let cases = match *event {
         Event::SegmentsMerged { corpus, segment, omitted, .. } => vec![

@@ -159,7 +159,8 @@ impl Contents {
         rmp_serde::to_vec_named(self).expect("a state can be encoded in memory")
     }
 
-    /// Accepts only the canonical encoding, so that a field from a newer release is never dropped silently.
+    /// Decodes a state. Accepts only the canonical encoding, so that a field from a newer release is never dropped
+    /// silently.
     fn decode(bytes: &[u8]) -> Option<Self> {
         let mut decoder = rmp_serde::Deserializer::from_read_ref(bytes);
         decoder.set_max_depth(MAX_DEPTH);

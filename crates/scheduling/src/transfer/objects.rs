@@ -19,11 +19,12 @@ pub enum TenantObject {
     /// The change times of the files in this manifest.
     Ctimes(Digest),
     Findings(ScanAttempt),
-    /// The rules that failed in a scan with findings. The state does not name those of other scans.
+    /// The list of rules that failed in a scan. Covers only scans with findings, because the state does not record the
+    /// lease of other scans, and so cannot derive their keys.
     RuleFailures(ScanAttempt),
     /// The catalog of a key range.
     Catalog(Digest),
-    /// The content index, in this format, of the files in this manifest.
+    /// A segment's content index, identified by the index format and the manifest's digest.
     Index(u32, Digest),
 }
 

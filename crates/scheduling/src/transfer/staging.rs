@@ -60,8 +60,8 @@ impl Staging {
         Ok(())
     }
 
-    /// Returns the staging after a command, or `None` if it would exceed `max_bytes`. An older manifest never replaces
-    /// a newer one.
+    /// Returns a copy with `manifest` and `chunks` added, or `None` if it would exceed `max_bytes`. An older manifest
+    /// never replaces a newer one.
     pub(crate) fn with(&self, manifest: Option<StateManifest>, chunks: Vec<Chunk>, max_bytes: usize) -> Option<Self> {
         let is_newer = |new: &StateManifest| self.manifest().is_none_or(|old| new.source_index > old.source_index);
         let manifest = manifest.filter(is_newer).or_else(|| self.manifest.clone());

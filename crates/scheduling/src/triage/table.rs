@@ -8,7 +8,7 @@ use types::Timestamp;
 use super::{Decision, MAX_TRIAGE_TEXT_BYTES, MAX_TRIAGED_FINDINGS, SetTriage};
 use crate::{Rejection, paged::PagedMap};
 
-/// An upper bound for the revision of an imported table, which leaves room to count on.
+/// Maximum revision of an imported table. It leaves room to increment the revision without overflow.
 const MAX_IMPORTED_REVISION: u64 = 1 << 62;
 
 /// The current decision about each triaged finding of a tenant.
@@ -55,7 +55,7 @@ impl Triage {
         self.revision
     }
 
-    /// Returns the oldest revision after which [`Self::changes_after`] still includes every reset.
+    /// Returns the oldest revision for which [`Self::changes_after`] is complete. Earlier resets may have been purged.
     pub fn oldest_revision(&self) -> u64 {
         self.purged_at
     }
@@ -96,7 +96,8 @@ impl Triage {
             self.store(changes);
             return Ok(());
         }
-        // The changes may free as much as they add. Trying them on a clone copies every page that they touch.
+        // The changes may still fit, because they can replace existing decisions. Try them on a clone. This is the slow
+        // path, because it copies every page that they touch.
         let mut next = self.clone();
         next.store(changes);
         if !next.is_within_limits() {
@@ -137,7 +138,7 @@ impl Triage {
         }
     }
 
-    /// Removes one reference to a decision, and the decision with the last.
+    /// Removes one reference to a decision, and deletes the decision if that was the last reference.
     fn release(&mut self, revision: u64) {
         let Some(stored) = self.decisions.get_mut(revision) else { return };
         stored.findings -= 1;

@@ -6,7 +6,7 @@ use crate::{
     model::Model,
 };
 
-/// One slice of a state and its reference model, which follow the commands that the whole state applies.
+/// One slice of a state, and the reference model of that slice. Both replay the commands that the whole state applies.
 pub struct SliceCheck {
     slice: Slice,
     state: State,
@@ -22,15 +22,15 @@ impl SliceCheck {
         (Self { slice, state, model }, differences)
     }
 
-    /// Returns whether a check can follow `command`. Otherwise a new check must start after it.
+    /// Returns whether a running check can replay `command`. If not, a new check must start after the command.
     ///
-    /// An activation adds all segments of a tenant at once, so the slices must be recomputed.
+    /// Activating an imported tenant adds all of its segments at once, so the slices must be recomputed.
     pub fn can_follow(command: &Command) -> bool {
         !matches!(command, Command::Cell(CellCommand::Advance { step: MoveStep::Activate { .. }, .. }))
     }
 
-    /// Returns whether a check can follow `command` only if its slice is the whole state, because the command begins or
-    /// commits a merge.
+    /// Returns whether `command` begins or commits a merge. A check can replay such a command only if its slice is the
+    /// whole state.
     pub fn needs_whole_state(command: &Command) -> bool {
         if let Command::GrantLeases { grants } = command {
             return grants.iter().any(|grant| matches!(grant.work, Work::Compact { .. }));
@@ -38,9 +38,10 @@ impl SliceCheck {
         matches!(command, Command::Compaction(CompactionCommand::Settle { result: CompactionResult::Done { .. }, .. }))
     }
 
-    /// Follows a command, and describes the difference if the slice and its model yield different events.
+    /// Replays a command on the slice and on its model. Returns a description if their events differ.
     ///
-    /// `events` are those that the whole state yielded, and `whole` is that state after the command's log entry.
+    /// `events` holds the events that the command produced in the whole state. `whole` is that state after the
+    /// command's log entry.
     pub fn apply(&mut self, stamp: Stamp, command: &Command, events: &[Event], whole: &State) -> Option<String> {
         let command = match self.slice {
             Slice::WHOLE => command.clone(),
@@ -59,7 +60,8 @@ impl SliceCheck {
         totals.add(&model);
         drop(model);
         if slice != Slice::WHOLE {
-            // Slicing again resets the numbers that depend on other slices, as it does on the other side.
+            // Slicing resets the numbers that depend on other slices. Slice the replayed state too, so that these
+            // numbers are reset on both sides of the comparison.
             differences.extend(diverging_parts(&whole.slice(slice), &state.slice(Slice::WHOLE)));
         }
         slice.label(differences)
@@ -67,7 +69,7 @@ impl SliceCheck {
 }
 
 impl Slice {
-    /// Names the slice in each description, because the ordinals in them are positions within the slice.
+    /// Prefixes each difference with the slice's number, because its segment ordinals are relative to the slice.
     fn label(self, differences: Vec<String>) -> Vec<String> {
         if self == Self::WHOLE {
             return differences;
@@ -76,7 +78,8 @@ impl Slice {
     }
 }
 
-/// Removes the time of a corpus's next listing if it has ranges. That time depends on the tail, which spans all slices.
+/// Returns a copy of a corpus for comparison. If the corpus has key ranges, clears the time of its next listing. That
+/// time depends on the size of the tail, which spans all slices.
 fn comparable(corpus: &Corpus) -> Corpus {
     let mut corpus = corpus.clone();
     if corpus.discovery.has_ranges() {

@@ -5,7 +5,8 @@ use types::{CorpusId, SegmentOrdinal, SessionId};
 use super::Slice;
 use crate::{AlertCommand, Command, Event, Grant, SegmentGrant, State, Work};
 
-/// A session that never exists. Grants of other slices go to it, so that they are rejected but keep their ID slots.
+/// A session ID that never exists. Grants for segments of other slices are redirected to it. They are then rejected but
+/// still use their ID slots, so the remaining grants keep their lease IDs.
 const NO_SESSION: SessionId = SessionId { index: u64::MAX, slot: u32::MAX };
 
 /// The effect of a command on the whole state.
@@ -32,7 +33,8 @@ impl Slice {
             | Command::SettleCompact { lease, .. }
             | Command::SettleIndex { lease, .. } => own.lease(*lease).map(|_| command.clone()),
             Command::AppendSegments { lease, segments: _, gone } => {
-                // Only the whole state knows which segments are duplicates, and so which ordinals the others get.
+                // Take the new segments from the whole state. A slice cannot detect duplicates, so it cannot tell which
+                // ordinals the segments get.
                 let &Event::SegmentsAppended { corpus, first, count } = effect.events.first()? else { return None };
                 let stored = effect.state.corpus(corpus)?;
                 let appended = self.segments(corpus, first.0..first.0.saturating_add(count));
@@ -49,9 +51,11 @@ impl Slice {
                 Some(Command::RescanArchives { corpus: *corpus, ruleset: *ruleset, segments })
             }
             Command::DeleteExpired { .. } => Some(deletions(effect.events)),
-            // A job in another slice may be the reason for the rejection.
+            // Skip a command that the whole state rejected. The cause may be a job in another slice, which this slice
+            // cannot see.
             Command::Cell(_) if matches!(effect.events, [Event::Rejected { .. }]) => None,
-            // A slice has an outbox of its own, in which these positions do not exist.
+            // Skip commands that depend on positions in the whole state's outbox. A slice has its own outbox, with
+            // different positions.
             Command::Alerts(AlertCommand::Progress(_) | AlertCommand::Replay { .. }) => None,
             Command::Cell(_)
             | Command::PutCorpus { .. }
@@ -101,7 +105,8 @@ impl Slice {
     }
 }
 
-/// Returns a command that deletes what the whole state deleted. Anything else may be in use in another slice.
+/// Returns a command that deletes exactly the hunts and versions that the whole state deleted. A slice cannot decide
+/// this itself, because another slice may still refer to them.
 fn deletions(events: &[Event]) -> Command {
     let (mut hunts, mut versions) = (Vec::new(), Vec::new());
     for event in events {

@@ -7,9 +7,11 @@
 //! 2. The result must equal the same slice of the whole state, which applied every command.
 //! 3. The receipts of all slices must add up to those of the whole state.
 //!
-//! An outbox cannot be divided. Each slice starts with an empty one and checks the entries of its own results, so
-//! deliveries and replays are checked only if the state fits into one slice. The same holds for merges, whose sources
-//! belong to several slices. In a larger state, the check starts again after a merge and compares the state it left.
+//! An outbox cannot be divided. Each slice starts with an empty outbox and checks only the entries for its own results.
+//! Alert deliveries and replays are therefore checked only if the state fits into one slice.
+//!
+//! Merges have the same restriction, because their sources belong to several slices. In a larger state, the check
+//! restarts after each merge, from the state that the merge produced.
 
 mod check;
 mod commands;
@@ -92,7 +94,8 @@ impl Slice {
         end.saturating_sub(self.first(corpus)).div_ceil(self.count)
     }
 
-    /// Returns the slice's first ordinal in a corpus. It varies, so that many small corpora are also spread evenly.
+    /// Returns the slice's first ordinal in a corpus. It differs between corpora, so that many small corpora are also
+    /// spread evenly over the slices.
     fn first(self, corpus: CorpusId) -> u32 {
         let first = (u64::from(self.number) + u64::from(corpus.0)) % u64::from(self.count);
         u32::try_from(first).expect("the remainder is less than the count")

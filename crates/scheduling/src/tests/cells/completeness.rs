@@ -1,7 +1,7 @@
 //! Checks that no tenant state is left out of a snapshot, a backup or a move.
 //!
-//! The test names no tenant state. It compares whole states by their `Debug` output, and fails for any field, at any
-//! depth, that its histories never change. A new field is therefore either covered or reported.
+//! The test has no list of tenant fields. It compares whole states by their `Debug` output. It also fails if the random
+//! histories never change some field, at any depth. A new field is therefore either tested or reported as untested.
 
 use testkit::Rng;
 use types::{ArchiveLimits, Skipped};
@@ -113,7 +113,8 @@ fn random_cell(seed: u64) -> Scenario {
     scenario
 }
 
-/// Varies the values that the scheduler only stores, and that the generator of histories therefore keeps constant.
+/// Randomizes the fields that the scheduler stores but does not act on. The history generator leaves those fields
+/// constant.
 fn vary(command: &mut Command, rng: &mut Rng) {
     let number = 1 + rng.below_u32(9);
     let (large, text) = (u64::from(number), number.to_string());

@@ -1,4 +1,4 @@
-//! Moves to a cell in which some members may not read the newer formats.
+//! Tests moving a tenant to a cell whose members may not all support the newer log formats.
 
 use types::Tenant;
 

@@ -40,7 +40,7 @@ struct Move {
 struct TwoCells {
     cells: [Cell; 2],
     moves: BTreeMap<Tenant, Move>,
-    /// Every command of the controller, any of which may arrive again.
+    /// All commands that the controller has sent. The test may deliver any of them again.
     sent: Vec<(usize, Command)>,
     rng: Rng,
     activations: u32,

@@ -1,4 +1,4 @@
-//! Look-ups of the files that events name, and their turns with listings and compactions.
+//! Tests look-ups of the files that events name, and how look-ups take turns with listings and compactions.
 
 use types::{EventSource, SegmentOrdinal};
 

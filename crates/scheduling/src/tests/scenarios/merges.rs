@@ -1,4 +1,4 @@
-//! Merges change the segments of a corpus, and nothing that users see.
+//! Tests that merges change the segments of a corpus without changing anything that users see.
 
 use std::collections::BTreeMap;
 

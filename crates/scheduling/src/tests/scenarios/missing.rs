@@ -14,7 +14,7 @@ fn scan_with_missing(scenario: &mut Scenario, files: &[u32]) {
     scenario.settle(&job, &found(0, 0, &excepted));
 }
 
-/// Reports files of a segment as gone, as the leader passes such a report on.
+/// Reports files of a segment as gone, and handles the report as the leader would.
 fn report_gone(scenario: &mut Scenario, listing: &Job, segment: u32, files: &[u32]) {
     let mut gone = vec![(SegmentOrdinal(segment), files.iter().copied().map(FileOrdinal).collect())];
     scenario.rechecks.defer_recent(&scenario.state, listing.lease, &mut gone);

@@ -17,14 +17,14 @@ use types::Name;
 
 use crate::{Cell, Cells, grpc_cell::GrpcCell, lock, watched_file::WatchedFile};
 
-/// A stopped cell fails a call quickly, but a call outlasts an election.
+/// Limits on finding a cell's leader. A call fails quickly if the cell is down, but waits long enough for an election.
 const SEARCH_LIMITS: SearchLimits =
     SearchLimits { unreachable: Duration::from_millis(300), leaderless: Duration::from_secs(5) };
 
 /// Creates and caches one client for each cell.
 pub struct Connections {
     file: Arc<WatchedFile>,
-    /// Has a certificate directory for each cell that requires one.
+    /// A directory with one subdirectory of client credentials for each cell that requires a certificate.
     identities: Option<PathBuf>,
     clients: Mutex<BTreeMap<Name, Client>>,
 }

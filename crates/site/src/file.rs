@@ -16,13 +16,14 @@ const DEFAULT_ISOLATE_AFTER: Duration = Duration::from_secs(600);
 pub struct SiteFile {
     /// URL of the storage for the placement and the progress of moves.
     pub storage: String,
-    /// A tenant with more files moves to a spare cell.
+    /// The isolation threshold: a tenant with more files than this is moved to a spare cell.
     pub isolate_above_files: u64,
     /// How long a tenant must stay above the threshold before it moves.
     pub isolate_after: Duration,
     pub cells: BTreeMap<Name, CellConfig>,
     pub tenants: BTreeMap<Tenant, TenantConfig>,
-    /// Whether a new tenant must be in `tenants`, so that it cannot exist before its settings do.
+    /// If true, only tenants that are listed in `tenants` can be created. This prevents a tenant from existing before
+    /// its settings do.
     pub listed_tenants_only: bool,
 }
 
@@ -43,7 +44,7 @@ pub struct TenantConfig {
     pub allowed_prefixes: Option<Vec<String>>,
 }
 
-/// The file as it is written.
+/// The site file as deserialized, before validation.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Document {

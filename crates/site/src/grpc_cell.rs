@@ -60,7 +60,7 @@ fn to_status(error: Error) -> Status {
             Status::unimplemented("it runs a release without cells; upgrade every member")
         }
         Error::Rejected(status) => (**status).clone(),
-        // The duration is left out, so that a lasting failure is logged only once.
+        // Omit the elapsed time, so that the message stays the same and a lasting failure is logged only once.
         Error::NoLeader { addresses, source, .. } => {
             Status::unavailable(format!("no leader responded at {addresses}: {}", source.message()))
         }

@@ -24,10 +24,12 @@ impl Site {
             placement = self.update(|placement| placement.place(&file, tenant, &files)).await?;
         }
         let placed = placement.tenants.get(tenant).ok_or_else(|| no_such_tenant(tenant))?;
-        // A cell that lacks a tenant which moved there has lost it, and must not serve an empty one instead.
+        // Claim only a tenant that has never moved. If a tenant moved to this cell and the cell lacks it, its data was
+        // lost, and a claim would replace it with an empty tenant.
         if placed.epoch == FIRST_EPOCH {
             match self.claim(tenant, &placed.cell).await {
-                // The cell knows the tenant already, and its response to the caller's request will say where it is.
+                // The cell already has a record of the tenant. It will either serve the caller's request or redirect
+                // it.
                 Err(status) if is_race(&status) => {}
                 result => result?,
             }
@@ -39,7 +41,8 @@ impl Site {
     async fn files_by_cell(&self, placement: &Placement, new: &Tenant) -> Result<BTreeMap<Name, u64>, Status> {
         let survey = self.survey(Some(&placement.site_id), None).await;
         if let Some((cell, _)) = survey.cells.iter().find(|(_, report)| report.tenancies.contains_key(new)) {
-            // Another router may just have placed it. Otherwise the cell is joining, or the placement is out of date.
+            // A cell already knows the tenant. Reread the placement, because another router may just have placed it. If
+            // not, the cell is still joining the site, or the placement is out of date.
             if self.existing_placement().await?.cell_of(new).is_none() {
                 let message = format!("tenant {new} is on cell {cell}, but no controller has recorded that yet");
                 return Err(Status::unavailable(message));

@@ -57,7 +57,7 @@ pub(crate) struct Progress {
     pub(crate) sequence: u64,
     pub(crate) updated_at_ms: u64,
     pub(crate) stage: Stage,
-    /// Objects of the backfill that are at the target, or need not be.
+    /// Number of backfill objects that were copied or did not need copying.
     pub(crate) objects_copied: u64,
     pub(crate) objects_total: u64,
     pub(crate) bytes_copied: u64,

@@ -9,7 +9,7 @@ use types::{Name, Tenant};
 
 use crate::{Site, clock::within};
 
-/// Time limit for a cell's response. It is well below a client's timeout, so a hung cell delays no more than this.
+/// Timeout for a cell's response. It bounds the delay that a hung cell can cause, and is well below a client's timeout.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The state of one cell.
@@ -67,7 +67,7 @@ impl Site {
         survey
     }
 
-    /// Reads one cell, and checks that its addresses do not lead to another.
+    /// Reads one cell, and checks that the cluster at its addresses is not a different cell.
     pub(crate) async fn read_cell(
         &self,
         cell: &Name,
@@ -79,7 +79,7 @@ impl Site {
         let is_ours = response.cell == cell.as_str() && site_id.is_none_or(|id| id == response.site_id);
         if !response.site_id.is_empty() && !is_ours {
             return Err(Status::failed_precondition(format!(
-                "its addresses lead to cell {} of site {}; correct the site file",
+                "its addresses belong to cell {} of site {}; correct the site file",
                 response.cell, response.site_id
             )));
         }

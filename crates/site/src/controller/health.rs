@@ -23,7 +23,7 @@ pub struct Health {
     pub moves: BTreeMap<Tenant, MoveHealth>,
     /// Tenants that no cell serves although their cell responds: handed off but not activated, suspended, or lost.
     pub unavailable: BTreeSet<Tenant>,
-    /// Tenants that are due for isolation, for which there is no spare cell.
+    /// Tenants that have grown large enough to need a dedicated cell, but for which no spare cell is available.
     pub needs_spare_cell: BTreeSet<Tenant>,
     /// Descriptions of the conditions that need an administrator.
     pub problems: BTreeSet<String>,
@@ -46,7 +46,7 @@ pub struct Totals {
     pub objects: u64,
     pub bytes: u64,
     pub last_fence: Option<Duration>,
-    /// The epoch of each tenant's last move that has been seen.
+    /// For each tenant, the epoch of the last closed move that was seen. Prevents counting a move twice.
     seen: BTreeMap<Tenant, u64>,
 }
 
@@ -86,7 +86,7 @@ impl Health {
 }
 
 impl Totals {
-    /// Notes the closed moves that are new, and adds them to the sums if `counts` is set.
+    /// Marks newly closed moves as seen. If `counts` is set, also adds them to the totals.
     pub(super) fn count_closed_moves(&mut self, placement: &Placement, counts: bool) {
         for (tenant, placed) in &placement.tenants {
             let is_new = |epoch| self.seen.get(tenant).is_none_or(|seen| *seen < epoch);

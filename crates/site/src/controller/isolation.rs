@@ -67,12 +67,12 @@ pub(super) fn isolate(placement: &mut Placement, file: &SiteFile, survey: &Surve
     };
     if let Some((tenant, spare)) = due.iter().find(is_ready).zip(spares(placement, file, survey).into_iter().next()) {
         let reason = format!("isolation above {} files", file.isolate_above_files);
-        // This fails only if the spare has not been recorded yet.
+        // This fails only if the placement does not list the spare cell yet.
         let _ = placement.open_move(file, tenant, &MoveOrder::new(spare, reason, now_ms));
     }
 }
 
-/// Returns the `due` tenants that are left over when each spare cell has received one.
+/// Returns the `due` tenants for which no spare cell is left, given that each spare takes one tenant.
 pub(super) fn without_spare(
     placement: &Placement,
     file: &SiteFile,

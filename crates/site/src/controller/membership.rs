@@ -6,9 +6,10 @@ use types::{Name, Tenant};
 
 use crate::{Placement, survey::Survey};
 
-/// Returns the ID of the site that the cells have joined, or `None` if it is new.
+/// Returns the ID of the site that the cells have joined, or `None` if the site is new.
 ///
-/// Fails unless every cell responds, because a placement that lacks a tenant would let it be created a second time.
+/// Fails unless every cell responds. The rebuilt placement would otherwise lack a cell's tenants, which could then be
+/// created a second time elsewhere.
 pub(super) fn existing_site_id(survey: &Survey) -> Result<Option<String>, String> {
     if let Some((cell, error)) = survey.failures.first_key_value() {
         return Err(format!("the placement cannot be created or rebuilt until cell {cell} responds: {error}"));

@@ -35,7 +35,7 @@ pub struct Settings {
     pub poll: Duration,
     /// Interval between reads of all cells.
     pub survey: Duration,
-    /// Minimum pause between rounds of the dual write.
+    /// Minimum pause between rounds of the dual write, which forwards a moving tenant's changes to the target cell.
     pub round: Duration,
     /// How long jobs may keep running once a tenant is draining.
     pub revoke_after: Duration,
@@ -55,7 +55,7 @@ impl Default for Settings {
     }
 }
 
-/// Joins cells to a site, keeps its placement true, and moves its tenants.
+/// Joins cells to a site, reconciles the placement with the cells, and moves tenants.
 ///
 /// A controller stores nothing that it needs after a restart, and any number of them may run.
 pub struct Controller {
@@ -101,7 +101,7 @@ impl Controller {
         loop {
             match self.site.placement().await {
                 Ok(Some(placement)) => self.set_placement(placement),
-                // The reconciler reports the cause.
+                // The error is not logged here, because the reconciler reports it.
                 Ok(None) | Err(_) => lock(&self.health).is_placement_readable = false,
             }
             self.site.clock.sleep(self.settings.poll).await;

@@ -19,7 +19,7 @@ use crate::{Placement, Site, cell::is_race, survey::Survey};
 
 /// Maximum number of corrections in a pass. They are sent at once, and the next pass follows soon.
 const MAX_CORRECTIONS: usize = 64;
-/// A placement that cannot be created is a problem only after this long, because cells may still be starting.
+/// Grace period before a failure to create the placement is reported as a problem, because cells may still be starting.
 const STARTUP_GRACE: Duration = Duration::from_secs(30);
 
 pub(super) struct Reconciler {
@@ -35,7 +35,8 @@ impl Reconciler {
         Self { started_at: site.clock.elapsed(), site, id, previous: Survey::default(), growth: Growth::default() }
     }
 
-    /// Returns what needs attention, and whether a cell or the placement was changed.
+    /// Runs one reconciliation pass. Returns the conditions that need attention, and whether a cell or the placement
+    /// was changed.
     pub(super) async fn pass(&mut self) -> (Findings, bool) {
         let placement = self.site.placement().await;
         let site_id = placement.as_ref().ok().and_then(Option::as_ref).map(|placement| placement.site_id.clone());
@@ -121,7 +122,8 @@ impl Reconciler {
     }
 }
 
-/// Returns whether a call succeeded. Reports a failure unless it is a race or an outage, which the next pass sees.
+/// Returns whether a call succeeded, and adds a failure to `findings`. Races and outages are not added, because the
+/// next pass observes them directly.
 fn note(result: Result<(), Status>, context: impl Fn() -> String, findings: &mut Findings) -> bool {
     let Err(status) = result else { return true };
     if !is_race(&status) && status.code() != Code::Unavailable {

@@ -11,7 +11,8 @@ use crate::{
     survey::Survey,
 };
 
-/// A survey, with what is needed to judge how far it can be trusted.
+/// The latest survey of the cells, together with the previous survey and the placement. Comparing them shows which
+/// observations can be trusted.
 pub(super) struct Evidence<'a> {
     /// The placement as it was before the survey began.
     pub(super) placement: &'a Placement,
@@ -20,7 +21,8 @@ pub(super) struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    /// Returns whether 2 surveys agree on a tenant. A single one can miss a moving tenant, or see it twice.
+    /// Returns whether the last two surveys agree on a tenant. Cells are read at different times, so a single survey
+    /// can miss a moving tenant or see it in two cells.
     pub(super) fn is_stable(&self, tenant: &Tenant) -> bool {
         let summary = |survey: &Survey| {
             let tenancies = survey.tenancies(tenant).into_iter();
@@ -54,7 +56,7 @@ pub(super) fn record(placement: &mut Placement, evidence: &Evidence<'_>, now_ms:
         placement.cells.insert(cell.clone(), JoinedCell { storage: report.storage.clone() });
     }
     for tenant in evidence.tenants() {
-        // The survey may be older than a change to this tenant.
+        // Skip a tenant whose placement has changed since the survey began, because the survey may be out of date.
         if placement.tenants.get(tenant) != evidence.placement.tenants.get(tenant) {
             continue;
         }
@@ -84,8 +86,10 @@ fn adopt(tenancies: &[(&Name, &v1::Tenancy)]) -> Option<PlacedTenant> {
     owners.max().map(|(epoch, _, cell)| PlacedTenant::new(cell, epoch))
 }
 
-/// Returns a request to end a move that a cell takes part in. It completes if it has committed. Otherwise it is
-/// aborted, because its hold and limits are unknown.
+/// Reconstructs a move that a cell reports but the placement does not have.
+///
+/// The move is marked to be aborted, because its hold setting and rate limits are unknown. If it has already committed,
+/// it still completes.
 fn unrecorded_move(cell: &Name, tenancy: &v1::Tenancy, now_ms: u64) -> Option<Move> {
     let peer: Name = tenancy.peer.parse().ok().filter(|_| tenancy.move_epoch != 0 && !tenancy.suspended)?;
     let (from, to) = if is_staging(tenancy) { (peer, cell.clone()) } else { (cell.clone(), peer) };

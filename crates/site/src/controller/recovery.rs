@@ -1,5 +1,5 @@
-//! Decides what cells must be told about a tenant outside of moves: claims, allowed prefixes, and the fate of the
-//! tenants of a restored cell.
+//! Decides which corrections to send to cells outside of moves: claiming a tenant, setting its allowed prefixes, and
+//! confirming or dropping the tenants of a restored cell.
 
 use std::collections::BTreeSet;
 
@@ -86,7 +86,7 @@ fn resolve_suspension(
     let copy_epoch = match restored.phase() {
         TenancyPhase::Prepared => restored.move_epoch,
         _ if has_tenant(restored) => restored.epoch,
-        // Confirming this makes the cell serve nothing.
+        // The cell has no copy of the tenant that it could serve, so confirming is safe.
         _ => return Ok(confirm),
     };
     let mut others = evidence.survey.tenancies(tenant);
@@ -108,14 +108,16 @@ fn resolve_suspension(
     {
         return Err(format!("cell {rival} also has it; restore one of them from a different backup"));
     }
-    // The lost cell may have handed the tenant off after its backup. Activating and discarding exclude each other.
+    // The cell may have handed the tenant off after its backup was taken, so a target with a staged copy could still
+    // activate it. Discard that copy before confirming. A target cannot both discard and activate a copy.
     Ok(match others.iter().find(|(_, it)| is_staging(it) && it.peer == cell.as_str()) {
         Some((target, staged)) => ((*target).clone(), Correction::Discard { epoch: staged.move_epoch }),
         None => confirm,
     })
 }
 
-/// Returns the epoch at which a cell gained the tenant, if it has it or has been handed it.
+/// Returns the epoch at which a cell became the tenant's owner, or `None` if it is not the owner. A prepared target
+/// counts as the owner once the source has committed the handoff.
 fn owned_since(evidence: &Evidence<'_>, tenancy: &v1::Tenancy) -> Option<u64> {
     if has_tenant(tenancy) {
         return Some(tenancy.epoch);

@@ -1,6 +1,6 @@
 //! The main path of a move: copy, verify, hold, drain, freeze and hand off.
 //!
-//! Everything that can be done before the freeze is, because the tenant accepts no writes from then on.
+//! A frozen tenant accepts no writes, so as much work as possible is done before the freeze.
 
 use std::time::Duration;
 
@@ -14,12 +14,13 @@ use crate::{
     transfer::{DualWrite, Link, Transfer, verify},
 };
 
-/// After a slow round, the dual write pauses 3 times as long, but at most this long, to spare the cells' leaders.
+/// Maximum pause between rounds of the dual write. The pause is 3 times the duration of the last round, to limit the
+/// load on the cells' leaders.
 const MAX_ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// Interval between checks of a copy that has problems.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
-/// A move that is not held is aborted when its checks have failed for this long, because it delays other moves and
-/// pauses the target's garbage collection.
+/// Time for which verification may keep failing before the move is aborted, unless it is held. A stuck move delays
+/// other moves and pauses the target's garbage collection.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Interval between checks for running jobs while draining.
 const DRAIN_POLL: Duration = Duration::from_millis(50);
@@ -33,13 +34,14 @@ impl Driver<'_> {
         phase: TenancyPhase,
         transfer: &mut Option<Transfer>,
     ) -> Result<(), Status> {
-        // Once the tenant is draining, its jobs wait for the copy.
+        // Throttle only before draining. A draining tenant starts no jobs, so a slow copy would delay its scans.
         let is_throttled = phase == TenancyPhase::Exporting;
         let copy = async {
             let transfer = self.copy(link, is_throttled, transfer).await?;
             if phase == TenancyPhase::Exporting {
                 self.verify_and_hold(link, &mut transfer.dual_write).await?;
-                // Catching up now makes the drain independent of how long the copy and the hold took.
+                // Catch up before draining, so that the drain's duration does not depend on how long the copy and the
+                // hold took.
                 transfer.catch_up(link).await?;
             }
             if phase != TenancyPhase::Frozen {
@@ -116,7 +118,7 @@ impl Driver<'_> {
         let mut failing_since = None;
         loop {
             let pause = self.round(link, dual_write).await?;
-            // The result of a check is out of date after a hold.
+            // Verify again when a hold is released, because the earlier result may be out of date.
             is_verified &= is_held();
             if !is_verified && link.clock.elapsed() >= verify_at {
                 self.tracker.set_stage(Stage::Verifying);

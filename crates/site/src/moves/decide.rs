@@ -1,8 +1,9 @@
 //! Chooses the next step of a move from the tenancies of its two cells.
 //!
-//! The tenancies may be out of date, and are not read at the same instant. That is safe because cells check each step
-//! against their own state, and the 2 steps that depend on the other cell rest on facts that never change again: the
-//! target activates only after the source's handoff, and discards only after the source has ruled that out.
+//! The tenancies may be out of date, and are not read at the same instant. That is safe, because each cell checks a
+//! step against its own state. Only two steps depend on the other cell, and both rely on irreversible facts. The target
+//! activates only after the source has committed the handoff. It discards only after the source can no longer commit
+//! the handoff.
 
 use protocol::v1::{self, TenancyPhase};
 
@@ -62,7 +63,7 @@ pub(super) fn decide(open: &Move, source: &Reading, target: &Reading) -> Action 
         // A target that cannot be reached is cleaned up when it returns.
         return match staged {
             Some(_) if source.epoch == *epoch && source.phase() != TenancyPhase::Moved => {
-                blocked(format!("cell {from} does not show whether it handed the tenant to cell {to}"))
+                blocked(format!("cannot determine whether cell {from} handed the tenant to cell {to}"))
             }
             Some(_) => Action::Discard { epoch: *epoch },
             None => Action::CloseAborted { reason: open.abort.clone().unwrap_or_else(timed_out) },
@@ -111,7 +112,7 @@ fn before_handoff(open: &Move, source: &v1::Tenancy, target: &v1::Tenancy) -> Ac
     }
 }
 
-/// Past the commit point a move only goes forward, even if an abort was requested.
+/// Chooses the next step after the handoff. The move has committed, so it must complete even if an abort was requested.
 fn after_handoff(open: &Move, source: &v1::Tenancy, target: &Reading) -> Action {
     let Move { from, to, epoch, .. } = open;
     match target {

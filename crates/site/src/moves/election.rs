@@ -11,8 +11,8 @@ use tracing::{debug, info};
 use super::{Action, Driver, decide};
 use crate::{Move, Stage, progress::Progress, transfer::Link};
 
-/// A controller takes over a move that has been blocked for this long, because it may have better luck reaching the
-/// cells.
+/// Time for which a move may be blocked before another controller takes it over. That controller may be able to reach
+/// cells that the current one cannot.
 const BLOCKED_TAKEOVER: Duration = Duration::from_secs(30);
 
 impl Driver<'_> {
@@ -44,7 +44,8 @@ impl Driver<'_> {
         false
     }
 
-    /// Completes a committed move at once, because the tenant is unavailable until some controller does.
+    /// Activates the tenant at the target if the move has committed. Does not wait to take over the move, because the
+    /// tenant is unavailable until it is activated.
     async fn activate_if_committed(&self, open: &Move) -> Result<(), Status> {
         let observation = self.observe(open).await;
         if let Action::Activate { digest, lease_floor } = decide(open, &observation.source, &observation.target) {
@@ -58,7 +59,8 @@ impl Driver<'_> {
         loop {
             self.controller.site.clock.sleep(self.controller.settings.takeover_after / 6).await;
             let result = match self.read_report().await {
-                // Stopping now would prolong the write fence.
+                // Do not yield to another controller during the cut-over, because the tenant's writes would stay
+                // blocked for longer.
                 Ok((_, Some(_))) if self.is_cutting_over() => continue,
                 Ok((_, Some(other))) => {
                     info!(tenant = %self.tenant, by = other.controller, "move was taken over");
@@ -78,14 +80,16 @@ impl Driver<'_> {
         health.stage == Stage::CuttingOver && !health.is_blocked
     }
 
-    /// Returns the stored object, and its content if it is another controller's report on this move.
+    /// Reads the progress report. Returns its raw bytes, and also the decoded report if another controller wrote it for
+    /// this move.
     async fn read_report(&self) -> Result<(Option<Vec<u8>>, Option<Progress>), Status> {
         let stored = self.controller.site.get(&Progress::key(self.tenant)).await?;
         let report = stored.as_deref().and_then(|json| Progress::decode(json, self.epoch));
         Ok((stored, report.filter(|report| report.controller != self.controller.id)))
     }
 
-    /// Replaces the stored report, and returns whether it was unchanged.
+    /// Writes this controller's progress report if the object still equals `stored` (compare-and-swap). Returns whether
+    /// the report was written.
     async fn write_report(&self, stored: Option<Vec<u8>>) -> Result<bool, Status> {
         let site = &self.controller.site;
         let previous = stored.as_deref().and_then(|json| Progress::decode(json, self.epoch));

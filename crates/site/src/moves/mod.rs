@@ -27,7 +27,7 @@ use decide::{Action, Reading, decide};
 pub(crate) use tracker::Tracker;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
-/// Half of the time that a source stays frozen.
+/// Maximum delay between attempts. It is half of the source's freeze timeout.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Time limit for reading a tenancy, so that a hung target does not prevent an abort.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -51,7 +51,7 @@ struct Observation {
 }
 
 impl Driver<'_> {
-    /// Returns when the move is closed.
+    /// Drives the move, or stands by while another controller does, until the move is closed.
     pub(crate) async fn run(&self) {
         while self.stand_by().await {
             race(Box::pin(self.drive()), self.report_until_replaced()).await;
@@ -76,7 +76,7 @@ impl Driver<'_> {
                 Err(status) => {
                     debug!(tenant = %self.tenant, error = status.message(), "move step failed");
                     if backoff > 2 * MIN_BACKOFF && self.tracker.progress().error.is_none() {
-                        // The attempt made progress before it failed.
+                        // Reset the backoff, because the attempt made progress before it failed.
                         backoff = MIN_BACKOFF;
                     }
                     // A single failure is usually a race with a cell or with another controller.

@@ -76,7 +76,7 @@ impl Tracker {
         progress.eta_ms = backfill.eta_ms;
     }
 
-    /// Records that the first attempt to freeze the tenant begins.
+    /// Records the start of the write fence, which is the first attempt to freeze the tenant.
     pub(super) fn start_fence(&self) {
         lock(&self.state).fence_since.get_or_insert(self.site.clock.elapsed());
     }

@@ -14,7 +14,8 @@ use crate::SiteFile;
 pub(crate) use moves::MoveOrder;
 pub use moves::{ClosedMove, Limits, Move, Outcome};
 
-/// The version of the JSON document. A program refuses a newer one, because it would drop what it does not know.
+/// The format version of the JSON document. A program rejects a newer version, because rewriting the document would
+/// drop unknown fields.
 const FORMAT: u32 = 1;
 
 /// The epoch of a tenant that has never moved.
@@ -70,7 +71,7 @@ pub enum CellKind {
     Shared,
     /// Empty, and reserved for one tenant.
     Spare,
-    /// A spare that a tenant is on or moving to. It is a spare again once the tenant leaves.
+    /// A spare cell that a tenant occupies or is moving to. It becomes a spare again once the tenant leaves.
     Dedicated,
 }
 

@@ -7,9 +7,10 @@ use types::{Name, Tenant};
 use super::{FIRST_EPOCH, PlacedTenant, Placement};
 use crate::SiteFile;
 
-/// The part of a limit on bytes that allows one object. Storing an empty object costs about as much as this many bytes.
+/// Divisor that converts a limit in bytes per second to a limit in objects per second. Storing an empty object costs
+/// about as much as transferring this many bytes.
 const BYTES_PER_OBJECT: u64 = 64 << 10;
-/// The lowest limit on objects that a limit on bytes implies.
+/// Lower bound for an object rate limit that is derived from a byte rate limit.
 const MIN_OBJECTS_PER_SECOND: u64 = 100;
 
 /// One attempt to move a tenant.
@@ -39,8 +40,8 @@ pub struct Limits {
 impl Limits {
     pub(crate) const NONE: Self = Self { bytes_per_second: 0, objects_per_second: 0 };
 
-    /// Returns the limits to apply. Unless objects have their own limit, the limit on bytes implies one, because it
-    /// would otherwise let thousands of small objects through per second.
+    /// Returns the limits to apply. If only the byte rate is limited, derives an object rate limit from it. A byte
+    /// limit alone would allow thousands of small objects per second.
     pub(crate) fn effective(self) -> Self {
         if self.bytes_per_second == 0 || self.objects_per_second > 0 {
             return self;
@@ -83,7 +84,7 @@ pub enum Outcome {
 pub(crate) struct MoveOrder {
     pub(crate) to: Name,
     pub(crate) hold: bool,
-    /// `None` keeps the open move's limit, or the default.
+    /// The byte rate limit. With `None`, an open move keeps its limit and a new move gets the default.
     pub(crate) bytes_per_second: Option<u64>,
     pub(crate) objects_per_second: Option<u64>,
     pub(crate) requested_by: String,
@@ -141,7 +142,8 @@ impl Placement {
         Ok(())
     }
 
-    /// Requests that the open move is aborted. Also removes a pin to its target, which would start it again.
+    /// Requests that the open move is aborted. If the tenant is pinned to the move's target, also removes the pin,
+    /// which would otherwise restart the move.
     pub(crate) fn abort_move(&mut self, tenant: &Tenant, reason: &str) -> Result<(), Status> {
         let placed = self.tenant_mut(tenant)?;
         match (&mut placed.open_move, &placed.last_move) {

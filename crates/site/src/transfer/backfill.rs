@@ -11,15 +11,16 @@ use super::{
 };
 use crate::{Limits, clock::millis};
 
-/// The fixed cost of copying an object, as a number of bytes that takes about as long.
+/// The fixed overhead of copying an object, expressed as the number of bytes that could be copied in the same time.
 const OBJECT_COST_BYTES: u64 = 256 << 10;
 
 pub(crate) struct Backfill {
     remaining: BTreeSet<Difference>,
-    /// Includes the objects that the target already had.
+    /// Total number of objects, including those that the target already had.
     objects_total: u64,
     bytes_copied: u64,
-    /// The keys of the change times, which a listing may rewrite without changing the tenant's state.
+    /// The keys of the objects that hold files' change times. A listing may rewrite these objects without changing the
+    /// tenant's state.
     pub(super) change_times: BTreeSet<String>,
 }
 
@@ -32,7 +33,8 @@ pub(crate) struct BackfillProgress {
 }
 
 impl Backfill {
-    /// Finds the objects that the target lacks, and mutable ones that are left there from an earlier move.
+    /// Finds the objects to copy: those that the target lacks, and mutable objects of which it has a stale version from
+    /// an earlier move.
     pub(super) async fn plan(link: &Link, keys: BTreeSet<String>) -> Result<Self, Status> {
         let (existing, remaining) = objects::compare(link, keys).await?;
         let objects_total = existing.len() as u64;
@@ -87,7 +89,8 @@ impl Estimate {
                 limits.objects_per_second,
             ))
         };
-        // While a limit sets the pace, it predicts better than the past does, because objects differ in size.
+        // If the copy is running at a rate limit, estimate from the limit. That is more accurate than the measured
+        // speed, because objects differ in size.
         let is_limited = at_limits(done).is_some_and(|ms| ms >= passed_ms / 10 * 9);
         let cost = |amount: Amount| amount.bytes + amount.objects * OBJECT_COST_BYTES;
         let measured = scale(passed_ms, cost(left), cost(done)).filter(|_| !is_limited);

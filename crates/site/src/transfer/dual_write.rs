@@ -89,10 +89,12 @@ impl Export {
         })
     }
 
-    /// Stages the manifest and the chunks that the target lacks. `missing` is a guess at those, which saves a request.
+    /// Stages the manifest and the chunks that the target lacks. `missing` is the caller's guess at those chunks, which
+    /// saves the request to ask the target.
     async fn stage(&self, link: &Link, mut missing: Vec<Digest>) -> Result<(), Status> {
         let mut manifest = Some(self.manifest.clone());
-        // Every request but the first stages a chunk, unless another controller interferes.
+        // This many requests are enough: each one after the first stages at least one chunk, unless another controller
+        // interferes.
         for _ in 0..=self.chunks.len() {
             let mut bytes = 0;
             let chunks = missing.iter().filter_map(|digest| self.chunks.get(digest)).take_while(|chunk| {

@@ -1,7 +1,7 @@
-//! Copies a tenant from one cell to another: its state, its objects, and the prefilter misses.
+//! Copies a tenant from one cell to another: its state, its objects, and the list of prefilter false negatives.
 //!
-//! A [`Transfer`] is only a cache of what has been copied. A new one finds its place by comparing the two cells, and
-//! any of its operations may be cancelled or fail, and then be repeated.
+//! A [`Transfer`] only caches what has been copied. A new `Transfer` works out where to resume by comparing the two
+//! cells. Every operation is safe to repeat after it fails or is cancelled.
 
 mod backfill;
 mod dual_write;
@@ -25,7 +25,8 @@ pub(crate) use link::Link;
 pub(crate) struct Transfer {
     pub(crate) dual_write: DualWrite,
     pub(crate) backfill: Backfill,
-    /// The unnamed objects that have been copied, or that the backfill covers.
+    /// The unnamed objects that have been copied or are part of the backfill. An object is unnamed if its key cannot be
+    /// derived from the tenant's state.
     unnamed: BTreeSet<String>,
 }
 
@@ -38,10 +39,11 @@ impl Transfer {
         Ok(Self { dual_write, backfill: Backfill::plan(link, keys).await?, unnamed })
     }
 
-    /// Runs a round of the dual write, and copies what rounds can miss: unnamed objects, and mutable objects that were
-    /// rewritten without a change of state.
+    /// Runs a round of the dual write, and copies the objects that rounds can miss: those that the state does not name,
+    /// and mutable objects that were rewritten without a change of state.
     ///
-    /// It checks only what is new since the last call, so a call before draining keeps the one after it short.
+    /// Checks only what is new since the last call. Calling it before the drain therefore shortens the call after the
+    /// drain.
     pub(crate) async fn catch_up(&mut self, link: &Link) -> Result<(), Status> {
         self.dual_write.round(link).await?;
         let unnamed = list_unnamed(link).await?;
@@ -60,10 +62,10 @@ impl Transfer {
     }
 }
 
-/// Has the target check the staged copy, and returns the reasons that it cannot serve the tenant.
+/// Asks the target to check the staged copy, and returns the reasons why it cannot serve the tenant.
 ///
-/// Objects that the target lacks are copied again before they count as a problem. Those that the source has lost
-/// too are no problem, because the target repairs what the source would have.
+/// Objects that the target lacks are copied again before they count as a problem. Objects that are also missing at the
+/// source do not count, because the target will repair them just as the source would have.
 pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, Status> {
     let check = || async {
         let request = v1::VerifyImportRequest { id: Some(link.id.clone()), thorough };
@@ -85,8 +87,8 @@ pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, S
     Ok(result.problems)
 }
 
-/// Makes both cells scan with the rules that either has seen the prefilter miss. The target must be last, because it
-/// needs the times at which the source noticed them.
+/// Merges the two cells' lists of rules that had a prefilter false negative, so that both bypass the prefilter for
+/// those rules. The target is updated last, because it needs the time at which the source noticed each rule.
 async fn merge_prefilter_misses(link: &Link) -> Result<(), Status> {
     let merge = async {
         let of_target = link.target.merge_prefilter_misses(v1::PrefilterMisses::default()).await?;

@@ -16,7 +16,7 @@ use types::Digest;
 use super::{Link, throttle::Throttle};
 use crate::{Cell, Limits, cell::failed_to, clock::race};
 
-/// Keys in one request for sizes or checksums. The latter reads about 128 KiB for each.
+/// Maximum number of keys in one request for sizes or checksums. Computing checksums reads about 128 KiB per key.
 const KEYS_PER_STAT: usize = 500;
 /// Limits of one batch, which the controller holds in memory. A larger object is a batch by itself.
 const BATCH: Amount = Amount { objects: 64, bytes: 4 << 20 };
@@ -124,7 +124,8 @@ pub(super) async fn copy(
     limits: impl Fn() -> Limits,
     mut copied: impl FnMut(Amount),
 ) -> Result<(), Status> {
-    // The order of the keys would put all small objects together, and leave one of the two limits unused at any time.
+    // Shuffle the objects by sorting on a hash of the key. Key order would group small objects together, so the copy
+    // would hit the object limit or the byte limit while leaving the other unused.
     let mut waiting: Vec<_> = remaining.iter().cloned().collect();
     waiting.sort_by_cached_key(|object| Digest::of(object.key.as_bytes()));
     let mut waiting = VecDeque::from(waiting);
@@ -176,8 +177,8 @@ fn amount(batch: &[Difference]) -> Amount {
     Amount { objects: batch.len() as u64, bytes: batch.iter().map(|object| object.bytes).sum() }
 }
 
-/// Copies a batch. Objects that another copy has written in the meantime are compared again, because that copy may
-/// have been of an older version.
+/// Copies a batch. If a concurrent writer has changed an object at the target, compares that object again, because the
+/// writer may have stored an older version.
 async fn copy_batch(link: &Link, batch: Vec<Difference>) -> Result<Vec<Difference>, Status> {
     let mut left = batch.clone();
     for _ in 0..MAX_ATTEMPTS {
@@ -193,8 +194,8 @@ async fn copy_batch(link: &Link, batch: Vec<Difference>) -> Result<Vec<Differenc
 
 /// Copies objects, and returns the keys of those that changed at the target after they were compared.
 ///
-/// The source is read after the comparison, so its version is at least as new as the one that it replaces, however late
-/// the write arrives.
+/// The source is read after the comparison, and the write is conditional. Even a delayed write therefore never replaces
+/// a newer version with an older one.
 async fn copy_once(link: &Link, objects: Vec<Difference>) -> Result<Vec<String>, Status> {
     let keys = objects.iter().map(|object| object.key.clone()).collect();
     let parts = link.source.read_objects(v1::ReadObjectsRequest { id: Some(link.id.clone()), keys }).await;

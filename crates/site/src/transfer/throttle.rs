@@ -5,9 +5,10 @@ use std::time::Duration;
 use super::objects::Amount;
 use crate::Limits;
 
-/// Batches per second at the limit. A cell handles a batch's objects at once, so a large one delays its other work.
+/// Number of batches per second when copying at the rate limit. Batches are kept small, because a cell handles all
+/// objects of a batch at once, which delays its other work.
 const STEPS_PER_SECOND: u64 = 100;
-/// Unused time counts for this many batches at most, so there are no long bursts.
+/// Maximum credit that accumulates while idle, in batches. This limits the size of a burst.
 const MAX_SAVED_STEPS: i128 = 10;
 const MICROS_PER_SECOND: i128 = 1_000_000;
 
@@ -18,7 +19,8 @@ pub(super) struct Throttle {
     objects: Bucket,
 }
 
-/// The millionths of a unit that have been sent ahead of the limit. Negative after a pause.
+/// A token bucket. Holds the amount sent ahead of the rate limit, in millionths of a byte or object. A negative value
+/// is credit from a pause.
 #[derive(Debug, Default)]
 struct Bucket(i128);
 

@@ -39,7 +39,7 @@ impl Store {
     async fn probe(&self) -> Result<(), Error> {
         let etag = if self.is_azure() { UNMATCHED_AZURE_ETAG } else { UNMATCHED_ETAG };
         let version = UpdateVersion { e_tag: Some(etag.to_owned()), version: Some(UNMATCHED_GENERATION.to_owned()) };
-        // The first write may create the object.
+        // Try twice, because the first write succeeds if the probe object does not exist yet.
         let is_rejected = self.is_rejected(PutMode::Create).await? || self.is_rejected(PutMode::Create).await?;
         if is_rejected && self.is_rejected(PutMode::Update(version)).await? {
             return Ok(());

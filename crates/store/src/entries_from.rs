@@ -40,8 +40,8 @@ impl Store {
                 Ok(Some(Entry { key: key.to_owned(), ..entry(&found, is_local) }))
             }
             Err(object_store::Error::NotFound { .. }) => Ok(None),
-            // `HEAD` fails for some objects that can be listed, such as those encrypted with a customer's key. Without a
-            // strong ETag, its response may also differ from the listing.
+            // Fall back to a listing. `HEAD` fails for some objects that can be listed, such as those encrypted with a
+            // customer's key. Without a strong ETag, a `HEAD` response may also differ from the listing.
             Ok(_) | Err(_) => Ok(self.first_entry_from(key.as_bytes()).await?.filter(|first| first.key == key)),
         }
     }
@@ -51,7 +51,8 @@ impl Store {
 fn offset_before(start: &[u8]) -> Option<Path> {
     let text = start.utf8_chunks().next()?.valid();
     text.char_indices().rev().find_map(|(at, last)| {
-        // A lower character may be invalid here, such as a second slash. The one below it then is valid.
+        // Decrement the last character. If that makes the path invalid, for example with a double slash, decrement it
+        // once more.
         let mut lower = (1..=2).filter_map(|step| char::from_u32(u32::from(last).checked_sub(step)?));
         lower.find_map(|lower| {
             let name = format!("{}{lower}\u{fffd}", &text[..at]);

@@ -220,7 +220,7 @@ fn open_local(url: &str, parsed: &Url, create: bool) -> Result<Inner, Error> {
         durable::create_root(&root).map_err(|source| to_error(local_error(source)))?;
         Box::new(LocalFileSystem::new_with_prefix(&root).map_err(to_error)?.with_fsync(true))
     } else {
-        // `new_with_prefix` needs the directory to exist.
+        // `new_with_prefix` fails for a missing directory, so apply the prefix with a wrapper instead.
         let prefix = Path::from_absolute_path(&root).map_err(|source| to_error(source.into()))?;
         Box::new(PrefixStore::new(LocalFileSystem::new().with_fsync(true), prefix))
     };

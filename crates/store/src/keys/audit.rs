@@ -30,7 +30,7 @@ impl AuditObject {
         format!("audit/{archive}/{tenant}/{first:020}-{last:020}.jsonl")
     }
 
-    /// Returns `None` for the key of any other object.
+    /// Parses a key. Returns `None` if it is not the key of an audit object.
     pub fn parse(key: &str) -> Option<Self> {
         let ["audit", _, tenant, name] = *key.split('/').collect::<Vec<_>>() else { return None };
         let (first, last) = name.strip_suffix(".jsonl")?.split_once('-')?;

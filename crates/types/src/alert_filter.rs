@@ -46,7 +46,7 @@ impl FromStr for Severity {
     }
 }
 
-/// Selects alerts. An alert must satisfy every field. A list is satisfied by any of its items, or by being empty.
+/// Selects alerts. An alert must match every field. A list matches if it is empty or if any of its items matches.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct AlertFilter {
     pub rulesets: Vec<Name>,
@@ -64,7 +64,8 @@ impl AlertFilter {
     /// Maximum length of a rule pattern or tag.
     pub const MAX_ITEM_BYTES: usize = 256;
 
-    /// Returns whether the filter selects this ruleset and corpus. Unscanned files are filtered by these alone.
+    /// Returns whether the filter selects this ruleset and corpus. This is the only part of the filter that applies to
+    /// unscanned files.
     pub fn selects_hunt(&self, ruleset: &Name, corpus: &Name) -> bool {
         any_or_empty(&self.rulesets, |name| name == ruleset) && any_or_empty(&self.corpora, |name| name == corpus)
     }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Digest, Exception};
 
-/// Separates an archive from a member in paths for people: `a.zip!/b.tar!/c.exe`.
+/// Separates an archive from a member in displayed paths: `a.zip!/b.tar!/c.exe`.
 pub const MEMBER_SEPARATOR: &str = "!/";
 
 /// The version of the set of formats that can be unpacked.
@@ -116,7 +116,7 @@ impl ArchiveProblem {
 
     /// Returns the outcome of a stored file that has this problem and no finding.
     ///
-    /// If a file has several problems, the least one decides.
+    /// If a file has several problems, the one that is declared first in this enum determines the outcome.
     pub const fn exception(self) -> Exception {
         match self {
             Self::Encrypted | Self::Unsupported | Self::Damaged => Exception::Unreadable,
@@ -168,7 +168,8 @@ impl ArchiveReport {
         }
     }
 
-    /// Returns the outcome of the stored file if it has no finding, or `None` if it is then clean.
+    /// Returns the exception that the stored file gets if no rule matched it. Returns `None` if the archive was fully
+    /// scanned.
     pub fn exception(&self) -> Option<Exception> {
         self.problems.first().map(|first| first.problem.exception())
     }

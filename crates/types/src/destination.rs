@@ -76,7 +76,7 @@ pub struct DestinationSpec {
     pub format: AlertFormat,
     /// The scheme, host and port of the URL. The rest of a URL can be a secret, so only this part is shown.
     pub origin: String,
-    /// The whole URL, and the signing secrets or the token.
+    /// The encrypted secrets: the whole URL, and the signing secrets or the token.
     pub sealed: Sealed,
     pub filter: AlertFilter,
     /// Whether files that could not be scanned cause alerts.
@@ -131,7 +131,7 @@ impl DestinationSpec {
         check_ca_pem(self.ca_pem.as_deref())
     }
 
-    /// Returns whether an approval of `approved` also covers this configuration.
+    /// Returns whether an approval remains valid when the configuration changes from `approved` to `self`.
     pub fn keeps_approval_of(&self, approved: &Self) -> bool {
         (&self.origin, &self.ca_pem, self.include_matches)
             == (&approved.origin, &approved.ca_pem, approved.include_matches)

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::endpoint::check_url;
 
-/// The source of a corpus's change events. Events only name files to look up; listings still find what they miss.
+/// The source of a corpus's change events. An event only names a file to look up. Listings still run, and find any
+/// change that had no event.
 #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
 pub enum EventSource {
     /// Notifications that are posted to the web server.

@@ -45,11 +45,11 @@ pub struct FeedSpec {
     pub interval_ms: u64,
     /// The corpora that the ruleset runs on.
     pub corpora: CorpusSelection,
-    /// A corpus of benign files. An update whose rules match it is held.
+    /// A corpus of benign files. If an update's rules match any of them, the update is held for review.
     pub known_good: Option<Name>,
-    /// An update that loses more than this percentage of the rules is held. 100 allows any loss.
+    /// Maximum percentage of the rules that an update may remove without being held for review. 100 allows any loss.
     pub max_loss_percent: u32,
-    /// Whether rule files that do not compile are left out. Otherwise they cause the update to be rejected.
+    /// Whether rules that do not compile are skipped. Otherwise they cause the update to be rejected.
     pub skip_invalid: bool,
     /// The external variables that the rules use, each as `NAME=VALUE`.
     pub definitions: Vec<String>,
@@ -160,7 +160,7 @@ impl FeedSpec {
         check_ca_pem(self.ca_pem.as_deref())
     }
 
-    /// Returns whether an approval of `approved` also covers this configuration.
+    /// Returns whether an approval remains valid when the configuration changes from `approved` to `self`.
     pub fn keeps_approval_of(&self, approved: &Self) -> bool {
         (&self.source, &self.ca_pem) == (&approved.source, &approved.ca_pem)
     }

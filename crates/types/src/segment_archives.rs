@@ -1,4 +1,4 @@
-//! The record of a segment's archives, from which receipts are summed and rescans are chosen.
+//! Records the archives in a segment. The records are used to compute receipt totals and to choose archives to rescan.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ArchiveLimits, ArchiveProblem, ArchiveReport, ArchiveTotals, FileOrdinal};
 
-/// Maximum number of archives per segment that keep a detail, which bounds that text at about 2 KiB.
+/// Maximum number of archives per segment whose `detail` text is kept. This bounds the text at about 2 KiB per segment.
 const MAX_DETAILS: usize = 8;
 const MAX_DETAIL_CHARS: usize = 240;
 
@@ -42,23 +42,23 @@ pub struct ListedArchive {
 
 /// The archives of one segment, for one ruleset version.
 ///
-/// Archives that may be rescanned individually are listed, so that their share of the totals can be replaced. All
-/// others are only summed.
+/// An archive that may be rescanned individually has its own entry in `listed`, so that a rescan can replace its
+/// contribution to the totals. For all other archives, only sums are stored.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub struct SegmentArchives {
     /// Number of archives that are not listed.
     pub files: u64,
-    /// Number of their members.
+    /// Number of members in the archives that are not listed.
     pub members: u64,
-    /// Number of bytes unpacked from them.
+    /// Number of bytes unpacked from the archives that are not listed.
     pub expanded_bytes: u64,
     pub listed: BTreeMap<FileOrdinal, ListedArchive>,
 }
 
 impl SegmentArchives {
-    /// Records the scan of a file that is listed or has not been counted yet. `report` is `None` if the file is not an
-    /// archive or could not be scanned.
+    /// Records the scan of a file, replacing its entry in `listed`, if any. The file must not already be counted in the
+    /// sums. `report` is `None` if the file is not an archive or could not be scanned.
     pub fn record(
         &mut self,
         file: FileOrdinal,
@@ -81,7 +81,7 @@ impl SegmentArchives {
         self.listed.insert(file, ListedArchive { members, expanded_bytes, problems, detail, settings });
     }
 
-    /// Keeps the details of the first 8 archives that have one, and shortens them.
+    /// Limits the size of the `detail` texts: shortens the first 8 that are not empty, and clears the rest.
     pub fn limit_details(&mut self) {
         let details = self.listed.values_mut().map(|archive| &mut archive.detail).filter(|detail| !detail.is_empty());
         for (position, detail) in details.enumerate() {
@@ -113,7 +113,7 @@ impl SegmentArchives {
     }
 }
 
-/// Removes the middle of a long detail, because it ends with the problem.
+/// Shortens a long `detail` by removing its middle. The end is kept, because it names the problem.
 fn shorten(detail: &str) -> String {
     let length = detail.chars().count();
     if length <= MAX_DETAIL_CHARS {

@@ -44,7 +44,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_IDENTITY", value_name = "DIR")]
     pub(crate) identity: Option<PathBuf>,
 
-    /// Directory with a certificate directory DIR/CELL of the role router for each cell that requires one
+    /// Directory with a subdirectory DIR/CELL for each cell that requires a client certificate. The certificates must
+    /// have the router role
     #[arg(long, value_name = "DIR")]
     pub(crate) cell_identities: Option<PathBuf>,
 

@@ -1,4 +1,4 @@
-//! The cell of each tenant, from the cached placement and from what cells have reported since.
+//! Maps each tenant to its cell, using the cached placement and more recent reports from cells.
 //!
 //! Cells enforce ownership themselves, so an outdated entry costs only a redirect.
 
@@ -19,7 +19,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for reading the placement while a call waits.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time after which a current placement overrides a cell's report.
+/// Time for which a cell's report of a tenant's owner takes precedence over the placement. A placement that is read
+/// later overrides the report.
 const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -31,7 +31,8 @@ impl From<Error> for Status {
     }
 }
 
-/// Removes everything from a status that would direct a client to a cell. Such a status becomes a request to retry.
+/// Prepares a cell's status for the client. A redirect becomes a retryable error, so that the client does not bypass
+/// the router.
 pub(crate) fn for_client(status: Status) -> Status {
     if leader_hint(&status).is_some() || moved_hint(&status).is_some() || is_transport_error(&status) {
         return Status::unavailable("the call to the tenant's cell was interrupted; try again");

@@ -129,7 +129,8 @@ impl Program {
 
 /// Returns the routes for `/healthz`, `/readyz` and `/metrics`.
 ///
-/// Readiness does not depend on the cells, since one that stops must not take the routers of the others out of service.
+/// Readiness does not depend on the cells. Otherwise one failed cell would take all routers out of service, and cut off
+/// the tenants of healthy cells.
 fn http_routes(router: &Arc<Router>) -> axum::Router {
     let (for_health, for_metrics) = (Arc::clone(router), Arc::clone(router));
     let readiness = move || match for_health.directory.age() {

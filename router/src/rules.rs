@@ -18,7 +18,7 @@ pub(crate) struct Route {
 pub(crate) enum Rule {
     /// Goes to the cell of the tenant that the request names.
     Write(TenantField, Effect),
-    /// Likewise. The second field applies if the request names no tenant.
+    /// Goes to the cell of the tenant that the request names. The second field applies if the request names no tenant.
     Read(TenantField, WithoutTenant),
     WatchHunts,
     ReadTables,
@@ -26,7 +26,7 @@ pub(crate) enum Rule {
     Batch,
     Status,
     Site(SiteCall),
-    /// Concerns one cluster and not a tenant.
+    /// Rejected by the router, because the call concerns a single cell rather than a tenant.
     Refuse,
 }
 
@@ -46,17 +46,17 @@ pub(crate) enum Effect {
 /// The handling of a read that names no tenant.
 #[derive(Clone, Copy)]
 pub(crate) enum WithoutTenant {
-    /// A cell rejects it.
+    /// The request is invalid. It is forwarded to any cell, which rejects it.
     Invalid,
     /// Combines the tenants' responses with this function.
     Merge(fn(&[Bytes]) -> Result<Bytes, Status>),
     /// Sends the tenants' streams one after another.
     Chain,
-    /// Likewise, for streams whose first message is a header.
+    /// Like `Chain`, for streams whose first message is a header. Only the first stream's header is sent.
     ChainAfterHeader,
     /// Goes to the owner of the corpus whose ID this function returns.
     ByCorpusId(fn(&[u8]) -> Result<u32, Status>),
-    /// Each cell has its own result, and they cannot be combined.
+    /// Rejected by the router, because the results of different cells cannot be combined.
     Refuse,
 }
 
@@ -80,7 +80,8 @@ impl TenantField {
     pub(crate) const fn of<T: Message + Default + TenantScoped>() -> Self {
         Self {
             get: |request| Ok(decode::<T>(request)?.tenant().map(std::mem::take).unwrap_or_default()),
-            // Protobuf merges concatenated messages, so fields that the router does not know are kept.
+            // Set the tenant by appending a second message, which Protobuf merges into the first. This preserves fields
+            // that the router does not know.
             set: |request, tenant| {
                 let mut patch = T::default();
                 if let Some(field) = patch.tenant() {
@@ -112,7 +113,8 @@ macro_rules! by_corpus_id {
     };
 }
 
-/// Concatenated responses are one message with all of their items.
+/// Merges responses by concatenating their bytes. Protobuf decodes the result as one message with the repeated fields
+/// of all responses.
 const CONCATENATE: WithoutTenant = WithoutTenant::Merge(|responses| Ok(responses.concat().into()));
 
 static ROUTES: &[Route] = routes! {
@@ -186,7 +188,7 @@ mod tests {
     use super::*;
     use crate::codec::encode;
 
-    /// A test of `auth` checks that the permission table lists every RPC of the protocol.
+    /// Relies on the permission table to list every RPC, which a test in `auth` checks.
     #[test]
     fn every_rpc_has_a_routing_rule() {
         for rpc in RPC_RULES {

@@ -20,10 +20,10 @@ use crate::{
     server::Router,
 };
 
-/// Time for which a call is held during a cut-over. It exceeds the 2 s for which a tenant can stay frozen. The client
-/// is then told to retry.
+/// Maximum time that a call waits for a cut-over before the client is told to retry. It exceeds the base freeze timeout
+/// of 2 s.
 pub(crate) const HOLD: Duration = Duration::from_secs(3);
-/// The same for calls that clients do not retry. They wait 10 s for tables.
+/// Like `HOLD`, for calls that clients do not retry. It is shorter than the client's 10 s timeout for reading tables.
 pub(crate) const LONG_HOLD: Duration = Duration::from_secs(9);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
 /// Interval at which a held call checks whether it is waiting at the wrong cell.
@@ -78,7 +78,9 @@ impl<'a> Search<'a> {
                 return Ok(());
             }
         } else if self.checked_at.elapsed() >= RECHECK_INTERVAL {
-            // The cell may be importing the tenant from another one, or a router may have stopped before its claim.
+            // Ask all cells, because this cell may still be importing the tenant from its owner. If no cell has the
+            // tenant, place it again: a router may have stopped after updating the placement but before the cell
+            // claimed the tenant.
             if !self.survey().await.found && self.effect != Effect::Read {
                 let _ = self.place(SURVEY_TIMEOUT).await;
             }
@@ -97,13 +99,15 @@ impl<'a> Search<'a> {
         if refreshed.is_ok() && self.effect == Effect::Create {
             return self.place(PLACE_TIMEOUT).await;
         }
-        // Even a current placement lacks the tenants of a cluster that is about to join.
+        // Ask the cells directly. Even a current placement lacks the tenants of a cluster that is about to join the
+        // site.
         let survey = self.survey().await;
         if survey.found || (survey.is_absent && self.effect != Effect::Create) {
             return Ok(());
         }
         refreshed?;
-        // Clients read before they create a tenant, and a stopped cell must not prevent that.
+        // Let a read treat the tenant as empty. Clients read before they create a tenant, so failing here would let one
+        // stopped cell block the creation of tenants.
         if self.effect == Effect::Read {
             return Ok(());
         }

@@ -31,7 +31,8 @@ use crate::{
     rules::{self, Rule},
 };
 
-/// Maximum size of a message of an upload. Cells accept chunks of up to 1 MiB, and explain that limit themselves.
+/// Maximum size of one message in an upload. It exceeds the cells' limit of 1 MiB per chunk, so that a slightly
+/// oversized chunk gets the cell's explanatory error.
 const MAX_UPLOAD_MESSAGE_BYTES: usize = 2 << 20;
 
 /// The state that all calls share.
@@ -63,7 +64,7 @@ async fn observe(State(router): State<Arc<Router>>, request: Request, next: Next
     let (started, path) = (Instant::now(), request.uri().path().to_owned());
     let response = next.run(request).await;
     let status = Status::from_header_map(response.headers()).unwrap_or_else(|| Status::ok(""));
-    // The caller chooses the path, so only known names are used.
+    // Use only known method names as metric labels, because the caller can send any path.
     let method = rbac::rule(&path).map_or("unknown", |rule| rule.name);
     router.metrics.record_request(method, status.code(), started.elapsed());
 
@@ -86,7 +87,7 @@ async fn handle(State(router): State<Arc<Router>>, request: Request) -> Response
         Err(status) => return status.into_http(),
     };
     let limit = if matches!(call.route.rule, Rule::ScanFile) { MAX_UPLOAD_MESSAGE_BYTES } else { MAX_MESSAGE_BYTES };
-    // On the wire, a single message is a stream like any other.
+    // Handle every call as streaming. On the wire, a unary call is a stream of one message.
     Grpc::new(RawCodec).max_decoding_message_size(limit).streaming(call, request).await.into_response()
 }
 

@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 
-/// Maximum size of the start of an upload that is kept for another attempt. A server that redirects the call does so
-/// at once, and flow control lets about 1 MiB through before that.
+/// Maximum number of bytes of an upload that are buffered, so that it can be resent to another server. A server
+/// redirects a call immediately, and flow control lets only about 1 MiB through before then.
 const MAX_REPLAY_BYTES: usize = 4 << 20;
 
 /// The body of a request.
@@ -25,7 +25,7 @@ pub(crate) struct Upload {
     /// The messages read so far, or `None` once they have exceeded the limit.
     replay: Option<Vec<Bytes>>,
     bytes: usize,
-    /// The number of the only attempt that may read.
+    /// The number of the current attempt. Earlier attempts may no longer read from the stream.
     attempt: u64,
 }
 
@@ -61,7 +61,7 @@ impl Upload {
             return Poll::Ready(Some(message.clone()));
         }
         let Some(message) = ready!(self.rest.poll_next_unpin(context)) else { return Poll::Ready(None) };
-        // The handle counts too, so that empty messages cannot fill the memory.
+        // Include the per-message overhead, so that a flood of empty messages cannot exhaust memory.
         self.bytes += message.len() + size_of::<Bytes>();
         match &mut self.replay {
             Some(replay) if self.bytes <= MAX_REPLAY_BYTES => replay.push(message.clone()),

@@ -32,7 +32,7 @@ const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) type Responses = BoxStream<'static, Result<Bytes, Status>>;
 type Outcome = Result<Response<Responses>, Status>;
-/// The cells whose tenants a merged response lacks.
+/// The cells that are missing from a merged response.
 type Missing = BTreeSet<Name>;
 
 /// A call whose caller has the required role.
@@ -41,7 +41,8 @@ pub(crate) struct Call {
     router: Arc<Router>,
     pub(crate) route: &'static Route,
     caller: Caller,
-    /// The caller's name for cells, or `None` if the router makes the call as itself.
+    /// The metadata value that identifies the caller to cells, or `None` if the router makes the call under its own
+    /// identity.
     forwarded: Option<AsciiMetadataValue>,
     /// The router's address, for the client.
     address: String,
@@ -54,7 +55,8 @@ impl Call {
         caller: Caller,
         address: String,
     ) -> Result<Self, Status> {
-        // A web server looks up a token before it knows the user. It has the same role as this router.
+        // A web server looks up a token before it knows the user, so there is no user to forward. The router makes this
+        // call under its own identity, which has the same role as the web server's.
         let is_own = route.path.ends_with("/LookUpToken") && caller.role() == Some(Role::Router);
         let forwarded = if is_own { None } else { Some(caller.to_metadata()?) };
         Ok(Self { router, route, forwarded, caller, address })
@@ -80,7 +82,8 @@ impl Call {
         }
     }
 
-    /// Returns the status of a call that must be made to a cell. Only callers of all tenants learn the addresses.
+    /// Returns the error for a call that must be sent directly to a cell. It lists the cells' addresses only if the
+    /// caller may access all tenants.
     fn refusal(&self) -> Status {
         let cells = self.router.cells.all();
         let cells: Vec<_> = cells.iter().map(|cell| format!("{} at {}", cell.name, cell.addresses.join(","))).collect();

@@ -15,7 +15,7 @@ use crate::{
     error::Error,
 };
 
-/// Timeout for a cell's status. Clients wait 2 s for the router's.
+/// Timeout for a cell's status. It is shorter than the 2 s that clients wait for the router's status.
 const CELL_TIMEOUT: Duration = Duration::from_millis(1500);
 const NODE_ID: u64 = 1;
 

@@ -21,7 +21,7 @@ use crate::{
     upload::Source,
 };
 
-/// Time for which a denial is delayed to record it.
+/// Maximum time to wait for a denied call to be recorded in the audit log before responding.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The tenants that a request concerns.
@@ -58,7 +58,7 @@ impl Call {
             return Err(Status::invalid_argument("expected ScanFileWish as the first message"));
         };
         let scope = self.scope(parameters.tenant, &first).await?;
-        // The cell rejects an upload that ends early.
+        // If the client's stream fails, just end the upload. The cell then rejects it as incomplete.
         let source = Source::upload(first, rest.scan((), |(), message| ready(message.ok())).boxed());
         let tenant = match scope {
             Scope::One(tenant) => tenant,
@@ -69,7 +69,8 @@ impl Call {
         Ok(Response::new(self.send(search, self.route.path, &source).await?.boxed()))
     }
 
-    /// Starts the search for a write, after checking that the caller may create the tenant if the write would.
+    /// Starts the search for the cell that will handle a write. If the write would create the tenant, first checks that
+    /// the caller's authentication is strong enough for every cell.
     pub(super) fn search_for_write<'a>(
         &'a self,
         tenant: &'a Tenant,
@@ -94,8 +95,8 @@ impl Call {
         Ok(named.parse().map_or(Scope::Invalid, Scope::One))
     }
 
-    /// Sends a request that the router has denied to the caller's own cell, which denies it too and records that in
-    /// its audit log. The router has no audit log.
+    /// Records a denied request in an audit log. The router has no audit log, so it sends the request to the cell of
+    /// the caller's tenant, which also denies the request and records it.
     pub(crate) async fn audit_denial(&self, request: Bytes) {
         let owner = self.caller.tenant().and_then(|tenant| self.router.directory.owner(tenant));
         let cells = &self.router.cells;
@@ -117,7 +118,7 @@ impl Call {
         source: &Source,
     ) -> Result<Reply, Error> {
         loop {
-            // Every cell treats a tenant that it does not know as empty.
+            // If the tenant does not exist, any cell can respond, because cells treat an unknown tenant as empty.
             let cell = search.cell().await?.map_or_else(|| self.router.cells.any(), Ok)?;
             match cell.call(path, self.forwarded.as_ref(), source).await {
                 Err(Error::Rejected(status)) => search.follow(&cell.name, moved_hint(&status).ok_or(status)?).await?,

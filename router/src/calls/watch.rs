@@ -16,10 +16,10 @@ use crate::{
     upload::Source,
 };
 
-/// Pause before a watch is opened again, in case the cell ends each one at once.
+/// Delay before reopening a watch. It prevents a busy loop if the cell ends every watch immediately.
 const REOPEN_DELAY: Duration = Duration::from_millis(20);
 const OWNER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// The default and minimum interval of a watch on all tenants, each round of which makes one call per tenant.
+/// The default and minimum polling interval for a watch on all tenants. Each poll makes one call per tenant.
 const MIN_POLL_INTERVAL_MS: u64 = 250;
 const MAX_POLL_INTERVAL_MS: u64 = 3_600_000;
 
@@ -76,8 +76,10 @@ impl Call {
         Ok((encode(&response), missing))
     }
 
-    /// Waits until the tenant is known to be in another cell. A cell does not end the watch of a tenant that it does
-    /// not know when that tenant is placed elsewhere.
+    /// Waits until the directory shows the tenant in a cell other than `cell`.
+    ///
+    /// A watch may start before its tenant exists. If the tenant is then placed elsewhere, `cell` does not notice and
+    /// never ends the watch.
     async fn left(&self, tenant: &Tenant, cell: Name) {
         while self.router.directory.owner(tenant).is_none_or(|owner| owner.cell == cell) {
             sleep(OWNER_CHECK_INTERVAL).await;
@@ -98,7 +100,7 @@ impl Relay {
                 return Ok(Some((message, self)));
             }
             sleep(REOPEN_DELAY).await;
-            // Each message has the whole state, so none is lost.
+            // Reopen the watch. Each message has the complete state, so the client misses nothing.
             self.reply = self.call.read_tenant(&self.tenant, self.request.clone()).await?;
         }
     }
@@ -110,9 +112,10 @@ impl Poller {
             sleep(Duration::from_millis(self.request.interval_ms.clamp(MIN_POLL_INTERVAL_MS, MAX_POLL_INTERVAL_MS)))
                 .await;
             let (hunts, missing) = self.call.poll_hunts(&self.request).await?;
-            // Only a new response can name other cells in its metadata.
+            // The missing cells are reported in the response's metadata, which has already been sent. If they change,
+            // the client must start a new watch.
             if missing != self.missing {
-                return Err(Status::unavailable("a cell has stopped or returned; start the watch again"));
+                return Err(Status::unavailable("the set of available cells has changed; restart the watch"));
             }
             if hunts != self.last {
                 self.last = hunts.clone();

@@ -35,14 +35,15 @@ use crate::{
 
 /// Maximum number of calls in progress per cell, including watches. An eighth of a member's limit of connections.
 const MAX_CALLS: usize = 4096;
-/// Maximum number of uploads in progress per cell. Each keeps up to 4 MiB, which is 256 MiB in total.
+/// Maximum number of uploads in progress per cell. Each buffers up to 4 MiB for retries, which is 256 MiB in total.
 const MAX_UPLOADS: usize = 64;
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 /// Timeout for the start of a response. It is twice the time for which clients wait for a push.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
-/// The same for polling a feed. It exceeds the cell's own limit of 10 minutes.
+/// Response timeout for polling a feed. It exceeds the cell's own limit of 10 minutes.
 const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
-/// The same for an upload. It exceeds the cell's own limit for the largest file at the lowest rate.
+/// Response timeout for an upload. It exceeds the time that a cell allows for the largest file at the lowest upload
+/// rate.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 
 pub(crate) struct Cell {
@@ -164,7 +165,8 @@ impl Cell {
     }
 }
 
-/// Returns whether the member is unreachable or not the leader. Clients retry the leader's own failures themselves.
+/// Returns whether the member is unreachable or not the leader. The router does not retry errors from the leader
+/// itself, because clients do that.
 fn needs_other_leader(status: &Status) -> bool {
     let is_leaders_own = status.metadata().contains_key(FAILING_METADATA)
         || matches!(status.code(), Code::ResourceExhausted | Code::DeadlineExceeded | Code::Aborted);

@@ -7,8 +7,8 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Time without contact with a leader after which a cell counts as down. It covers an election, and leaves a merged
-/// read time to finish within the 5 s for which clients wait.
+/// Time without contact with a leader after which a cell counts as down. It is long enough for an election, and short
+/// enough for a merged read to finish within the client's 5 s timeout.
 pub(super) const DOWN_AFTER: Duration = Duration::from_secs(3);
 /// Time without contact after which a leader of an older term is accepted, as when a cell was restored from a backup.
 const TERM_VALIDITY: Duration = Duration::from_secs(1);
@@ -50,7 +50,8 @@ impl Leader {
             if term < state.term && state.contact.is_some_and(|contact| contact.elapsed() < TERM_VALIDITY) {
                 return false;
             }
-            // One member may be reachable at several addresses. Switching between them would restart its calls.
+            // Within a term, keep the known address. The leader may be reachable at several addresses, and switching
+            // between them would restart the calls in progress.
             let is_same = term == state.term && state.contact.is_some_and(|at| at.elapsed() < TERM_VALIDITY);
             if is_same && state.address.as_deref().is_some_and(|known| known != address) {
                 return false;
@@ -89,7 +90,7 @@ impl Leader {
             if address.is_some() && address.as_deref() != old {
                 return address;
             }
-            // The state is read again in either case.
+            // Ignore the result: the loop rereads the state after both a change and a timeout.
             let _ = timeout_at(down_at, changes.changed()).await;
         }
     }

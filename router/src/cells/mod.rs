@@ -55,8 +55,10 @@ impl Cells {
         self.by_name.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// Checks that the caller has authenticated as strongly as every cell requires. No cell checks the calls that read
-    /// or change the placement, so a router with weaker authentication would otherwise open them to anyone.
+    /// Checks that the caller's authentication is strong enough for every cell.
+    ///
+    /// Calls that read or change the placement never reach a cell. Without this check, a router with weaker
+    /// authentication than the cells would let anyone make them.
     pub(crate) fn check_authentication(&self, caller: &Caller) -> Result<(), Status> {
         let profiles: Vec<_> = self.all().iter().filter_map(|cell| cell.profile.borrow().clone()).collect();
         if profiles.is_empty() && (caller.identity().is_none() || caller.peer().identity().is_none()) {
@@ -64,7 +66,7 @@ impl Cells {
         }
         if !profiles.iter().all(|profile| profile.accepts(caller)) {
             return Err(Status::permission_denied(
-                "a cell requires stronger authentication than the router; start the router with the same kind",
+                "a cell requires stronger authentication than the router; use the same authentication mode for both",
             ));
         }
         Ok(())

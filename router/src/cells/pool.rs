@@ -1,7 +1,7 @@
 //! Connections to the members of one cell.
 //!
-//! Each call has a connection to itself. On a shared one, a client that stops reading would exhaust the flow-control
-//! window of all others, and watches would use up the cell's limit of streams per connection.
+//! Each call gets its own connection. On a shared connection, one client that stops reading would exhaust the
+//! flow-control window and stall all other calls. Watches would also use up the cell's limit of streams per connection.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},

@@ -10,9 +10,10 @@ use tonic::Status;
 use super::{Cell, leader::DOWN_AFTER, profile::Profile};
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The interval while the leader is silent, or the cell has not joined the site.
+/// Probe interval while the leader is not responding, or the cell has not joined the site.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
-/// The first log format whose members check a forwarded caller. Older ones would ignore it.
+/// Minimum log format that a cell must support. Members of older releases would ignore the forwarded caller instead of
+/// checking its permissions.
 const MIN_LOG_FORMAT: u32 = 8;
 
 /// Probes the cell forever.
@@ -23,7 +24,7 @@ pub(super) async fn run(cell: Arc<Cell>) {
 
 async fn poll_member(cell: &Cell, address: &str) {
     loop {
-        // The site file need not list every member.
+        // Also probe the leader that a follower names, because the site file may not list it.
         if let Some(leader) = probe(cell, address).await
             && !cell.addresses.contains(&leader)
         {

@@ -4,14 +4,16 @@ use admission::Caller;
 
 #[derive(Clone, Debug)]
 pub(super) struct Profile {
-    /// A cluster that has not joined a site would accept the calls of any tenant.
+    /// Whether the cluster has joined the site. Users' calls are not forwarded until it has, because it would accept
+    /// calls for any tenant.
     pub(super) has_joined: bool,
     /// The authentication mode, as in a status response.
     pub(super) access: String,
 }
 
 impl Profile {
-    /// Returns whether the cell accepts the way in which the caller, and any web server in between, has authenticated.
+    /// Returns whether the caller's authentication method is strong enough for the cell. For a call that a web server
+    /// forwarded, the web server's method must be too.
     pub(super) fn accepts(&self, caller: &Caller) -> bool {
         (caller.identity().is_some() && caller.peer().identity().is_some())
             || match self.access.as_str() {

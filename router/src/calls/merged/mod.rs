@@ -26,7 +26,7 @@ use crate::{
 /// Maximum number of concurrent requests that one call makes to each cell. The limit is per cell, so that a slow cell
 /// cannot delay the requests to the others.
 pub(super) const REQUESTS_PER_CELL: usize = 8;
-/// Timeout for one tenant's response. It leaves time to respond within the 5 s for which clients wait.
+/// Timeout for one tenant's response. It leaves the router time to respond within the client's 5 s timeout.
 const TENANT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum number of damaged objects in a response, as for a cluster.
 const MAX_DAMAGED_OBJECTS: usize = 10_000;
@@ -88,7 +88,7 @@ impl Call {
                 Err(Error::Rejected(status)) => return Err(status),
                 Err(Error::Unavailable { cell: failed, .. }) => {
                     missing.insert(failed);
-                    // Its other tenants would each wait for the same timeout.
+                    // Skip the remaining tenants of an unavailable cell, because each would wait for the same timeout.
                     if missing.contains(cell) {
                         break;
                     }

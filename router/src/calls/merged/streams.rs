@@ -27,14 +27,16 @@ pub(super) struct Reachable {
 }
 
 impl Call {
-    /// Responds with every tenant's stream, leaving out the first `header` messages of all but the first.
+    /// Concatenates the response streams of all tenants. Each stream starts with `header` header messages, which are
+    /// forwarded only for the first tenant.
     pub(super) async fn chain(&self, field: TenantField, request: Bytes, header: usize) -> Outcome {
         let Reachable { cells, tenants, missing } = self.reachable().await?;
         let mut requests = tenants.into_iter().map(move |tenant| ((field.set)(&request, tenant.0.as_str()), tenant));
-        // The first stream is opened now, so that a request that cells reject fails as it would on a cluster.
+        // Open the first stream before responding, so that an invalid request fails immediately, as it would on a
+        // single cluster.
         let first = match requests.next() {
             Some((request, tenant)) => self.read_tenant(&tenant, request).await?.boxed(),
-            // An empty message is a header without remarks.
+            // There are no tenants, so send only the header. An empty message decodes as a header with default values.
             None if !cells.is_empty() => stream::repeat(Bytes::new()).take(header).map(Ok).boxed(),
             None => return Err(all_missing()),
         };
@@ -52,8 +54,8 @@ impl Call {
         Ok(reply.boxed())
     }
 
-    /// Finds out which cells respond. A stream names the others before its first message, so a cell that fails later
-    /// ends the stream with an error.
+    /// Finds out which cells respond. A merged stream must report unreachable cells before its first message, so a cell
+    /// that fails later ends the stream with an error.
     pub(super) async fn reachable(&self) -> Result<Reachable, Status> {
         let mut by_cell = self.router.directory.tenants_by_cell().await?;
         let pings: Vec<_> = self.router.cells.all().into_iter().map(|cell| self.ping(cell)).collect();

@@ -40,7 +40,8 @@ impl Call {
         if let Some(unknown) = request.tables.iter().find(|name| !schema.tables.iter().any(|it| it.name == **name)) {
             return Err(Status::not_found(format!("there is no table {unknown}")));
         }
-        // The other fields describe one cell. Without a storage URL, clients read file names through the router.
+        // Return only the schema, because the other fields are specific to one cell. With no storage URL, clients read
+        // file names through the router.
         let head = v1::FrozenTables { tables: schema.tables, ..v1::FrozenTables::default() };
 
         let (of_cells, tables): (Vec<_>, Vec<_>) =

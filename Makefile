@@ -3,7 +3,7 @@
 # Outside of the repository, so that every checkout shares one set of compiled dependencies.
 export CARGO_TARGET_DIR ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/dragnet/target
 BIN := $(CARGO_TARGET_DIR)/release
-# Built by the set-up in a quarter of the time that the crate takes, which links it when it is told where it is.
+# tools/rocksdb.sh builds RocksDB much faster than librocksdb-sys does. These variables make the crate link that build.
 ifeq ($(shell uname -s),Linux)
 export ROCKSDB_LIB_DIR ?= $(shell tools/rocksdb.sh --where)
 export ROCKSDB_STATIC ?= 1
@@ -11,7 +11,12 @@ endif
 
 export RUSTC_WRAPPER ?= $(CURDIR)/tools/rustc-wrapper.sh
 
-# A fresh checkout has no next build: what the compiler notes for one is gigabytes, and a tenth of its time.
+# These targets optimize less, to build sooner. `build`, `install`, `dist` and `bench` use the Cargo profile unchanged.
+demo: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/tools/rustc-demo.sh
+test check e2e check-and-e2e: export RUSTC_WORKSPACE_WRAPPER = $(CURDIR)/tools/rustc-test.sh
+
+# Incremental compilation writes gigabytes and adds up to 10% to a first build. The demo and CI build only once.
+demo: export CARGO_INCREMENTAL = 0
 ifdef CI
 export CARGO_INCREMENTAL ?= 0
 endif
@@ -23,12 +28,12 @@ endif
 PREFIX ?= $(HOME)/.local
 
 help: ## show this list
-	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9]+:.*## / { printf "  make %-8s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-# One program has all that the demo starts. Its dependencies have the features of the whole workspace, so `make test` uses them again.
+# The `dragnet` binary contains every program that the demo starts. `make test` reuses its compiled dependencies.
 demo: ## build Dragnet and run a guided hunt on this machine
 	@tools/setup.sh build
-	@echo "building Dragnet; the first build takes about 30 minutes on 2 cores"
+	@echo "building Dragnet; the first build takes about 10 minutes on 2 cores"
 	@cargo build --locked --release --package dragnet
 	@"$(BIN)/dragnet" up --demo
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env bash
-# Runs rustc, and optimizes less of the code that mostly waits. `.ci/run` sets it as RUSTC_WORKSPACE_WRAPPER.
+# Runs rustc with less optimization for I/O-bound crates. The Makefile's test targets set it as RUSTC_WORKSPACE_WRAPPER.
 #
-# CI compiles every crate of the workspace for one run of the tests, where optimizing these takes longer than it saves.
-# Cargo keeps a workspace wrapper's output apart, so other builds never reuse it.
+# For a test run, optimizing these crates takes longer than it saves. Cargo stores a workspace wrapper's output
+# separately, so other builds never reuse it. Dependencies are not affected, and are shared.
 set -eu
 
 case " $* " in

@@ -59,7 +59,7 @@ pub(crate) fn quantities(_: &mut SchemaGenerator) -> Schema {
 
 /// Returns the schema of a Kubernetes object that is passed through unchanged. The API server validates it as part of
 /// the pod.
-pub(crate) fn as_it_is(_: &mut SchemaGenerator) -> Schema {
+pub(crate) fn passthrough(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }
 

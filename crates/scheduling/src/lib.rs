@@ -93,8 +93,8 @@ pub use share::Share;
 pub use state::{FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, State};
 pub use token::{Token, TokenCommand};
 pub use transfer::{
-    Chunk, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_BYTES, MAX_STAGED_BYTES, ScanAttempt, Staging,
-    StateManifest, TenantObject, TenantState,
+    Chunk, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, ScanAttempt,
+    Staging, StateManifest, TenantObject, TenantState,
 };
 pub use triage::{Decision, SetTriage, TRIAGE_FORMAT, Triage, TriageState};
 pub use view::{Backlog, HuntState, HuntView, PendingWork, Retries, WorkClass, WorkerShare};

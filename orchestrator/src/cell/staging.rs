@@ -10,7 +10,7 @@ use protocol::{
     ConvertError,
     v1::{self, state_part::Part},
 };
-use scheduling::{CellCommand, Chunk, MAX_STAGE_BYTES, Phase, State, StateManifest};
+use scheduling::{CellCommand, Chunk, MAX_STAGE_COMMAND_BYTES, Phase, State, StateManifest};
 use tonic::Status;
 use types::Digest;
 
@@ -47,8 +47,9 @@ impl Cell {
     ) -> Result<v1::ImportStateResponse, Status> {
         let id = MoveId::parse(request.id)?;
         let manifest = request.manifest.map(parse_manifest).transpose()?;
-        if request.chunks.iter().map(Vec::len).sum::<usize>() > MAX_STAGE_BYTES {
-            let text = format!("the chunks exceed the limit of {MAX_STAGE_BYTES} bytes per call; send them in parts");
+        if request.chunks.iter().map(Vec::len).sum::<usize>() > MAX_STAGE_COMMAND_BYTES {
+            let text =
+                format!("the chunks exceed the limit of {MAX_STAGE_COMMAND_BYTES} bytes per call; send them in parts");
             return Err(Status::invalid_argument(text));
         }
         if manifest.is_none() && request.chunks.is_empty() {

@@ -63,8 +63,8 @@ impl Rebuilder {
             let files = self.window.range(first..).map(|file| file.entry.clone()).collect();
             let mut manifest = Manifest { files, discriminator: 0 };
             // Manifests of buckets and of earlier releases do not depend on change times.
-            let is_match = ctimes.iter().map(Ctimes::fingerprint).chain([0]).any(|again| {
-                manifest.discriminator = again;
+            let is_match = ctimes.iter().map(Ctimes::fingerprint).chain([0]).any(|fingerprint| {
+                manifest.discriminator = fingerprint;
                 digests.contains(&manifest.descriptor().manifest)
             });
             if is_match {

@@ -38,7 +38,7 @@ struct Reader<'w, 'a, R> {
 }
 
 /// The meaning of the next block if it is neither a header nor zeros.
-enum Otherwise {
+enum NonHeaderBlock {
     Damage,
     TrailingData,
     /// Data that follows a directory, link or device entry with a nonzero size. Tar programs disagree on whether such
@@ -52,7 +52,7 @@ enum Otherwise {
 impl<R: BufRead> Reader<'_, '_, R> {
     fn run(mut self) -> Result {
         let mut block = Vec::with_capacity(BLOCK_BYTES);
-        let mut otherwise = Otherwise::Damage;
+        let mut non_header = NonHeaderBlock::Damage;
         let mut is_damaged = false;
         loop {
             block.clear();
@@ -62,25 +62,25 @@ impl<R: BufRead> Reader<'_, '_, R> {
             }
             if let Some(header) = block.first_chunk().and_then(Header::parse) {
                 self.walker.count(BLOCK_BYTES as u64)?;
-                (otherwise, is_damaged) = (self.entry(&header)?, false);
+                (non_header, is_damaged) = (self.entry(&header)?, false);
                 continue;
             }
             if is_damaged || is_zero(&block) {
                 self.walker.count(block.len() as u64)?;
-                otherwise = Otherwise::TrailingData;
+                non_header = NonHeaderBlock::TrailingData;
                 continue;
             }
-            match mem::replace(&mut otherwise, Otherwise::Damage) {
-                Otherwise::Damage if block.len() < BLOCK_BYTES => return Err(Fault::truncated().into()),
-                Otherwise::Damage => {
+            match mem::replace(&mut non_header, NonHeaderBlock::Damage) {
+                NonHeaderBlock::Damage if block.len() < BLOCK_BYTES => return Err(Fault::truncated().into()),
+                NonHeaderBlock::Damage => {
                     self.walker.problem(Fault::damaged("invalid header"));
                     self.walker.count(BLOCK_BYTES as u64)?;
                     (self.extensions, is_damaged) = (Extensions::default(), true);
                 }
-                Otherwise::TrailingData => {
+                NonHeaderBlock::TrailingData => {
                     return self.walker.stream(names::TRAILING_DATA, &mut block.chain(self.input)).map(drop);
                 }
-                Otherwise::Content { name, size } => {
+                NonHeaderBlock::Content { name, size } => {
                     let mut input = block.chain(&mut self.input);
                     file(&name, &mut input, size, self.walker)?;
                     skip_padding(&mut input, size, self.walker)?;
@@ -90,11 +90,11 @@ impl<R: BufRead> Reader<'_, '_, R> {
     }
 
     /// Reads the entry that starts with `header`.
-    fn entry(&mut self, header: &Header<'_>) -> Result<Otherwise> {
+    fn entry(&mut self, header: &Header<'_>) -> Result<NonHeaderBlock> {
         if matches!(header.kind(), b'x' | b'X' | b'g' | b'L' | b'K') {
             self.extension(header)?;
             skip_padding(&mut self.input, header.size, self.walker)?;
-            return Ok(Otherwise::Damage);
+            return Ok(NonHeaderBlock::Damage);
         }
         let mut extensions = mem::take(&mut self.extensions);
         let name = extensions.sparse_name.take().or(extensions.name.take()).unwrap_or_else(|| header.name());
@@ -104,14 +104,14 @@ impl<R: BufRead> Reader<'_, '_, R> {
             extensions.sparse_size = Some(sparse::read_gnu_map(header.block, &mut self.input, map, self.walker)?);
         }
         match (header.kind(), extensions.sparse_size) {
-            (b'1'..=b'6', _) if size > 0 => return Ok(Otherwise::Content { name, size }),
+            (b'1'..=b'6', _) if size > 0 => return Ok(NonHeaderBlock::Content { name, size }),
             (b'1'..=b'6', _) => {}
             (_, Some(expanded_size)) => self.sparse_file(&name, size, expanded_size, extensions)?,
             (kind, None) if size == 0 && (kind == b'V' || name.ends_with('/')) => {}
             (_, None) => file(&name, &mut self.input, size, self.walker)?,
         }
         skip_padding(&mut self.input, size, self.walker)?;
-        Ok(Otherwise::Damage)
+        Ok(NonHeaderBlock::Damage)
     }
 
     /// Reads a header that describes the next entry.

@@ -30,7 +30,7 @@ pub struct PodOverrides {
     pub node_selector: BTreeMap<String, String>,
     /// Affinity, as in a pod spec.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(schema_with = "schemas::as_it_is")]
+    #[schemars(schema_with = "schemas::passthrough")]
     pub affinity: Option<Affinity>,
     /// Tolerations, as in a pod spec.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]

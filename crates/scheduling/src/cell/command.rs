@@ -23,7 +23,7 @@ pub enum CellCommand {
         epoch: u64,
         /// Replaces the staged manifest if its source index is higher.
         manifest: Option<StateManifest>,
-        /// At most [`crate::MAX_STAGE_BYTES`] in total. Chunks that the staged manifest does not name are ignored.
+        /// At most [`crate::MAX_STAGE_COMMAND_BYTES`] in total. Chunks that are not in the manifest are ignored.
         chunks: Vec<Chunk>,
     },
     /// Suspends every tenancy of a cell that was restored from a backup, because its tenants may have moved since.

@@ -20,7 +20,7 @@ use crate::{
 };
 pub use chunks::{Chunk, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest};
 pub use objects::{ScanAttempt, TenantObject};
-pub use staging::{MAX_STAGE_BYTES, MAX_STAGED_BYTES, Staging};
+pub use staging::{MAX_STAGE_COMMAND_BYTES, MAX_STAGED_BYTES, Staging};
 
 /// Maximum nesting of an encoded state, which bounds the decoder's recursion.
 const MAX_DEPTH: usize = 32;

@@ -8,7 +8,7 @@ use types::Digest;
 use super::{Chunk, Contents, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, StateManifest, TenantState};
 
 /// Maximum total size of the chunks in one command.
-pub const MAX_STAGE_BYTES: usize = 1 << 20;
+pub const MAX_STAGE_COMMAND_BYTES: usize = 1 << 20;
 /// Maximum total size of the chunks that a cell stages, and of one tenant's encoded state.
 pub const MAX_STAGED_BYTES: usize = 1 << 30;
 
@@ -54,8 +54,10 @@ impl Staging {
             return Err(format!("a manifest names 1 to {MAX_MANIFEST_CHUNKS} chunks"));
         }
         let sizes = || chunks.iter().map(|chunk| chunk.bytes().len());
-        if sizes().any(|size| size == 0 || size > MAX_CHUNK_BYTES) || sizes().sum::<usize>() > MAX_STAGE_BYTES {
-            return Err(format!("a chunk has 1 to {MAX_CHUNK_BYTES} bytes, and a command at most {MAX_STAGE_BYTES}"));
+        if sizes().any(|size| size == 0 || size > MAX_CHUNK_BYTES) || sizes().sum::<usize>() > MAX_STAGE_COMMAND_BYTES {
+            return Err(format!(
+                "a chunk has 1 to {MAX_CHUNK_BYTES} bytes, and a command at most {MAX_STAGE_COMMAND_BYTES}"
+            ));
         }
         Ok(())
     }

@@ -52,7 +52,7 @@ pub struct Totals {
 
 /// The part of [`Health`] that one pass of the reconciler determines.
 #[derive(Debug, Default)]
-pub(super) struct Findings {
+pub(super) struct Diagnosis {
     pub(super) cells: BTreeMap<Name, Option<String>>,
     pub(super) unavailable: BTreeSet<Tenant>,
     pub(super) needs_spare_cell: BTreeSet<Tenant>,
@@ -61,8 +61,8 @@ pub(super) struct Findings {
 
 impl Health {
     /// Replaces the findings, and logs what has changed.
-    pub(super) fn update(&mut self, findings: Findings) {
-        let Findings { cells, unavailable, needs_spare_cell, problems } = findings;
+    pub(super) fn update(&mut self, diagnosis: Diagnosis) {
+        let Diagnosis { cells, unavailable, needs_spare_cell, problems } = diagnosis;
         for (cell, error) in &cells {
             match error {
                 _ if self.cells.get(cell).is_some_and(|before| before.is_some() == error.is_some()) => {}

@@ -111,8 +111,8 @@ impl Controller {
     async fn reconcile(&self) {
         let mut reconciler = Reconciler::new(self.site.clone(), self.id.clone());
         loop {
-            let (findings, has_acted) = reconciler.pass().await;
-            lock(&self.health).update(findings);
+            let (diagnosis, has_acted) = reconciler.pass().await;
+            lock(&self.health).update(diagnosis);
             let is_starting = self.placement().is_none();
             self.site
                 .clock

@@ -9,7 +9,7 @@ use tracing::info;
 use types::{Digest, Name, Tenant};
 
 use super::{
-    health::{Findings, NOT_JOINED},
+    health::{Diagnosis, NOT_JOINED},
     isolation::{self, Growth},
     membership,
     records::{Evidence, record},
@@ -37,24 +37,24 @@ impl Reconciler {
 
     /// Runs one reconciliation pass. Returns the conditions that need attention, and whether a cell or the placement
     /// was changed.
-    pub(super) async fn pass(&mut self) -> (Findings, bool) {
+    pub(super) async fn pass(&mut self) -> (Diagnosis, bool) {
         let placement = self.site.placement().await;
         let site_id = placement.as_ref().ok().and_then(Option::as_ref).map(|placement| placement.site_id.clone());
         let survey = self.site.survey(site_id.as_deref(), None).await;
-        let mut findings = Findings::default();
+        let mut diagnosis = Diagnosis::default();
         let result = match placement {
-            Ok(Some(placement)) => self.reconcile(&placement, &survey, &mut findings).await,
+            Ok(Some(placement)) => self.reconcile(&placement, &survey, &mut diagnosis).await,
             Ok(None) => self.create_placement(&survey).await,
             Err(status) => Err(status),
         };
-        findings.problems.extend(result.as_ref().err().map(|status| status.message().to_owned()));
+        diagnosis.problems.extend(result.as_ref().err().map(|status| status.message().to_owned()));
         for (cell, report) in &survey.cells {
             let error = report.site_id.is_empty().then(|| NOT_JOINED.to_owned());
-            findings.cells.insert(cell.clone(), error);
+            diagnosis.cells.insert(cell.clone(), error);
         }
-        findings.cells.extend(survey.failures.iter().map(|(cell, error)| (cell.clone(), Some(error.clone()))));
+        diagnosis.cells.extend(survey.failures.iter().map(|(cell, error)| (cell.clone(), Some(error.clone()))));
         self.previous = survey;
-        (findings, result.unwrap_or(false))
+        (diagnosis, result.unwrap_or(false))
     }
 
     /// Creates the placement of a new site, or rebuilds a lost one from the cells.
@@ -79,19 +79,19 @@ impl Reconciler {
         &mut self,
         placement: &Placement,
         survey: &Survey,
-        findings: &mut Findings,
+        diagnosis: &mut Diagnosis,
     ) -> Result<bool, Status> {
         let (site, file) = (&self.site, self.site.file());
         let mut has_acted = false;
-        for cell in membership::admissible(placement, survey, &mut findings.problems) {
+        for cell in membership::admissible(placement, survey, &mut diagnosis.problems) {
             let result = join(site, &cell, &placement.site_id).await;
-            has_acted |= note(result, || format!("cell {cell} failed to join"), findings);
+            has_acted |= note(result, || format!("cell {cell} failed to join"), diagnosis);
         }
 
         let evidence = Evidence { placement, survey, previous: &self.previous };
         let mut planned = Vec::new();
         for tenant in evidence.tenants() {
-            let corrections = corrections(&file, &evidence, tenant, findings).into_iter();
+            let corrections = corrections(&file, &evidence, tenant, diagnosis).into_iter();
             planned.extend(corrections.map(|(cell, correction)| (cell, tenant.clone(), correction)));
         }
         planned.truncate(MAX_CORRECTIONS);
@@ -101,7 +101,7 @@ impl Reconciler {
         }
         let results = join_all(calls).await;
         for ((cell, tenant, _), result) in planned.iter().zip(results) {
-            has_acted |= note(result, || format!("failed to update tenant {tenant} in cell {cell}"), findings);
+            has_acted |= note(result, || format!("failed to update tenant {tenant} in cell {cell}"), diagnosis);
         }
 
         let (due, now_ms) = (self.growth.due(&file, placement, survey, site.clock.elapsed()), site.clock.now_ms());
@@ -113,7 +113,7 @@ impl Reconciler {
         };
         let mut changed = placement.clone();
         change(&mut changed)?;
-        findings.needs_spare_cell = isolation::without_spare(&changed, &file, survey, &due);
+        diagnosis.needs_spare_cell = isolation::without_spare(&changed, &file, survey, &due);
         if changed != *placement {
             site.update(change).await?;
             has_acted = true;
@@ -124,10 +124,10 @@ impl Reconciler {
 
 /// Returns whether a call succeeded, and adds a failure to `findings`. Races and outages are not added, because the
 /// next pass observes them directly.
-fn note(result: Result<(), Status>, context: impl Fn() -> String, findings: &mut Findings) -> bool {
+fn note(result: Result<(), Status>, context: impl Fn() -> String, diagnosis: &mut Diagnosis) -> bool {
     let Err(status) = result else { return true };
     if !is_race(&status) && status.code() != Code::Unavailable {
-        findings.problems.insert(format!("{}: {}", context(), status.message()));
+        diagnosis.problems.insert(format!("{}: {}", context(), status.message()));
     }
     false
 }

@@ -7,7 +7,7 @@ use protocol::v1::{self, TenancyPhase};
 use scheduling::location;
 use types::{Name, Tenant};
 
-use super::{health::Findings, records::Evidence};
+use super::{health::Diagnosis, records::Evidence};
 use crate::{
     SiteFile,
     cell::{has_tenant, is_staging},
@@ -29,7 +29,7 @@ pub(super) fn corrections(
     file: &SiteFile,
     evidence: &Evidence<'_>,
     tenant: &Tenant,
-    findings: &mut Findings,
+    diagnosis: &mut Diagnosis,
 ) -> Vec<(Name, Correction)> {
     let (tenancies, servers) = (evidence.survey.tenancies(tenant), evidence.servers(tenant));
     let mut corrections = Vec::new();
@@ -38,13 +38,13 @@ pub(super) fn corrections(
         let is_unknown = tenancies.iter().all(|(_, tenancy)| tenancy.phase() == TenancyPhase::Unspecified);
         if !file.cells.contains_key(&placed.cell) {
             let cell = &placed.cell;
-            findings
+            diagnosis
                 .problems
                 .insert(format!("tenant {tenant} is on cell {cell}; add that cell to the site file again"));
         } else if is_reachable && is_unknown && placed.epoch == FIRST_EPOCH {
             corrections.push((placed.cell.clone(), Correction::Claim));
         } else if is_reachable && servers.is_empty() && evidence.is_stable(tenant) {
-            findings.unavailable.insert(tenant.clone());
+            diagnosis.unavailable.insert(tenant.clone());
         }
     }
     if let Some(wanted) = file.allowed_prefixes(tenant) {
@@ -58,13 +58,13 @@ pub(super) fn corrections(
         return corrections;
     }
     if let [(first, _), (second, _), ..] = servers[..] {
-        findings.problems.insert(format!("cells {first} and {second} both serve a tenant named {tenant}"));
+        diagnosis.problems.insert(format!("cells {first} and {second} both serve a tenant named {tenant}"));
     }
     for (cell, tenancy) in tenancies.iter().filter(|(_, tenancy)| tenancy.suspended) {
         match resolve_suspension(evidence, tenant, cell, tenancy) {
             Ok(correction) => corrections.push(correction),
             Err(reason) => {
-                findings.problems.insert(format!("tenant {tenant} is suspended in cell {cell}: {reason}"));
+                diagnosis.problems.insert(format!("tenant {tenant} is suspended in cell {cell}: {reason}"));
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use protocol::v1;
-use scheduling::{Chunk, MAX_STAGE_BYTES, StateManifest, TenantState};
+use scheduling::{Chunk, MAX_STAGE_COMMAND_BYTES, StateManifest, TenantState};
 use tonic::Status;
 use types::Digest;
 
@@ -99,7 +99,7 @@ impl Export {
             let mut bytes = 0;
             let chunks = missing.iter().filter_map(|digest| self.chunks.get(digest)).take_while(|chunk| {
                 bytes += chunk.bytes().len();
-                bytes <= MAX_STAGE_BYTES
+                bytes <= MAX_STAGE_COMMAND_BYTES
             });
             let chunks = chunks.map(|chunk| chunk.bytes().to_vec()).collect();
             let request = v1::ImportStateRequest { id: Some(link.id.clone()), manifest: manifest.take(), chunks };

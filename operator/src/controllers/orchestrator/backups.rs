@@ -117,15 +117,15 @@ impl RunningBackups {
         // Both log growth and a changed annotation force a new backup, even if a recent one exists.
         let trigger = orchestrator.annotations().get(BACKUP).cloned();
         let done = before.as_ref().and_then(|before| before.asked.clone());
-        let grown = grown || (trigger.is_some() && trigger != done);
-        if !is_due(before.as_ref(), interval, grown, state.failed_at, observed.now) {
+        let forced = grown || (trigger.is_some() && trigger != done);
+        if !is_due(before.as_ref(), interval, forced, state.failed_at, observed.now) {
             return (before, false);
         }
         let Some(host) = host(ctx, orchestrator, leader_ordinal) else { return (before, false) };
         state.started_at = Some(LogPosition { log_bytes: leader.log_bytes, ..baseline });
         let trigger = trigger.or(done);
         let request =
-            BackupRequest { spec: spec.clone(), cluster_id, interval, grown, trigger, started_at: observed.now };
+            BackupRequest { spec: spec.clone(), cluster_id, interval, forced, trigger, started_at: observed.now };
         let (reported, dialer) = (before.clone(), dialer.clone());
         state.writing.spawn(async move { write(MemberClient::new(&host, &dialer)?, request, reported).await });
         (before, true)
@@ -150,12 +150,12 @@ fn growth_baseline(baseline: Option<LogPosition>, leader: &MemberReport) -> LogP
     baseline.filter(|baseline| baseline.node_id == now.node_id && baseline.log_bytes <= now.log_bytes).unwrap_or(now)
 }
 
-/// Returns whether a backup is due. If `grown` is true, the log has grown enough that a backup is due regardless of the
+/// Returns whether a backup is due. A backup that is `forced`, by log growth or on request, is due regardless of the
 /// age of the last backup.
 fn is_due(
     before: Option<&BackupStatus>,
     interval: SignedDuration,
-    grown: bool,
+    forced: bool,
     failed_at: Option<Timestamp>,
     now: Timestamp,
 ) -> bool {
@@ -164,14 +164,14 @@ fn is_due(
     }
     let last = before.and_then(|backup| backup.last_time.as_ref());
     // If the last backup's time is in the future, a clock was wrong, so treat a backup as due.
-    grown || last.is_none_or(|last| last.0 > now || now.duration_since(last.0) >= interval)
+    forced || last.is_none_or(|last| last.0 > now || now.duration_since(last.0) >= interval)
 }
 
 struct BackupRequest {
     spec: Backup,
     cluster_id: String,
     interval: SignedDuration,
-    grown: bool,
+    forced: bool,
     /// Value of the backup annotation that triggered this backup or the previous backup.
     trigger: Option<String>,
     started_at: Timestamp,
@@ -182,11 +182,11 @@ async fn write(
     request: BackupRequest,
     before: Option<BackupStatus>,
 ) -> Result<BackupStatus, Error> {
-    let BackupRequest { spec, cluster_id, interval, grown, trigger, started_at } = request;
+    let BackupRequest { spec, cluster_id, interval, forced, trigger, started_at } = request;
     // Ignore a listing error and attempt the backup anyway. The write will fail too, and the leader then counts the
     // failure and reports the reason.
     let stored = leader.list_backups(&spec.url).await.unwrap_or_default();
-    let unrecorded = unrecorded_backup(before.as_ref(), &stored, &cluster_id, interval, started_at).filter(|_| !grown);
+    let unrecorded = unrecorded_backup(before.as_ref(), &stored, &cluster_id, interval, started_at).filter(|_| !forced);
     if let Some(taken_at) = unrecorded {
         return Ok(BackupStatus { asked: trigger, ..summary(&stored, &cluster_id, taken_at) });
     }
@@ -300,7 +300,7 @@ mod tests {
             spec: serde_json::from_value(serde_json::json!({ "url": "s3://b/x" })).unwrap(),
             cluster_id: "x".to_owned(),
             interval: SignedDuration::from_hours(1),
-            grown: false,
+            forced: false,
             trigger: None,
             started_at: at(0),
         };
@@ -388,9 +388,9 @@ mod tests {
     #[test]
     fn failed_backup_is_retried_after_a_minute() {
         let hour = SignedDuration::from_hours(1);
-        for grown in [false, true] {
-            assert!(!is_due(Some(&last(0)), hour, grown, Some(at(4000)), at(4059)));
-            assert!(is_due(Some(&last(0)), hour, grown, Some(at(4000)), at(4060)));
+        for forced in [false, true] {
+            assert!(!is_due(Some(&last(0)), hour, forced, Some(at(4000)), at(4059)));
+            assert!(is_due(Some(&last(0)), hour, forced, Some(at(4000)), at(4060)));
         }
     }
 

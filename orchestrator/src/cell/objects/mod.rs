@@ -2,7 +2,7 @@
 
 mod key;
 mod mutable;
-mod unnamed;
+mod rule_failures;
 mod write;
 
 use std::{cell::LazyCell, collections::BTreeSet};

@@ -21,7 +21,7 @@ use types::Name;
 
 use super::{
     types::{HuntEvent, HuntState},
-    view::Viewer,
+    view::HuntReader,
 };
 use crate::{ApiError, ErrorCode, Page, Scope};
 
@@ -64,7 +64,8 @@ impl Streams {
 pub(super) async fn watch(scope: Scope) -> Result<impl IntoResponse, ApiError> {
     let permit = scope.state().features.hunts.streams.open(&scope.identity().name)?;
     let ended = scope.ended();
-    let mut watch = Watch { viewer: Viewer::new(scope), last: String::new(), interval: IDLE_INTERVAL, _permit: permit };
+    let mut watch =
+        Watch { reader: HuntReader::new(scope), last: String::new(), interval: IDLE_INTERVAL, _permit: permit };
     // Poll once before starting the response, so that a failure can be reported with an HTTP status.
     let first = watch.poll().await?;
     let changes = stream::unfold(Some(watch), |watch| async move {
@@ -80,7 +81,7 @@ pub(super) async fn watch(scope: Scope) -> Result<impl IntoResponse, ApiError> {
 }
 
 struct Watch {
-    viewer: Viewer,
+    reader: HuntReader,
     /// The data of the last event.
     last: String,
     interval: Duration,
@@ -103,7 +104,7 @@ impl Watch {
 
     /// Returns an event if the hunts have changed since the last one.
     async fn poll(&mut self) -> Result<Option<Event>, ApiError> {
-        let hunts = self.viewer.list().await?;
+        let hunts = self.reader.list().await?;
         let is_busy = hunts.iter().any(|hunt| hunt.state == HuntState::Running);
         self.interval = if is_busy { BUSY_INTERVAL } else { IDLE_INTERVAL };
         let data = serde_json::to_string(&Page::all(hunts)).map_err(|error| ApiError::internal(&error))?;

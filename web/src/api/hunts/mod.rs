@@ -14,7 +14,7 @@ use self::{
     events::Streams,
     rates::Rates,
     types::{Hunt, HuntPath, RescanRequest, RescanResponse, RescanScope},
-    view::Viewer,
+    view::HuntReader,
 };
 use crate::{ApiError, AppState, Json, Page, Path, Scope};
 
@@ -40,7 +40,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 #[utoipa::path(get, path = "/tenants/{tenant}/hunts", operation_id = "list_hunts", tag = "hunts",
     responses((status = 200, description = "The hunts", body = Page<Hunt>)))]
 async fn list(scope: Scope) -> Result<Json<Page<Hunt>>, ApiError> {
-    Ok(Json(Page::all(Viewer::new(scope).list().await?)))
+    Ok(Json(Page::all(HuntReader::new(scope).list().await?)))
 }
 
 /// Get a hunt and its receipt
@@ -52,7 +52,7 @@ async fn list(scope: Scope) -> Result<Json<Page<Hunt>>, ApiError> {
     ))]
 async fn get(scope: Scope, Path(path): Path<HuntPath>) -> Result<Json<Hunt>, ApiError> {
     let hunt = find(scope.cluster(), &path).await?;
-    Viewer::new(scope).view(&hunt).await.map(Json)
+    HuntReader::new(scope).view(&hunt).await.map(Json)
 }
 
 /// Rescan the files of a hunt

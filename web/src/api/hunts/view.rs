@@ -22,12 +22,12 @@ use crate::{ApiError, Scope, Time};
 const ESTIMATOR_LIFETIME: Duration = Duration::from_secs(3);
 
 /// Reads hunts as one user.
-pub(super) struct Viewer {
+pub(super) struct HuntReader {
     scope: Scope,
     estimator: Option<(Instant, EtaEstimator)>,
 }
 
-impl Viewer {
+impl HuntReader {
     pub(super) fn new(scope: Scope) -> Self {
         Self { scope, estimator: None }
     }

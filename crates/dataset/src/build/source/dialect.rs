@@ -139,7 +139,7 @@ fn header_with_key(lines: &[Line<'_>], separator: u8, key: &str, values: &[&str]
     let has_key = |line: &Line<'_>| line.column(separator, key).is_some();
     let is_only_candidate =
         has_key(&first) && !lines[1..first_row.max(1)].iter().any(|line| has_key(&line.uncommented()));
-    if key_in_row.is_none() && is_only_candidate && hash_is_part_of_name(first, separator, key, values) {
+    if key_in_row.is_none() && is_only_candidate && number_sign_is_part_of_name(first, separator, key, values) {
         return Some(Header::Plain(0));
     }
     let in_comment = (0..first_row).rev().find_map(|index| {
@@ -159,7 +159,7 @@ fn header_with_key(lines: &[Line<'_>], separator: u8, key: &str, values: &[&str]
 }
 
 /// Returns whether a leading `#` belongs to the name of the first column, as in `#`, `#id` and `# of files`.
-fn hash_is_part_of_name(line: Line<'_>, separator: u8, key: &str, values: &[&str]) -> bool {
+fn number_sign_is_part_of_name(line: Line<'_>, separator: u8, key: &str, values: &[&str]) -> bool {
     let is_named = |line: Line<'_>| values.iter().chain([&key]).any(|name| line.column(separator, name) == Some(0));
     let name = line.uncommented().fields(separator).next().unwrap_or_default().trim_ascii();
     let is_one_word = !name.is_empty() && !name.contains(&b' ');

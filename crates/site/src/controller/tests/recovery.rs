@@ -8,7 +8,7 @@ use protocol::v1::{
 use super::{survey, without};
 use crate::{
     controller::{
-        health::Findings,
+        health::Diagnosis,
         records::Evidence,
         recovery::{Correction, corrections},
     },
@@ -17,10 +17,10 @@ use crate::{
 };
 
 /// Returns the corrections for a tenant with the given place in the placement.
-fn plan(placed: (&str, &str, u64), previous: &Survey, survey: &Survey) -> (Vec<(types::Name, Correction)>, Findings) {
-    let (placement, mut findings) = (placement(&[placed]), Findings::default());
+fn plan(placed: (&str, &str, u64), previous: &Survey, survey: &Survey) -> (Vec<(types::Name, Correction)>, Diagnosis) {
+    let (placement, mut diagnosis) = (placement(&[placed]), Diagnosis::default());
     let evidence = Evidence { placement: &placement, survey, previous };
-    (corrections(&file(), &evidence, &tenant(placed.0), &mut findings), findings)
+    (corrections(&file(), &evidence, &tenant(placed.0), &mut diagnosis), diagnosis)
 }
 
 fn plan_red(cell: &str, epoch: u64, survey: &Survey) -> Vec<(types::Name, Correction)> {
@@ -31,8 +31,8 @@ fn plan_red(cell: &str, epoch: u64, survey: &Survey) -> Vec<(types::Name, Correc
 fn only_a_tenant_that_never_moved_is_created_empty() {
     let empty = survey([]);
     assert_eq!(plan_red("a", 1, &empty), [(name("a"), Correction::Claim)]);
-    let (corrections, findings) = plan(("red", "a", 2), &empty, &empty);
-    assert_eq!((corrections, findings.unavailable), (vec![], [tenant("red")].into()));
+    let (corrections, diagnosis) = plan(("red", "a", 2), &empty, &empty);
+    assert_eq!((corrections, diagnosis.unavailable), (vec![], [tenant("red")].into()));
 }
 
 #[test]
@@ -70,9 +70,9 @@ fn restored_tenant_stays_suspended_while_another_cell_may_serve_it() {
         (without(survey([("a", suspended(serving(1)))]), "b"), "cell b may have a newer copy"),
         (survey([("a", suspended(serving(3))), ("b", serving(2))]), "cell b also has it"),
     ] {
-        let (corrections, findings) = plan(("red", "b", 2), &survey, &survey);
+        let (corrections, diagnosis) = plan(("red", "b", 2), &survey, &survey);
         assert_eq!(corrections, []);
-        assert!(findings.problems.iter().any(|problem| problem.contains(expected)), "{findings:?}");
+        assert!(diagnosis.problems.iter().any(|problem| problem.contains(expected)), "{diagnosis:?}");
     }
 }
 

@@ -21,8 +21,8 @@ use types::Name;
 
 use crate::{Caller, Connection, RequestContext};
 
-/// Maximum number of connections: 10,000 workers with 2 each, plus members and clients. Beyond it, the connection that
-/// has been idle longest is evicted.
+/// Maximum number of connections. Allows for 10,000 workers with 2 connections each, plus cluster members and clients.
+/// At the limit, the connection that has been idle longest is evicted.
 const MAX_CONNECTIONS: usize = 32_768;
 /// File descriptors reserved for the log, snapshots, object storage and connections to other members.
 const RESERVED_DESCRIPTORS: u64 = 256;
@@ -85,7 +85,8 @@ impl Authenticator {
         matches!(self, Self::Certificates { .. })
     }
 
-    /// Returns the dialer for other members, which use the same authentication mode or are migrating to it.
+    /// Returns the dialer for connections to other cluster members. Those members either use the same authentication
+    /// mode as this server, or are migrating to that mode.
     pub fn dialer(&self) -> Dialer {
         match self {
             Self::Open | Self::Accounts(_) => Dialer::default(),
@@ -96,7 +97,7 @@ impl Authenticator {
         }
     }
 
-    /// Returns a stream of authenticated connections. Dropping it closes the listener.
+    /// Returns a stream of authenticated connections. Dropping the stream closes the listener.
     pub fn incoming(self: Arc<Self>, listener: TcpListener) -> impl Stream<Item = io::Result<Connection>> {
         let (sender, authenticated) = mpsc::channel(QUEUE_CAPACITY);
         let mut accepting: JoinSet<()> = JoinSet::new();

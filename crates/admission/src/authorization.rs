@@ -108,7 +108,8 @@ fn no_certificate(domain: &Name) -> Status {
     status
 }
 
-/// A response body that keeps its connection marked as busy until it is dropped. A stream may last for days.
+/// A response body that keeps its connection marked as busy until the body is dropped. A streaming response may last
+/// for days.
 struct GuardedBody {
     body: Body,
     _guard: RequestGuard,

@@ -29,9 +29,9 @@ pub enum Caller {
     Certified(Arc<CertificateInfo>),
     /// A user that a router or a web server has authenticated.
     Forwarded(Arc<ForwardedCaller>),
-    /// Presented no certificate although one is required. Holds the cluster's trust domain.
+    /// A caller that presented no certificate although the cluster requires one. Holds the cluster's trust domain.
     MissingCertificate(Name),
-    /// Identified but rejected. Holds the error message.
+    /// A caller that was identified but rejected. Holds the error message.
     Rejected(Arc<str>),
 }
 

@@ -140,8 +140,8 @@ impl Caller {
         format!("{ACCOUNT_PREFIX}{name}")
     }
 
-    /// Returns the user on whose behalf `self` makes a request, after checking that `self` may forward that user's
-    /// calls. `value` is the request's [`CALLER_METADATA`].
+    /// Returns the user on whose behalf `self` makes a request. Fails unless `self` may forward that user's calls.
+    /// `value` is the request's [`CALLER_METADATA`].
     pub(crate) fn on_behalf_of(&self, value: &[u8], allows_anonymous: bool) -> Result<Self, Status> {
         if !self.identity().is_some_and(may_forward) && !matches!(self, Self::Anonymous | Self::LocalUser(_)) {
             return Err(may_not_forward(self));

@@ -17,7 +17,7 @@ use tonic::Status;
 
 /// Maximum size of an ordinary request. A corpus with the maximum number of patterns takes about 40 KiB.
 const MAX_REQUEST_BYTES: usize = 1 << 20;
-/// Maximum size of a request that is buffered without a permit.
+/// Maximum size of a small request. Buffering a larger request requires a semaphore permit.
 const UNMETERED_BYTES: usize = 64 << 10;
 /// Maximum number of concurrent requests larger than `UNMETERED_BYTES`. This bounds their total size at 256 MiB.
 const MAX_LARGE_REQUESTS: usize = 256;
@@ -29,8 +29,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for receiving a ruleset push. Allows 64 MiB at 10 Mbit/s.
 const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Prefixes of the calls that are not buffered. They are streams or carry a tenant's state, and have their own
-/// per-message limits.
+/// Path prefixes of the calls whose requests are not buffered. These calls either are streams or transfer a tenant's
+/// state, and they have their own per-message size limits.
 const UNBUFFERED: [&str; 4] =
     ["/dragnet.v1.Raft/", "/dragnet.v1.Worker/", "/dragnet.v1.OnDemand/", "/dragnet.v1.Tenancies/"];
 /// The calls that can carry rulesets.
@@ -55,7 +55,8 @@ impl Limits {
         }
     }
 
-    /// Buffers the whole request. The permit must be held for as long as the body is in memory.
+    /// Reads the whole request into memory. For a large request or a ruleset push, also returns a semaphore permit. The
+    /// caller must hold the permit for as long as the body is in memory.
     pub(crate) async fn buffer_request(
         &self,
         request: Request,
@@ -85,7 +86,7 @@ impl Limits {
     }
 }
 
-/// Reads a body of up to `limit` bytes, and takes one of the `permits` if it is large.
+/// Reads a body of up to `limit` bytes. A large body takes one of the `permits`.
 async fn read_metered(
     body: Body,
     limit: usize,

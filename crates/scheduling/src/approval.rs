@@ -1,6 +1,7 @@
 //! Approvals: the locations in which a tenant's analysts may add corpora.
 //!
-//! An analyst's corpus is *suspended* while no approval contains it. It is then neither listed nor scanned.
+//! An analyst's corpus is *suspended* while it is outside all approved locations. A suspended corpus is neither listed
+//! nor scanned.
 
 use serde::{Deserialize, Serialize};
 use types::{CorpusId, CorpusKey, CorpusSpec, Tenant, Timestamp};
@@ -50,8 +51,8 @@ pub struct ApprovalKey {
     pub tenant: Tenant,
     /// The location, normalized.
     pub url: String,
-    /// The corpus that a curator added to create this approval. Deleting that corpus ends the approval. `None` for a
-    /// standalone approval.
+    /// The corpus that this approval is tied to, or `None` for a standalone approval. When a curator adds a corpus, its
+    /// location is approved until the corpus is deleted.
     pub corpus: Option<CorpusId>,
 }
 
@@ -69,12 +70,12 @@ pub enum Clearance {
     Curated,
     /// An analyst added the corpus, and workers must not leave this approved location.
     Within { url: String },
-    /// An analyst added the corpus, and no approval contains it.
+    /// An analyst added the corpus, and the corpus is outside all approved locations.
     Suspended,
 }
 
 impl ApprovalCommand {
-    /// Estimates the size of the variable parts in a log entry, in bytes.
+    /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         /// An upper bound for the name of a caller.
         const MAX_CALLER_BYTES: usize = 300;

@@ -23,9 +23,10 @@ use crate::{Command, Corpus, Event, State};
 
 /// Maximum number of segments per command. At 4096 files per segment, a command is at most about 3 MiB.
 const SEGMENTS_PER_COMMAND: usize = 256;
-/// Maximum number of rescan requests for one segment under the same conditions. The limit stops a failing rescan from
-/// repeating forever. It is more than 1, because a request has no effect if another rescan of the segment commits
-/// first.
+/// Maximum number of rescan requests for one segment while the archive limits and worker capabilities stay the same.
+/// This stops a failing rescan from repeating forever.
+///
+/// One request is not always enough: a request has no effect if another rescan of the segment commits first.
 const MAX_REQUESTS: u8 = 2;
 
 /// Finds the incomplete archives that are worth rescanning, by comparing scan results with the current limits and with
@@ -33,7 +34,7 @@ const MAX_REQUESTS: u8 = 2;
 #[derive(Debug, Default)]
 pub struct ArchiveRescans {
     workers: BTreeMap<SessionId, Worker>,
-    /// The corpora that have archives on.
+    /// The corpora that have archive scanning enabled.
     corpora: BTreeMap<CorpusId, Watch>,
     /// Whether `corpora` reflects the current workers and settings.
     is_current: bool,
@@ -49,9 +50,9 @@ struct Worker {
 #[derive(Debug)]
 struct Watch {
     conditions: Conditions,
-    /// Results that have not been compared with the conditions.
+    /// The segments whose results have not been compared with `conditions` yet, by ruleset.
     unchecked: BTreeMap<RulesetId, BTreeSet<SegmentOrdinal>>,
-    /// Number of rescans requested under the conditions.
+    /// Number of rescans requested for each ruleset and segment under the current `conditions`.
     requests: BTreeMap<(RulesetId, SegmentOrdinal), u8>,
 }
 
@@ -70,7 +71,7 @@ impl ArchiveRescans {
         self.is_current = false;
     }
 
-    /// Updates the abilities of an attached worker.
+    /// Updates the archive formats and password list that a connected worker supports.
     pub fn announce(&mut self, session: SessionId, unpacker: Unpacker) {
         if let Some(worker) = self.workers.get_mut(&session) {
             worker.unpacker = Some(unpacker);
@@ -104,11 +105,11 @@ impl ArchiveRescans {
         }
     }
 
-    /// Returns the rescans that are due. Each is returned once. Examines only new results, unless the conditions have
-    /// changed.
+    /// Returns the rescans that are due, each only once. Examines only new results, unless the archive limits or worker
+    /// capabilities have changed.
     ///
-    /// Returns nothing until the worker of every session has connected, as after a change of leader. A worker that has
-    /// not connected yet may still use a password list that appears to have been replaced.
+    /// Returns nothing while any session's worker has yet to connect, for example after a change of leader. A password
+    /// list could otherwise appear to have been replaced while that worker still uses it.
     pub fn take_due(&mut self, state: &State) -> Vec<Command> {
         if !self.is_current {
             if state.sessions().any(|(session, _)| !self.workers.contains_key(&session)) {
@@ -184,7 +185,8 @@ impl Watch {
 }
 
 impl Conditions {
-    /// Returns the current conditions of a corpus, or `None` if it does not open archives.
+    /// Returns the settings with which a corpus's archives would be scanned now, or `None` if archive scanning is
+    /// disabled.
     fn new(corpus: &Corpus, unpackers: BTreeSet<Unpacker>) -> Option<Self> {
         Some(Self { limits: corpus.spec.archives?, max_member_bytes: corpus.spec.max_file_bytes, unpackers })
     }

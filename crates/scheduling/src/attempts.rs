@@ -13,7 +13,7 @@ pub struct Attempts {
     pub failed: u32,
     /// Number of times a session ended while holding the lease.
     pub lost: u32,
-    /// Earliest time for the next grant.
+    /// Earliest time at which the segment may be assigned to a worker again.
     pub not_before: Timestamp,
     pub last_error: Option<String>,
 }

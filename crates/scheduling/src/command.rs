@@ -13,8 +13,7 @@ use crate::{
     TokenCommand,
 };
 
-/// Maximum number of grants per command. The limit keeps the ID slots that are used within one log entry from
-/// colliding.
+/// Maximum number of grants per command. The limit keeps the lease IDs that one log entry creates from colliding.
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
@@ -23,7 +22,7 @@ pub const NEWEST_FORMAT: u32 = 11;
 /// The log format that introduced key ranges, look-ups, compaction and content indexes.
 pub const SCALE_FORMAT: u32 = 11;
 
-/// The log format that introduced corpora with archives on, their results and their rescans.
+/// The log format that introduced archive scanning, including its results and rescans.
 pub const ARCHIVES_FORMAT: u32 = 7;
 
 /// The log position and time of a committed command.
@@ -33,7 +32,8 @@ pub struct Stamp {
     pub index: u64,
     /// The leader's clock when it proposed the entry.
     pub at: Timestamp,
-    /// The command's first ID slot: the sum of [`Command::slots`] over the preceding commands in the entry.
+    /// The first slot number that the command may use. Slot numbers distinguish the lease and session IDs that one log
+    /// entry creates. Equals the sum of [`Command::slots`] over the preceding commands in the entry.
     pub first_slot: u32,
 }
 
@@ -47,14 +47,14 @@ pub enum Command {
     DeleteCorpus {
         key: CorpusKey,
     },
-    /// Changes approvals, or a corpus that is subject to them. Format 6.
+    /// Changes approvals, or a corpus that is subject to them. Added in log format 6.
     Approvals(ApprovalCommand),
     /// Pushes a ruleset. If the sources equal the current version's, no version is created and only the settings
     /// change.
     PutRuleset {
         key: RulesetKey,
         digest: Digest,
-        /// Sorted, without duplicates.
+        /// The digests of the ruleset's units, sorted and without duplicates.
         units: Vec<Digest>,
         corpora: CorpusSelection,
         source_bytes: u64,
@@ -77,8 +77,8 @@ pub enum Command {
     },
     SettleAttempt {
         lease: LeaseId,
-        /// At most one result per target of the lease. A target without a result becomes pending again, and no failure
-        /// is counted.
+        /// The job's results, at most one per ruleset. If a ruleset has no result, the segment becomes pending again
+        /// for that ruleset, and no failure is counted.
         results: Vec<RulesetResult>,
     },
     /// Adds segments found by a running listing or look-up. They can be scanned immediately.
@@ -95,45 +95,46 @@ pub enum Command {
     },
     /// Reserves an ID for a new Raft member.
     AllocateNode,
-    /// Requests a rescan: segments that are done at the current version become pending again. Format 1.
+    /// Requests a rescan: segments that are done at the current version become pending again. Added in log format 1.
     #[serde(rename = "AskAgain")]
     Rescan {
-        /// Hunts that no longer exist are ignored.
+        /// The hunts to rescan. Hunts that no longer exist are ignored.
         hunts: Vec<(CorpusId, RulesetId)>,
         #[serde(rename = "what")]
         scope: RescanScope,
     },
     /// Compact form of [`Command::GrantLeases`] for scans. Each ruleset's `from` and `to` versions are taken from the
-    /// state when the command is applied. Format 4.
+    /// state when the command is applied. Added in log format 4.
     GrantSegments {
         grants: Vec<SegmentGrant>,
     },
-    /// Compact form of [`Command::SettleAttempt`]. Format 4.
+    /// Compact form of [`Command::SettleAttempt`]. Added in log format 4.
     #[serde(rename = "SettleAlike")]
     SettleCompact {
         lease: LeaseId,
-        /// The outcome for every target of the lease that is not in `others`.
+        /// The outcome for all of the job's rulesets, except those in `others`.
         #[serde(rename = "verdict")]
         outcome: AttemptResult,
         others: Vec<RulesetResult>,
     },
-    /// Sets a tenant's fair-share weight and quota. Format 4.
+    /// Sets a tenant's fair-share weight and quota. Added in log format 4.
     SetShare {
         tenant: Tenant,
         share: Share,
     },
-    /// Records the end time of hunts. Hunts that have not ended are ignored. Format 3.
+    /// Records the end time of hunts. Hunts that have not ended are ignored. Added in log format 3.
     #[serde(rename = "NoteEnded")]
     RecordEnded {
         hunts: Vec<(CorpusId, RulesetId)>,
     },
-    /// Deletes hunts with a recorded end time, and superseded versions. Anything still referenced is kept. Format 3.
+    /// Deletes hunts with a recorded end time, and superseded versions. Anything still referenced is kept. Added in log
+    /// format 3.
     #[serde(rename = "Forget")]
     DeleteExpired {
         hunts: Vec<(CorpusId, RulesetId)>,
         versions: Vec<(RulesetId, RulesetVersion)>,
     },
-    /// Schedules the work that replaces a corpus's lost objects. Format 6.
+    /// Schedules the work that replaces a corpus's lost objects. Added in log format 6.
     Repair {
         corpus: CorpusId,
         /// Segments to rescan, by ruleset. Those that are already pending are ignored.
@@ -141,39 +142,41 @@ pub enum Command {
         /// Makes the next listing due now.
         list_now: bool,
     },
-    /// Rescans some archives that were not fully scanned. Other results are kept. Format 7.
+    /// Rescans some archives that were not fully scanned. Other results are kept. Added in log format 7.
     RescanArchives {
         corpus: CorpusId,
         ruleset: RulesetId,
-        /// Segments that are already pending, and files that are not incomplete archives, are ignored.
+        /// The archives to rescan, by segment. Already pending segments are ignored, as are files other than
+        /// incompletely scanned archives.
         segments: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     },
-    /// Changes which tenants the cluster serves, or where their corpora may be. Format 8.
+    /// Changes which tenants the cluster serves, or where their corpora may be. Added in log format 8.
     Cell(CellCommand),
-    /// Sets the state and the note of findings. Format 9.
+    /// Sets the state and the note of findings. Added in log format 9.
     SetTriage(SetTriage),
-    /// Creates or revokes an API token. Format 9.
+    /// Creates or revokes an API token. Added in log format 9.
     Tokens(TokenCommand),
     /// Records that every member supports log format 9, and changes nothing else. Required before importing a tenant
     /// that has triage or tokens.
     EnableTriage,
-    /// Changes an alert destination or records deliveries. Format 10.
+    /// Changes an alert destination or records deliveries. Added in log format 10.
     Alerts(AlertCommand),
-    /// Changes a feed or records the result of a poll. Format 10.
+    /// Changes a feed or records the result of a poll. Added in log format 10.
     Feeds(FeedCommand),
     /// Records that every member supports log format 10, and changes nothing else. Required before importing a tenant
     /// that has destinations or feeds.
     EnableAlerts,
-    /// Makes a full listing due. If one is in progress, another follows it. Format 11.
+    /// Makes a full listing due. If one is in progress, another follows it. Added in log format 11.
     Relist {
         corpus: CorpusId,
     },
-    /// Ends an index job. Format 11.
+    /// Ends an index job. Added in log format 11.
     SettleIndex {
         lease: LeaseId,
         result: IndexResult,
     },
-    /// Ends a compaction, or removes files that are long gone. Format 11.
+    /// Ends a compaction, or expires the records of files that were deleted or changed long ago. Added in log format
+    /// 11.
     Compaction(CompactionCommand),
     /// Records that every member supports log format 11, and changes nothing else. Required before importing a tenant
     /// that uses features of that format.
@@ -189,28 +192,28 @@ pub enum RescanScope {
         /// that detect the same problem.
         before: Timestamp,
     },
-    /// Rescans the excepted files of each segment that has an exception of one of these kinds. Incomplete archives and
-    /// all other files keep their results.
+    /// Selects the segments that have an exception of one of these kinds, and rescans all their files that have an
+    /// exception. Incompletely scanned archives and all other files keep their results.
     Exceptions {
         kinds: Vec<Exception>,
         /// Whether this is an automatic retry rather than a user's request.
         #[serde(rename = "by_itself")]
         automatic: bool,
     },
-    /// Rescans files that have an exception or on which some rules failed, and incomplete archives. Other results are
-    /// kept. Format 5.
+    /// Rescans files with an exception, files on which some rules failed, and incompletely scanned archives. Other
+    /// results are kept. Added in log format 5.
     #[serde(rename = "Unanswered")]
     Incomplete,
-    /// Rescans the excepted files of every segment that has a missing file. A file is missing if a scan did not find it
-    /// and no listing has confirmed that it is gone. Format 6.
+    /// Selects the segments that have a missing file, and rescans all their files that have an exception. A missing
+    /// file was not found by a scan, but no listing has confirmed that it is gone. Added in log format 6.
     Missing,
 }
 
 impl Command {
     /// Returns the log format that a member must support to read this command. Every release reads format 0.
     ///
-    /// A member stops at a command whose format it does not know, so a command is proposed only once all members
-    /// support its format.
+    /// A member stops when it reaches a command in an unknown format. The leader therefore proposes a command only
+    /// after all members support the command's format.
     pub fn format(&self) -> u32 {
         match self {
             Self::Relist { .. }
@@ -439,7 +442,7 @@ pub struct SegmentGrant {
     pub session: SessionId,
     pub corpus: CorpusId,
     pub segment: SegmentOrdinal,
-    /// Sorted and non-empty.
+    /// The rulesets to run, sorted and non-empty.
     pub rulesets: Vec<RulesetId>,
 }
 
@@ -449,23 +452,24 @@ pub enum Work {
     Scan {
         corpus: CorpusId,
         segment: SegmentOrdinal,
-        /// Sorted by ruleset, and non-empty.
+        /// The ruleset versions to run, sorted by ruleset and non-empty.
         targets: Vec<Target>,
     },
     /// Lists a corpus to find new, changed and deleted files.
     List { corpus: CorpusId },
-    /// Lists adjacent key ranges of a corpus. Format 11.
+    /// Lists adjacent key ranges of a corpus. Added in log format 11.
     ListRange {
         corpus: CorpusId,
         start: Vec<u8>,
         /// The first key that is not listed, or `None` for the end of the corpus.
         end: Option<Vec<u8>>,
     },
-    /// Looks up the files that events have named. The keys are not in the log. Format 11.
+    /// Checks the files that change notifications have named. The files' keys are not stored in the Raft log. Added in
+    /// log format 11.
     LookUp { corpus: CorpusId },
-    /// Merges segments, which are in ascending order. Format 11.
+    /// Merges segments, which are in ascending order. Added in log format 11.
     Compact { corpus: CorpusId, sources: Vec<SegmentOrdinal> },
-    /// Builds the content index of a segment. Format 11.
+    /// Builds the content index of a segment. Added in log format 11.
     Index { corpus: CorpusId, segment: SegmentOrdinal },
 }
 
@@ -531,19 +535,19 @@ pub struct ScanDone {
     pub excepted: Vec<(FileOrdinal, Exception)>,
     /// Bytes scanned by the engine for this target.
     pub scanned_bytes: u64,
-    /// Files on which some rules failed. Format 2.
+    /// Files on which some rules failed. Added in log format 2.
     #[serde(rename = "gaps", default, skip_serializing_if = "RuleFailures::is_empty")]
     pub rule_failures: RuleFailures,
-    /// The reasons for the unreadable files in `excepted`. Format 6.
+    /// The reasons for the unreadable files in `excepted`. Added in log format 6.
     #[serde(default, skip_serializing_if = "Reasons::is_empty")]
     pub reasons: Reasons,
-    /// The segment's archives, or `None` if archives were not opened. Format 7.
+    /// The segment's archives, or `None` if archives were not opened. Added in log format 7.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archives: Option<SegmentArchives>,
-    /// Number of clean files that were not read because the content index excluded them. Format 11.
+    /// Number of clean files that were not read because the content index excluded them. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub index_excluded: u32,
-    /// Set if the job wrote the segment's content index or found it unusable. Format 11.
+    /// Set if the job wrote the segment's content index or found it unusable. Added in log format 11.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub index: Option<IndexReport>,
 }
@@ -556,23 +560,24 @@ fn is_zero(count: &u32) -> bool {
 pub enum ListingResult {
     /// A complete listing that leaves the recorded mounts as they are. `skipped.filtered` is 0.
     Done { skipped: Skipped },
-    /// A complete listing that replaces the recorded mounts. Format 6.
+    /// A complete listing that replaces the recorded mounts. Added in log format 6.
     DoneWithMounts { skipped: Skipped, mounts: Vec<types::Mount> },
     /// The failure of a listing, a range listing or a look-up.
     Failed { reason: String },
-    /// The corpus is too large for one job. It is divided into key ranges, which later jobs list. Format 11.
+    /// The corpus is too large for one job. It is divided into key ranges, which later jobs list. Added in log format
+    /// 11.
     Split {
         /// The start of each range but the first, ascending.
         boundaries: Vec<Vec<u8>>,
     },
-    /// A range listing succeeded. Format 11.
+    /// A range listing succeeded. Added in log format 11.
     Ranges {
-        /// The ranges that replace the job's own, ascending.
+        /// The key ranges that replace the ranges assigned to the job, in ascending order.
         ranges: Vec<NewRange>,
         /// The root, and the mount points in the listed ranges.
         mounts: Vec<types::Mount>,
     },
-    /// A look-up succeeded. Format 11.
+    /// A look-up succeeded. Added in log format 11.
     LookedUp,
 }
 

@@ -20,13 +20,15 @@ pub struct Corpus {
     pub key: CorpusKey,
     pub spec: CorpusSpec,
     pub created_at: Timestamp,
-    /// The live segments, by ascending ordinal. They are in a separate `Arc`, because leases change a corpus far more
-    /// often than segments arrive. Otherwise such a change would copy megabytes whenever a snapshot shares the state.
+    /// The live segments, by ascending ordinal.
+    ///
+    /// A corpus is copied on write while a snapshot shares the state. Leases change far more often than this list, so
+    /// the list has its own `Arc`. Otherwise a lease change could copy megabytes.
     segments: Arc<Vec<SegmentDescriptor>>,
     manifests: Arc<BTreeSet<Digest>>,
     /// Number of files in the live segments, including gone files.
     pub files: u64,
-    /// Total size of those files as reported by workers. Saturates at `u64::MAX`.
+    /// Total size of the files in the live segments, as reported by workers. Saturates at `u64::MAX`.
     pub bytes: u64,
     /// Files that listings found to be deleted or changed, by segment.
     gone: BTreeMap<SegmentOrdinal, RoaringBitmap>,
@@ -34,19 +36,20 @@ pub struct Corpus {
     /// Segments that a scan or a compaction has leased.
     pub(crate) leased: RoaringBitmap,
     pub listing: Listing,
-    /// The ordinals of segments that were merged or have expired. They are never reused. Format 11.
+    /// The ordinals of segments that were merged or have expired. They are never reused. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     dropped: Arc<RoaringBitmap>,
-    /// The status of segment merges. Format 11.
+    /// The status of segment merges. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compaction: Compaction,
-    /// Tracks when deleted or changed files expire, for the segments that retention has examined. Format 11.
+    /// Tracks when deleted or changed files expire, for the segments that retention has examined. Added in log format
+    /// 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) expiry: Arc<BTreeMap<SegmentOrdinal, Expiry>>,
-    /// The status of key ranges and look-ups. Format 11.
+    /// The status of key ranges and look-ups. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub discovery: Discovery,
-    /// Tracks which segments have a content index. Format 11.
+    /// Tracks which segments have a content index. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub index: IndexState,
 }
@@ -244,10 +247,10 @@ impl Corpus {
 
 /// Conversions for a move to another cell.
 impl Corpus {
-    /// Returns a copy for a move, without leases and without the set of manifests.
+    /// Returns a copy to send to another cell, without leases and without the set of manifests.
     ///
-    /// The target can rebuild that set. Exporting it would be costly, because each new segment would change a different
-    /// chunk of the encoded set, which would then have to be sent again.
+    /// The target cell can rebuild that set. Exporting the set would be costly: each new segment would change a
+    /// different chunk of its encoding, and every changed chunk must be sent again.
     pub(crate) fn exported(&self) -> Self {
         let listing = Listing { lease: None, ..self.listing.clone() };
         Self {

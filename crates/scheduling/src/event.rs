@@ -208,7 +208,7 @@ pub enum Rejection {
     TooManyFeeds,
     #[error("the feed changed during the poll or is not approved; poll it again")]
     StalePoll,
-    /// The origin or source in an approval request differs from the current one of the destination or feed.
+    /// The approval request names an address that differs from the current address of the destination or feed.
     #[error("the address to approve is now {current}; review it and approve again")]
     ApprovalMismatch { current: String },
 }

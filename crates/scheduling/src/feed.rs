@@ -9,7 +9,8 @@ use types::{CorpusSelection, Digest, FeedRevision, FeedSource, FeedSpec, Name, R
 
 use crate::{Approval, triage::check_user};
 
-/// Maximum number of feeds per tenant. It is small in this crate's tests, so that random histories reach it.
+/// Maximum number of feeds per tenant. This crate's tests use a small value, so that random command sequences reach the
+/// limit.
 pub const MAX_FEEDS: usize = if cfg!(test) { 2 } else { 100 };
 /// The length to which the reason for blocking a revision is truncated.
 pub const MAX_FEED_REASON_CHARS: usize = 4_096;
@@ -30,7 +31,7 @@ pub struct Feed {
     pub updated_at: Timestamp,
     /// The last update that was applied. Cleared when the source changes.
     pub applied: Option<AppliedRevision>,
-    /// A later update that was not applied. Cleared when `spec` changes, so that it is evaluated again.
+    /// A newer revision that was not applied. Cleared when `spec` changes, so that the revision is evaluated again.
     pub blocked: Option<BlockedRevision>,
 }
 
@@ -67,10 +68,11 @@ pub enum BlockKind {
 /// the generation in the command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FeedCommand {
-    /// Adds or changes a feed. Once an update has been applied, `spec.corpora` takes effect at once.
+    /// Adds or changes a feed. If the feed has already updated its ruleset, a change of `spec.corpora` takes effect
+    /// immediately.
     ///
-    /// With `approve`, the caller also approves it. Otherwise an existing approval is kept only if it
-    /// [still applies](FeedSpec::keeps_approval_of).
+    /// With `approve`, the caller also approves the feed. Otherwise an existing approval is kept only if it [still
+    /// applies](FeedSpec::keeps_approval_of).
     Put {
         key: RulesetKey,
         spec: Box<FeedSpec>,
@@ -81,7 +83,8 @@ pub enum FeedCommand {
     Delete {
         key: RulesetKey,
     },
-    /// Approves a feed, provided that its displayed [`FeedSource`] is still the one that the administrator saw.
+    /// Approves a feed. Rejected if the feed's displayed [`FeedSource`] has changed since the administrator reviewed
+    /// the feed.
     Approve {
         key: RulesetKey,
         source: String,
@@ -103,17 +106,17 @@ pub enum FeedCommand {
     },
 }
 
-/// Pushes a revision's rules like [`crate::Command::PutRuleset`], and records the revision.
+/// Pushes a feed revision's rules like [`crate::Command::PutRuleset`], and records the revision.
 ///
-/// The ruleset keeps its priority and stays paused or retired, except that a source's first update revives a retired
-/// ruleset.
+/// The ruleset keeps its priority, and a paused ruleset stays paused. A retired ruleset becomes active again only on
+/// the first update from a source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FeedUpdate {
     pub key: RulesetKey,
     pub generation: u64,
     pub revision: String,
     pub digest: Digest,
-    /// Sorted, without duplicates.
+    /// The digests of the ruleset's units, sorted and without duplicates.
     pub units: Vec<Digest>,
     pub source_bytes: u64,
     /// The number of rules.
@@ -142,7 +145,7 @@ impl FeedCommand {
         key
     }
 
-    /// Checks the form and size of the command's parts.
+    /// Checks the form and size of the command's fields.
     pub fn check(&self) -> Result<(), String> {
         match self {
             Self::Put { spec, by, .. } => spec.validate().and_then(|()| check_user(by)),
@@ -154,7 +157,7 @@ impl FeedCommand {
         }
     }
 
-    /// Estimates the size of the variable parts in a log entry, in bytes.
+    /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         /// Estimated size of the encoded field names and numeric fields.
         const FIXED_BYTES: usize = 256;

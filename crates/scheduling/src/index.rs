@@ -59,8 +59,8 @@ impl IndexState {
         self.backoffs.get(&segment).copied().unwrap_or_default()
     }
 
-    /// Applies a report. An older format never replaces a newer one, so that workers of different releases do not keep
-    /// rebuilding each other's indexes.
+    /// Records a job's report about a segment's content index. An older index format never replaces a newer format.
+    /// Otherwise workers of different releases would keep rebuilding each other's indexes.
     pub(crate) fn record(&mut self, segment: SegmentOrdinal, report: IndexReport) {
         match report {
             IndexReport::Written { format } if format > self.format_of(segment).unwrap_or(0) => {

@@ -11,14 +11,14 @@ pub(crate) trait Key: Copy + Ord {
     fn page(self) -> Self;
 }
 
-/// Pages finding IDs by their first byte. The IDs are hashes, so the pages fill evenly.
+/// Groups finding IDs into pages by their first byte. The IDs are hashes, so the pages fill evenly.
 impl Key for u128 {
     fn page(self) -> Self {
         self >> 120 << 120
     }
 }
 
-/// Pages revisions and sequence numbers, which are consecutive, in runs of 1,024.
+/// Groups revisions and sequence numbers into pages of 1,024 consecutive values.
 impl Key for u64 {
     fn page(self) -> Self {
         self >> 10 << 10

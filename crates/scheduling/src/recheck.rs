@@ -15,7 +15,7 @@ use types::{CorpusId, FileOrdinal, LeaseId, RulesetId, SegmentOrdinal, Timestamp
 
 use crate::{Event, State, Work};
 
-/// The first backoff. It doubles up to 256 s.
+/// Initial backoff for rechecking missing files. The backoff doubles up to 256 s.
 const BACKOFF_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 8;
 
@@ -107,17 +107,18 @@ impl Rechecks {
         due
     }
 
-    /// Returns whether the running listing of a corpus is restricted to confirming that missing files are gone. New
-    /// files are then left to the next listing.
+    /// Returns whether a corpus's running listing may only confirm that missing files are gone. Such a listing leaves
+    /// new files to the next listing.
     ///
-    /// A file that changes constantly, such as a log, goes missing each time its latest version is scanned. Every
-    /// second listing that a hunt waits for therefore adds no files, which lets the hunt catch up.
+    /// A constantly changing file, such as a log, changes again between each listing and the scan. The scan then
+    /// reports the file as missing, so the hunt would never catch up. To break this cycle, every second listing that a
+    /// hunt waits for adds no files.
     pub fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.listings.get(&corpus).is_some_and(|listing| listing.confirm_only)
     }
 
-    /// Filters `gone`, the files that a listing reported as gone. Removes the files that a scan found missing after the
-    /// listing started.
+    /// Filters `gone`, a listing's report of deleted or changed files. Removes each file that a scan found missing
+    /// while the listing was running.
     ///
     /// The scan and the listing may have hit the same short outage, so the next listing decides whether these files are
     /// gone. Reports of range listings are not filtered, because their new catalog already lacks the reported files.

@@ -8,9 +8,9 @@ use types::{CorpusSelection, Digest, FeedRevision, RulesetKey, RulesetVersion, T
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RulesetState {
     Active,
-    /// No jobs are granted until it is active again. Running jobs can still commit their results.
+    /// The ruleset gets no new jobs until it is resumed. Running jobs can still commit their results.
     Paused,
-    /// No longer hunting. Pushing it again makes it active.
+    /// The ruleset no longer runs. Another push makes it active again.
     Retired,
 }
 
@@ -50,7 +50,7 @@ pub struct Ruleset {
     pub key: RulesetKey,
     pub state: RulesetState,
     pub corpora: CorpusSelection,
-    /// Sorted by number and never empty. Superseded versions may have been deleted.
+    /// The ruleset's versions, sorted by number and never empty. Superseded versions may have been deleted.
     pub versions: Vec<Version>,
     /// Units of the current version, sorted.
     units: Vec<Digest>,
@@ -68,7 +68,7 @@ pub struct Version {
     pub units_new: u32,
     /// Number of units shared with the previous version. Their findings are reused without a rescan.
     pub units_carried: u32,
-    /// The feed's revision, if the version came from a feed. Format 10.
+    /// The feed's revision, if the version came from a feed. Added in log format 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub feed: Option<FeedRevision>,
 }

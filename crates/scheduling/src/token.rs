@@ -7,9 +7,10 @@ use types::{Digest, Name, Tenant, Timestamp};
 
 use crate::triage::check_user;
 
-/// Maximum number of tokens per tenant. It is small in this crate's tests, so that random histories reach it.
+/// Maximum number of tokens per tenant. This crate's tests use a small value, so that random command sequences reach
+/// the limit.
 pub(crate) const MAX_TOKENS: usize = if cfg!(test) { 3 } else { 1_000 };
-/// Maximum number of tokens per user and tenant. Also small in tests.
+/// Maximum number of tokens per user and tenant. This crate's tests use a small value.
 pub(crate) const MAX_TOKENS_PER_OWNER: usize = if cfg!(test) { 2 } else { 100 };
 const MAX_NAME_CHARS: usize = 100;
 const MAX_LIFETIME_DAYS: u64 = 366;
@@ -27,7 +28,7 @@ pub struct Token {
     pub expires_at: Timestamp,
 }
 
-/// A change to a tenant's tokens. Each also drops the tenant's expired tokens.
+/// A change to a tenant's API tokens. Every command also drops the tenant's expired tokens.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TokenCommand {
     /// Adds a token. Has no effect if the same token exists.
@@ -62,7 +63,7 @@ impl TokenCommand {
         tenant
     }
 
-    /// Checks the sizes of the command's parts.
+    /// Checks the sizes of the command's fields.
     pub fn check(&self) -> Result<(), String> {
         let Self::Create { name, owner, lifetime_ms, .. } = self else { return Ok(()) };
         if name.trim().is_empty() || name.chars().nth(MAX_NAME_CHARS).is_some() {
@@ -74,7 +75,7 @@ impl TokenCommand {
         check_user(owner)
     }
 
-    /// Estimates the size of the variable parts in a log entry, in bytes.
+    /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         match self {
             Self::Create { name, owner, .. } => name.len() + owner.len(),

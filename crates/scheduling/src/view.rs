@@ -33,7 +33,7 @@ pub struct HuntView {
     pub state: HuntState,
     pub stored_files: u64,
     pub stored_bytes: u64,
-    /// Invariant: `stored_files == outcomes.total() + pending_files`.
+    /// File counts by outcome. Invariant: `stored_files == outcomes.total() + pending_files`.
     pub outcomes: OutcomeCounts,
     /// Files among `outcomes.clean` that were not read, because the content index excluded them.
     pub index_excluded: u64,
@@ -52,7 +52,7 @@ pub struct HuntView {
     pub listing_error: Option<String>,
     pub started_at: Timestamp,
     pub caught_up_at: Option<Timestamp>,
-    /// Lower bound on the time at which any of the ruleset's results in this corpus was produced.
+    /// None of the ruleset's current results in this corpus is older than this time.
     pub results_since: Timestamp,
 }
 
@@ -182,8 +182,8 @@ impl State {
         demands.into_iter().filter(|(_, demand)| demand.jobs() > 0).collect()
     }
 
-    /// Returns the hunt's segments that are being retried. A segment counts until it is done, because its running
-    /// attempt may fail too.
+    /// Returns the hunt's segments that are being retried. A segment is included even while its retry is running,
+    /// because the retry may fail too.
     ///
     /// Runs in O(segments with a failed or repeated attempt).
     pub fn retries(&self, corpus: CorpusId, ruleset: RulesetId) -> Option<Retries> {

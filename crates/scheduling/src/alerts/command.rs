@@ -9,8 +9,8 @@ use crate::triage::check_user;
 /// A change to a destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum AlertCommand {
-    /// Adds a destination or changes its configuration. A new destination's cursor starts at the end of the outbox, and
-    /// an existing destination keeps its cursor.
+    /// Adds a destination or changes its configuration. A new destination receives only alerts that are queued from now
+    /// on. An existing destination keeps its position in the outbox.
     ///
     /// With `approve`, the caller also approves the destination. Otherwise an existing approval is kept only if it
     /// [still applies](DestinationSpec::keeps_approval_of).
@@ -24,7 +24,8 @@ pub enum AlertCommand {
     Delete {
         key: DestinationKey,
     },
-    /// Approves a destination, provided that it still has the origin that the administrator saw.
+    /// Approves a destination. Rejected if the destination's origin has changed since the administrator reviewed the
+    /// destination.
     Approve {
         key: DestinationKey,
         origin: String,
@@ -38,10 +39,11 @@ pub enum AlertCommand {
     Progress(Progress),
 }
 
-/// Records that the alerts from one position up to another have been handled.
+/// Records that a destination's alerts between two outbox positions have been handled.
 ///
-/// It is a compare-and-swap: unless the generation and `from` are current, it is rejected as
-/// [stale](crate::Rejection::StaleProgress). Each alert is therefore counted once, however often it is sent.
+/// This is a compare-and-swap: `generation` and `from` must equal the destination's current generation and cursor.
+/// Otherwise the command is rejected as [stale](crate::Rejection::StaleProgress). Each alert is therefore counted once,
+/// even if it is sent several times.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
     pub key: DestinationKey,
@@ -54,7 +56,7 @@ pub struct Progress {
     pub delivered: u64,
     pub held_back: u64,
     pub failed: u64,
-    /// Replaces the destination's tallies. `None` keeps them.
+    /// The destination's new counts of held-back alerts. `None` keeps the current counts.
     pub tallies: Option<Tallies>,
 }
 
@@ -68,7 +70,7 @@ impl AlertCommand {
         key
     }
 
-    /// Checks the form and size of the command's parts.
+    /// Checks the form and size of the command's fields.
     pub fn check(&self) -> Result<(), String> {
         match self {
             Self::Put { spec, by, .. } => spec.validate().and_then(|()| check_user(by)),
@@ -79,7 +81,7 @@ impl AlertCommand {
         }
     }
 
-    /// Estimates the size of the variable parts in a log entry, in bytes.
+    /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         /// Estimated size of the encoded field names and numeric fields.
         const FIXED_BYTES: usize = 256;

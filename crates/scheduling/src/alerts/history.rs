@@ -18,15 +18,16 @@ pub(crate) const MAX_REPLACED: usize = 3;
 pub(crate) struct SegmentHistory {
     /// The exceptions that a full rescan discarded. Cleared by the segment's next result.
     pub(crate) discarded: BTreeMap<FileOrdinal, Exception>,
-    /// Oldest first.
+    /// The segment's earlier findings objects, oldest first.
     pub(crate) replaced: Vec<ReplacedFindings>,
 }
 
-/// A replaced findings object, which is kept for the files that had a result then but have had only exceptions since.
+/// An earlier findings object of a segment. It is kept because it holds the last successful result of some files, whose
+/// later scans have all failed.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReplacedFindings {
     pub(crate) object: FindingsObject,
-    /// Never empty.
+    /// The files whose last successful result is in `object`. Never empty.
     pub(crate) files: RoaringBitmap,
 }
 

@@ -25,7 +25,8 @@ pub use tenant::Alerts;
 
 /// The first log format with alert destinations and feeds.
 pub const ALERTS_FORMAT: u32 = 10;
-/// Maximum number of destinations per tenant. It is small in this crate's tests, so that random histories reach it.
+/// Maximum number of destinations per tenant. This crate's tests use a small value, so that random command sequences
+/// reach the limit.
 pub const MAX_DESTINATIONS: usize = if cfg!(test) { 2 } else { 100 };
 
 /// A position in a tenant's [`Outbox`]: the next alert to handle.
@@ -63,7 +64,8 @@ pub struct Destination {
     pub held_back: u64,
     /// Alerts that will never be delivered. Includes `overflowed`.
     pub failed: u64,
-    /// Alerts that were dropped from a full outbox. This is an upper bound, because their findings were never read.
+    /// Number of alerts that were dropped because the outbox was full. This is an upper bound: the dropped findings
+    /// were never read, so it is unknown how many would have caused an alert.
     pub overflowed: u64,
     /// The time of the last [`Progress`] that delivered an alert.
     pub last_delivered_at: Option<Timestamp>,

@@ -6,20 +6,22 @@ use types::{DestinationSpec, Digest, Exception, FileOrdinal, Name, RulesetVersio
 use super::Cursor;
 use crate::{FindingsObject, paged::PagedMap};
 
-/// Maximum total [weight](OutboxEntry::weight) of a tenant's outbox. A full outbox takes about 700 MB encoded, which is
-/// within the size limit for moving a tenant. The limit is small in this crate's tests, so that random histories reach
-/// it.
+/// Maximum total [weight](OutboxEntry::weight), or relative size, of the entries in a tenant's outbox. A full outbox
+/// takes about 700 MB encoded, which is within the size limit for moving a tenant to another cell.
+///
+/// This crate's tests use a small value, so that random command sequences reach the limit.
 pub(crate) const MAX_OUTBOX_WEIGHT: u64 = if cfg!(test) { 6 } else { 2_000_000 };
-/// The approximate size of an entry without unscanned files.
+/// Number of bytes that count as one unit of outbox weight. This is about the size of an entry that lists no unscanned
+/// files.
 const BYTES_PER_WEIGHT: usize = 256;
 
-/// A segment's result that may hold new alerts.
+/// A queued scan result of one segment, which may produce alerts.
 ///
 /// The alerts are the new findings, sorted by ID and deduplicated, followed by the files in `unscanned`. A finding is
 /// new if its ID is in `findings` but in none of the `previous` objects.
 ///
-/// While the entry exists, its findings objects stay in storage, even if the corpus is deleted. So does the manifest if
-/// there are unscanned files.
+/// While the entry exists, its findings objects stay in storage, even if the corpus is deleted. If the entry has
+/// unscanned files, the segment's manifest also stays in storage.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OutboxEntry {
     pub sequence: u64,
@@ -32,18 +34,21 @@ pub struct OutboxEntry {
     pub manifest: Digest,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub findings: Option<FindingsObject>,
-    /// The segment's earlier findings objects, which may be from other versions. Holds the object that this result
-    /// replaced, and up to 3 older objects for files that have had no result in the meantime. Empty if `findings` is
-    /// `None`.
+    /// The segment's earlier findings objects, which determine whether a finding is new. They may be from other ruleset
+    /// versions. Empty if `findings` is `None`.
+    ///
+    /// Holds the object that this result replaced, plus up to 3 older objects. The older objects cover files whose more
+    /// recent scans failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub previous: Vec<FindingsObject>,
-    /// The files that newly have no result, sorted.
+    /// The files to report as unscanned, sorted. Except in a replay, files that were already reported are left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unscanned: Vec<(FileOrdinal, Exception)>,
     /// The corpus's location, which the paths in the manifest are relative to. Empty without `unscanned`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub corpus_url: String,
-    /// Whether this is the first result of a segment that arrived after the hunt began. Otherwise it is retroactive.
+    /// Whether the result is live rather than retroactive. A result is live if it is the segment's first, and the
+    /// segment arrived after the hunt began.
     pub live: bool,
     /// If the entry is part of a replay, the destination that it is for. Other destinations skip the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]

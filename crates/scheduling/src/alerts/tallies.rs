@@ -1,7 +1,7 @@
 //! Counts of held-back alerts that have not been reported yet.
 //!
-//! The delivery engine decides what they contain. The state only bounds and stores them, so that caps and summaries
-//! survive a change of leader.
+//! The alert delivery engine computes the counts. The replicated state only stores them and limits their size, so that
+//! hourly caps and retrohunt summaries survive a change of leader.
 
 use std::collections::BTreeMap;
 
@@ -11,16 +11,16 @@ use types::{Name, RulesetVersion, Timestamp};
 /// A destination's counts for the hourly per-rule cap, and for retrohunt summaries that have not been sent yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tallies {
-    /// At most [`Self::MAX_WINDOWS`].
+    /// Each rule's counts for the hourly cap. Has at most [`Self::MAX_WINDOWS`] entries.
     pub windows: BTreeMap<RuleKey, CapWindow>,
-    /// At most [`Self::MAX_HUNTS`].
+    /// Each hunt's counts for its next summary. Has at most [`Self::MAX_HUNTS`] entries.
     pub hunts: BTreeMap<HuntKey, HuntTally>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RuleKey {
     pub ruleset: Name,
-    /// At most [`Tallies::MAX_NAME_BYTES`].
+    /// The rule's name, at most [`Tallies::MAX_NAME_BYTES`] long.
     pub rule: String,
 }
 
@@ -45,7 +45,7 @@ pub struct HuntTally {
     pub started_at: Timestamp,
     pub findings: u64,
     pub unscanned: u64,
-    /// The findings of at most [`Tallies::MAX_RULES_PER_HUNT`] rules, by name.
+    /// Number of findings by rule name, for at most [`Tallies::MAX_RULES_PER_HUNT`] rules.
     pub rules: BTreeMap<String, u64>,
 }
 

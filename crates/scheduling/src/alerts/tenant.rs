@@ -13,7 +13,7 @@ use crate::{Approval, FindingsObject, Rejection, cell::MAX_LEASE_FLOOR};
 /// Maximum value of the counters in an imported outbox. It leaves room to increment them without overflow.
 const MAX_IMPORTED_NUMBER: u64 = 1 << 62;
 
-/// The segments of one hunt that have a history. Never empty.
+/// The history of already reported findings and exceptions in one hunt, by segment. Never empty.
 type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
 
 /// A tenant's destinations, of which there is at least one, and its outbox.
@@ -182,7 +182,7 @@ impl Alerts {
         self.history.keys()
     }
 
-    /// Returns the segments of a corpus that have a history, possibly with duplicates.
+    /// Returns a corpus's segments that have a history of already reported alerts, possibly with duplicates.
     pub(crate) fn segments_with_history(&self, corpus: &Name) -> impl Iterator<Item = SegmentOrdinal> {
         let hunts = self.history.iter().filter(move |(hunt, _)| hunt.corpus == *corpus);
         hunts.flat_map(|(_, segments)| segments.keys().copied())

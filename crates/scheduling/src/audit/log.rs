@@ -13,7 +13,7 @@ use super::AuditRecord;
 /// Number of recent records kept even if they are archived. Each takes a few hundred bytes, in memory and in every
 /// snapshot.
 const RECENT_RECORDS: usize = 10_000;
-/// Maximum number of records while the archive is behind, for example during a storage outage.
+/// Maximum number of records to keep in the state while archiving lags behind, for example during a storage outage.
 const MAX_RECORDS: usize = 20_000;
 
 /// The recent records, in log order.
@@ -28,7 +28,7 @@ pub struct AuditArchive {
     pub name: String,
     /// Records up to this log index are archived. The leader may already have archived later records.
     pub archived_through: u64,
-    /// Records up to this log index may have been dropped before there was an archive.
+    /// Audit records up to this log index may be lost, because they were evicted before archiving began.
     pub dropped_through: u64,
     /// For each tenant, the newest record that was evicted from the state.
     pub evicted: BTreeMap<Option<Tenant>, AuditPosition>,
@@ -43,7 +43,7 @@ pub struct AuditPosition {
     pub index: u64,
 }
 
-/// A record with a link to its predecessor, by which a reader detects missing records.
+/// An audit record with a link to the previous record. Readers use the links to detect missing records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditEntry {
     #[serde(flatten)]
@@ -80,8 +80,10 @@ impl AuditLog {
         self.0.is_empty()
     }
 
-    /// Appends a record, evicting old ones if needed. Without an archive, the oldest record is evicted, as in releases
-    /// before format 6. With an archive, only archived records are evicted, until [`MAX_RECORDS`] is reached.
+    /// Appends a record, evicting old records if needed.
+    ///
+    /// Without an archive, the oldest record is evicted, as in releases before log format 6. With an archive, records
+    /// that are not archived yet are evicted only when [`MAX_RECORDS`] is reached.
     pub(crate) fn add(&mut self, record: AuditRecord, archive: Option<&mut AuditArchive>) {
         let records = Arc::make_mut(&mut self.0);
         match archive {
@@ -133,7 +135,7 @@ fn evict(records: &mut VecDeque<AuditRecord>, archive: &mut AuditArchive) {
     }
 }
 
-/// Evicts the oldest 10% of the records of the tenant that has the most records. Batching keeps the cost per record
+/// Finds the tenant with the most records, and evicts its oldest 10%. Evicting in batches keeps the cost per record
 /// low.
 fn evict_from_largest_tenant(records: &mut VecDeque<AuditRecord>, archive: &mut AuditArchive) {
     let mut counts: BTreeMap<&Option<Tenant>, usize> = BTreeMap::new();

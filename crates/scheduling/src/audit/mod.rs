@@ -33,18 +33,20 @@ pub struct AuditAction {
     pub about: String,
     /// The digest of the ruleset's sources.
     pub digest: Option<Digest>,
-    /// A human-readable description of the change. Format 6.
+    /// A human-readable description of the change. Added in log format 6.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub change: String,
-    /// The number of denied calls that this record summarizes; 0 for a record of a single call. Format 6.
+    /// The number of denied calls that this record summarizes; 0 for a record of a single call. Added in log format 6.
     #[serde(rename = "folded", default, skip_serializing_if = "is_zero")]
     pub coalesced: u64,
     /// The reason why the call was denied before it became a command. When the action is recorded, this value is moved
-    /// to [`AuditRecord::refused`]. Format 6.
+    /// to [`AuditRecord::refused`]. Added in log format 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub denied: Option<String>,
-    /// The log index up to which the leader had archived records when it proposed this action. When the action is
-    /// recorded, this value is moved to [`AuditArchive`], so archiving needs no log entries of its own. Format 6.
+    /// The log index up to which the leader had archived audit records when it proposed this action.
+    ///
+    /// Recording the action moves this value to [`AuditArchive`]. Archiving progress is thus replicated without extra
+    /// log entries. Added in log format 6.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub archived_through: u64,
 }
@@ -57,7 +59,7 @@ pub struct AuditRecord {
     pub at: Timestamp,
     #[serde(rename = "deed")]
     pub action: AuditAction,
-    /// The reason why nothing changed; `None` if the call succeeded.
+    /// The reason why the call was refused, or `None` if it succeeded.
     pub refused: Option<String>,
 }
 

@@ -5,7 +5,7 @@ use types::{Digest, Name, Tenant};
 
 use crate::{Chunk, StateManifest};
 
-/// A command about tenancies. Each can be repeated without further effect.
+/// A command that changes which tenants a cell serves. All of these commands are idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CellCommand {
     /// Makes the cluster a cell, which serves its existing tenants at epoch 1.
@@ -15,47 +15,54 @@ pub enum CellCommand {
     /// Restricts the locations of a tenant's corpora, or lifts the restriction with `None`. Existing corpora in other
     /// locations are suspended. Also applies to a cluster that is not a cell.
     SetAllowedPrefixes { tenant: Tenant, allowed_prefixes: Option<Vec<String>> },
-    /// Performs one step of the move with this epoch.
+    /// Performs one step of moving a tenant between cells. `epoch` identifies the move.
     Advance { tenant: Tenant, epoch: u64, step: MoveStep },
-    /// Stages part of an importing tenant's state.
+    /// Stores part of the state of a tenant that is being imported. This staged copy is not served yet.
     Stage {
         tenant: Tenant,
         epoch: u64,
-        /// Replaces the staged manifest if its source index is higher.
+        /// The manifest of the tenant's state. It replaces the staged manifest only if it was exported at a higher log
+        /// index.
         manifest: Option<StateManifest>,
-        /// At most [`crate::MAX_STAGE_COMMAND_BYTES`] in total. Chunks that are not in the manifest are ignored.
+        /// Chunks of the tenant's state, at most [`crate::MAX_STAGE_COMMAND_BYTES`] in total. Chunks that are not in
+        /// the manifest are ignored.
         chunks: Vec<Chunk>,
     },
-    /// Suspends every tenancy of a cell that was restored from a backup, because its tenants may have moved since.
+    /// Suspends all tenants after the cell was restored from a backup. They may have moved to other cells since the
+    /// backup was taken.
     SuspendTenants,
 }
 
-/// A step of a move, or of the recovery of a restored cell.
+/// A step in moving a tenant from a source cell to a target cell, or in recovering a cell that was restored from a
+/// backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum MoveStep {
-    /// Target: starts staging a copy from `peer`.
+    /// On the target cell: starts receiving a copy of the tenant's state from `peer`.
     BeginImport { peer: Name },
-    /// Source: starts a move to `peer`.
+    /// On the source cell: starts moving the tenant to `peer`.
     BeginExport { peer: Name },
-    /// Source: stops granting jobs, and revokes listings.
+    /// On the source cell: stops assigning the tenant's jobs, and revokes its running listings.
     Drain,
-    /// Source: revokes the remaining jobs without counting failures.
+    /// On the source cell: revokes the tenant's remaining jobs without counting them as failures.
     Revoke,
-    /// Source: rejects all further changes. Requires that no job is running.
+    /// On the source cell: rejects all further changes to the tenant. None of the tenant's jobs may be running.
     Freeze,
-    /// Target: validates and seals the staged copy, which must have been exported after the tenant was frozen.
+    /// On the target cell: validates and seals the received copy of the tenant's state. The copy must have been
+    /// exported after the tenant was frozen.
     Prepare { digest: Digest },
-    /// Source: commits the move and drops the tenant's state.
+    /// On the source cell: commits the move and drops the tenant's state.
     Handoff { digest: Digest },
-    /// Target: starts serving. The indexes of new leases are at least `lease_floor`.
+    /// On the target cell: starts serving the tenant. New lease IDs have an index of at least `lease_floor`.
     Activate { digest: Digest, lease_floor: u64 },
-    /// Source: aborts the move. At most one of this step and [`MoveStep::Handoff`] can succeed for a move.
+    /// On the source cell: aborts the move. This step and [`MoveStep::Handoff`] cannot both succeed for the same move.
     Abort,
-    /// Target: drops the staged copy. The source must have committed [`MoveStep::Abort`].
+    /// On the target cell: drops the received copy of the tenant's state. The source cell must have committed
+    /// [`MoveStep::Abort`].
     Discard,
-    /// Restored cell: ends the suspension of a tenancy that is still current.
+    /// On a restored cell: confirms that the cell's record of the tenant is still current, and ends the tenant's
+    /// suspension.
     Confirm,
-    /// Restored cell: drops a tenant that `peer` has owned since the given epoch.
+    /// On a restored cell: drops a tenant that `peer` has owned since the given epoch.
     Relinquish { peer: Name },
 }
 
@@ -79,7 +86,7 @@ impl MoveStep {
 }
 
 impl CellCommand {
-    /// Estimates the size of the variable parts in a log entry, in bytes.
+    /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         match self {
             Self::JoinSite { site_id, cell: _ } => site_id.len(),

@@ -20,9 +20,10 @@ pub use tenancy::{Phase, Redirect, Tenancy};
 /// The log format that introduced [`CellCommand`].
 pub const CELLS_FORMAT: u32 = 8;
 
-/// The time after which the source aborts a move whose tenant is still frozen. A large tenant gets longer.
+/// Maximum time that a tenant may stay frozen before the source cell aborts the move. The timeout is extended for a
+/// large tenant.
 pub const FREEZE_TIMEOUT_MS: u64 = 2_000;
-/// The time after which the source aborts a move whose tenant is still draining.
+/// Maximum time that a tenant may spend draining its jobs before the source cell aborts the move.
 pub const DRAIN_TIMEOUT_MS: u64 = 120_000;
 
 /// The largest lease index that a cell accepts from another cell. It leaves room to add a log index without overflow.

@@ -83,14 +83,14 @@ pub struct Tenancy {
     pub peer: Option<Name>,
     /// The digest of the state that was sealed or handed off.
     pub digest: Option<Digest>,
-    /// For a moved tenant, a lease index that is higher than any that this cell had granted.
+    /// For a tenant that has moved away, an index above that of every lease that this cell granted before the move.
     pub lease_floor: u64,
     /// Whether the cell was restored from a backup, and the tenancy has not been confirmed since.
     pub suspended: bool,
     /// The time of the last change of phase or suspension.
     pub since: Timestamp,
-    /// Set while a tenant that had moved away is being imported again. If the import is discarded, the `Moved` tenancy
-    /// is restored from this record.
+    /// The record of the tenant's earlier move away from this cell. Set only while the tenant is moving back. If that
+    /// import is discarded, the `Moved` phase is restored from this record.
     pub redirect: Option<Redirect>,
 }
 
@@ -116,8 +116,10 @@ impl Tenancy {
         !self.suspended && matches!(self.phase, Phase::Serving | Phase::Exporting)
     }
 
-    /// Returns the cell to redirect callers to. Returns `None` for a prepared tenant: the source of its move may
-    /// already redirect callers to this cell, which would create a loop.
+    /// Returns the cell to redirect callers to.
+    ///
+    /// Returns `None` in the `Prepared` phase. The source cell may already be redirecting callers here, so redirecting
+    /// them again would create a loop.
     pub(crate) fn moved_to(&self) -> Option<&Name> {
         match self.phase {
             Phase::Moved => self.peer.as_ref(),

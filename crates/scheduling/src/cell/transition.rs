@@ -1,14 +1,15 @@
-//! Decides how a step changes a tenancy. The state carries out the effects, such as revoking jobs.
+//! Computes how a step of a move changes a cell's record of the tenant. `State` carries out the side effects, such as
+//! revoking jobs.
 
 use types::{Digest, Name};
 
 use super::{MoveStep, Phase, Redirect, Tenancy};
 
 impl Tenancy {
-    /// Returns the tenancy after a step, or `None` if the step does not fit its epoch or phase. A step that has already
-    /// been performed returns an equal tenancy.
+    /// Returns the tenancy after a step of a move, or `None` if the step is not valid in the current epoch and phase.
+    /// Repeating a step returns the tenancy unchanged.
     ///
-    /// `lease_floor` is an index above that of every lease that the cell has granted.
+    /// `lease_floor` must be higher than the index of every lease that the cell has granted.
     pub(crate) fn after(&self, epoch: u64, step: &MoveStep, lease_floor: u64) -> Option<Self> {
         match step {
             MoveStep::Abort => self.give_up(epoch, self.phase.is_owner()),
@@ -84,8 +85,8 @@ impl Tenancy {
         }
     }
 
-    /// Aborts a move that has not committed. The abort is recorded even if the move has not begun here, so that its
-    /// first step is rejected if it arrives late.
+    /// Aborts a move that has not committed. The abort is recorded even if the move has not begun in this cell. A
+    /// delayed request to begin the move is then rejected.
     fn give_up(&self, epoch: u64, is_own_side: bool) -> Option<Self> {
         if epoch <= self.epoch {
             return None;

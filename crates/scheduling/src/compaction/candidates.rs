@@ -1,7 +1,8 @@
-//! Chooses the segments to merge next. This is leader policy; the state checks a grant by its own rules.
+//! Chooses the segments to merge next. Only the leader runs this policy. The state machine validates each merge
+//! independently.
 //!
-//! Merges are size-tiered. The largest source is at most twice the size of the others together, so every merge makes a
-//! file's segment at least 1.5 times as large, and a file is rewritten O(log n) times.
+//! Merges are size-tiered: the largest source segment is at most twice the size of the others together. Every merge
+//! therefore makes a file's segment at least 1.5 times as large, so a file is rewritten O(log n) times.
 
 use std::collections::BTreeMap;
 

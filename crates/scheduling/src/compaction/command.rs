@@ -3,15 +3,16 @@
 use serde::{Deserialize, Serialize};
 use types::{CorpusId, LeaseId, RulesetId, SegmentDescriptor, Timestamp};
 
-/// Changes which segments a corpus consists of. Format 11.
+/// Changes which segments a corpus consists of. Added in log format 11.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CompactionCommand {
     /// Ends a compaction's lease and applies its result.
     Settle { lease: LeaseId, result: CompactionResult },
-    /// Advances the retention of gone files in three steps. Files that were stamped as gone at or before `before`
-    /// expire. Segments that have only expired files are dropped. Other gone files are stamped with the current time.
+    /// Expires the records of gone (deleted or changed) files, in three steps. First, files that were timestamped at or
+    /// before `before` expire. Then segments with only expired files are dropped. Finally, the other gone files are
+    /// timestamped with the current time.
     ///
-    /// Skips leased segments, unknown corpora, and the corpora of fenced tenants.
+    /// Skips leased segments, unknown corpora, and tenants that currently reject writes.
     Expire { corpora: Vec<CorpusId>, before: Timestamp },
 }
 
@@ -20,7 +21,7 @@ pub enum CompactionCommand {
 pub enum CompactionResult {
     Done {
         segment: SegmentDescriptor,
-        /// Sorted by ruleset. A ruleset that is left out has neither findings nor rule failures.
+        /// The merged totals, sorted by ruleset. An omitted ruleset has neither findings nor rule failures.
         results: Vec<MergedResult>,
         /// The format of the merged content index, or 0 if none was written.
         index_format: u32,
@@ -50,7 +51,7 @@ impl MergedResult {
 }
 
 impl CompactionCommand {
-    /// Estimates the size of the variable parts in a log entry, in bytes.
+    /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         match self {
             Self::Settle { result: CompactionResult::Done { results, .. }, .. } => results.len() * 64,

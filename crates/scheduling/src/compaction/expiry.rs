@@ -19,7 +19,8 @@ use crate::Corpus;
 /// A compaction removes a segment's expired files only if they make up at least `1 / OMIT_RATIO` of its files.
 const OMIT_RATIO: u64 = 4;
 
-/// The gone files of one segment that retention has seen. The two sets are disjoint.
+/// Tracks the retention period of one segment's deleted or changed files. The `stamped` and `expired` sets are
+/// disjoint.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Expiry {
     pub(crate) expired: RoaringBitmap,
@@ -38,7 +39,7 @@ impl Expiry {
         if self.stamped.is_empty() { self.expired.len() < gone.len() } else { self.stamped_at <= before }
     }
 
-    /// Expires the stamped files and stamps all other gone files.
+    /// Expires the files in `stamped`, and starts the retention period of all other gone files at `now`.
     fn advance(&mut self, gone: &RoaringBitmap, now: Timestamp) {
         self.expired.extend(&self.stamped);
         // Build the bitmap from an iterator, so that its encoding depends only on its contents.
@@ -64,16 +65,18 @@ impl Corpus {
         (expired.len() * OMIT_RATIO >= u64::from(self.segment(segment)?.files)).then_some(expired)
     }
 
-    /// Returns the segments that [`Self::expire`] would change. Leased segments are left for a later run, so that the
-    /// set of files that a compaction omits cannot change while the compaction runs.
+    /// Returns the segments that [`Self::expire`] would change.
+    ///
+    /// Leased segments are left for a later run. A compaction omits expired files, so the set of expired files must not
+    /// change while a compaction runs.
     pub(crate) fn due_for_expiry(&self, before: Timestamp) -> impl Iterator<Item = SegmentOrdinal> {
         let free = self.gone().filter(|(segment, _)| !self.leased.contains(segment.0));
         let due = free.filter(move |(segment, gone)| self.expiry.get(segment).is_none_or(|it| it.is_due(gone, before)));
         due.map(|(segment, _)| segment)
     }
 
-    /// Advances the stamps that are due. Returns the segments that now have only expired files, which the caller must
-    /// drop.
+    /// Expires the gone files whose retention period has ended, and starts the period for newly gone files. Returns the
+    /// segments that now have only expired files. The caller must drop those segments.
     pub(crate) fn expire(&mut self, before: Timestamp, now: Timestamp) -> Vec<SegmentOrdinal> {
         let mut due: Vec<_> = self.due_for_expiry(before).collect();
         for segment in &due {
@@ -84,8 +87,8 @@ impl Corpus {
         due
     }
 
-    /// Copies the gone files and the stamps of a merge's sources to the merged segment. The latest stamp applies to all
-    /// stamped files, so none expires early.
+    /// Copies the records of gone files from the source segments to the merged segment. The merged segment gets the
+    /// latest retention timestamp of any source, so that no file expires early.
     pub(crate) fn copy_gone(&mut self, layout: &Layout, merged: SegmentOrdinal) {
         let (mut gone, mut expiry) = (Vec::new(), Expiry::default());
         for part in layout.parts() {

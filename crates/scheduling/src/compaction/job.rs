@@ -32,19 +32,21 @@ pub struct MergeSource {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MergeTarget {
     pub ruleset: RulesetId,
-    /// The version at which all sources are done, and at which the merged objects are written.
+    /// The ruleset version of the source segments' results. The merged results have the same version.
     pub version: RulesetVersion,
     /// The sources that have findings or rule failures, in order. Never empty.
     pub inputs: Vec<MergeInput>,
 }
 
-/// One ruleset's objects for one source.
+/// The stored results of one ruleset for one source segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MergeInput {
     pub segment: SegmentOrdinal,
     pub findings: Option<FindingsObject>,
-    /// Whether the source has a stored list of rule failures. The list's key has the same lease as `findings`. If there
-    /// are no findings, the state records no lease, and the worker uses the list with the highest lease.
+    /// Whether the source segment has a stored list of rule failures.
+    ///
+    /// The list's storage key contains a lease ID, which the worker takes from `findings`. If there are no findings,
+    /// the state records no lease ID. The worker then uses the stored list with the highest lease ID.
     pub has_rule_failures: bool,
 }
 

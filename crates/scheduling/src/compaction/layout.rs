@@ -8,7 +8,7 @@ use crate::Corpus;
 /// The sources of a merge, in order.
 pub(crate) struct Layout(Vec<Part>);
 
-/// A source and its position in the merged segment.
+/// A source segment, and the position of its files in the merged segment.
 pub(crate) struct Part {
     source: MergeSource,
     /// Number of files that precede this source's files in the merged segment.

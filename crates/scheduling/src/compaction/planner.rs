@@ -10,7 +10,8 @@ use crate::State;
 
 /// Time without new files after which a corpus is quiet.
 const QUIET_MS: u64 = 30_000;
-/// Minimum time between two searches in a corpus, unless a merge ends in between.
+/// Minimum time between two searches for mergeable segments in a corpus. Does not apply if a merge has ended since the
+/// last search.
 const SEARCH_INTERVAL_MS: u64 = 1_000;
 
 /// Finds the next compaction of each corpus.
@@ -31,8 +32,8 @@ struct Watch {
 }
 
 impl MergePlanner {
-    /// Returns the sources of a corpus's next compaction. `state` would accept a grant for them, provided that no
-    /// listing is running, which the caller must check.
+    /// Returns the segments to merge in a corpus's next compaction. The caller must check that no listing is running.
+    /// All other conditions for granting the job are met.
     ///
     /// Calls are cheap, because the result of [`State::compaction_candidates`] is cached for 1 s.
     pub fn next(&mut self, state: &State, id: CorpusId, now: Timestamp) -> Option<Vec<SegmentOrdinal>> {

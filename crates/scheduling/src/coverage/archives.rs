@@ -1,7 +1,7 @@
-//! Tracks the archives of each segment, and which of them a rescan covers.
+//! Tracks the archives in each segment, and which archives are due for a rescan.
 //!
-//! An archive that was not fully scanned would fail again in the same way. Unlike other exceptions, it is therefore
-//! rescanned at the same version only if a command names it.
+//! An archive that was not fully scanned would fail again in the same way. Ordinary retries of failed files therefore
+//! skip it. At the same ruleset version, such an archive is rescanned only on explicit request.
 
 use std::collections::BTreeSet;
 
@@ -15,20 +15,20 @@ use crate::{Corpus, Target};
 /// The incomplete archives that a segment's pending rescan covers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ArchiveRescan {
-    /// Never empty.
+    /// The archives to rescan. Never empty.
     pub(crate) files: BTreeSet<FileOrdinal>,
     /// Whether the rescan also covers the segment's other exceptions.
     pub(crate) with_exceptions: bool,
 }
 
 impl Coverage {
-    /// Returns whether the results were produced with archives on. This differs from the corpus's setting only while
-    /// the ruleset does not hunt in the corpus.
+    /// Returns whether the results were produced with archive scanning enabled. This equals the corpus's current
+    /// setting whenever the ruleset is hunting in the corpus.
     pub fn opens_archives(&self) -> bool {
         self.opens_archives
     }
 
-    /// Returns the segments that have archives at their latest done version.
+    /// Returns the segments whose latest result includes archives.
     pub fn archives(&self) -> impl Iterator<Item = (SegmentOrdinal, &SegmentArchives)> {
         self.archives.iter().map(|(segment, archives)| (*segment, archives))
     }
@@ -37,7 +37,8 @@ impl Coverage {
         self.archives.get(&segment)
     }
 
-    /// Returns the files that a job must scan with all units, although the segment has a result at `target.from`.
+    /// Returns the files that a job must scan with all rules, instead of reusing their result from version
+    /// `target.from`.
     pub fn files_to_repeat(&self, segment: SegmentOrdinal, target: &Target, corpus: &Corpus) -> BTreeSet<FileOrdinal> {
         let files = |(file, _)| file;
         let excepted: BTreeSet<_> = self.excepted_of(segment).map(files).collect();
@@ -80,8 +81,8 @@ impl Coverage {
         self.opens_archives = opens_archives;
     }
 
-    /// Marks some incomplete archives for a rescan, and returns the number of segments marked. Ignores pending segments
-    /// and other files.
+    /// Marks the given incompletely scanned archives for a rescan, and returns the number of segments marked. Ignores
+    /// pending segments, and files that are not such archives.
     pub(crate) fn rescan_archives(
         &mut self,
         requested: &[(SegmentOrdinal, Vec<FileOrdinal>)],

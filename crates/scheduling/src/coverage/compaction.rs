@@ -23,8 +23,8 @@ impl Coverage {
 
     /// Groups segments by scan progress, because only segments with equal progress can be merged.
     ///
-    /// Done segments form one group per version. Unscanned segments form two groups: fresh ones, and those of the
-    /// sweep. Empty groups are omitted.
+    /// Scanned segments form one group per ruleset version. Unscanned segments form two groups, depending on whether
+    /// their files arrived before or after the hunt started. Empty groups are omitted.
     pub(crate) fn split_by_progress(&self, mut segments: RoaringBitmap) -> Vec<RoaringBitmap> {
         let mut parts: Vec<_> = self.done.values().map(|done| &segments & done).collect();
         parts.push(self.fresh(&segments));

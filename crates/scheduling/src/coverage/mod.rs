@@ -1,7 +1,8 @@
 //! Tracks one ruleset's results for one corpus.
 //!
-//! The *latest done version* of each segment is stored as one bitmap per version. Small maps hold the less common data,
-//! such as findings, exceptions and failed attempts.
+//! A segment's *latest done version* is the newest ruleset version for which the segment has a result. It is stored as
+//! one bitmap of segments per version. Small maps hold the less common data, such as findings, exceptions and failed
+//! attempts.
 
 mod archives;
 mod compaction;
@@ -23,23 +24,25 @@ pub(crate) use archives::ArchiveRescan;
 
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 pub struct Coverage {
-    /// Segments by their latest done version. The bitmaps are disjoint and non-empty.
+    /// The segments, grouped by the ruleset version of their latest result. The bitmaps are disjoint and non-empty.
     done: BTreeMap<RulesetVersion, RoaringBitmap>,
     /// The first segment that arrived after the hunt started. This segment and all later ones are fresh work rather
     /// than part of the sweep.
     pub(crate) first_fresh: SegmentOrdinal,
-    /// The findings object of each segment that has findings. Like the `excepted` map, this map is in a separate `Arc`,
-    /// so that committing a clean segment does not copy the map while a snapshot shares the state.
+    /// The findings object of each segment that has findings.
+    ///
+    /// The coverage is copied on write while a snapshot shares the state. Like `excepted`, this map has its own `Arc`,
+    /// so that committing a clean segment does not copy the map.
     findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
-    /// Files without a result at their segment's latest done version.
+    /// The files that could not be scanned, according to each segment's latest result.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
     /// Attempts for each segment since it was last done.
     pub(crate) attempts: AttemptTable,
-    /// For each segment that was abandoned at its latest done version, the reason why it was abandoned.
+    /// The reason for each segment whose latest result is that it was abandoned.
     abandoned: BTreeMap<SegmentOrdinal, String>,
     hunts: BTreeMap<RulesetVersion, Hunt>,
-    /// Done segments whose exceptions are pending a rescan at the same version. They are excluded from the totals of
-    /// that version's hunt.
+    /// Scanned segments whose failed files await a rescan with the same ruleset version. These segments are excluded
+    /// from the hunt's totals in the meantime.
     #[serde(rename = "asked_again", default, skip_serializing_if = "RoaringBitmap::is_empty")]
     marked_for_rescan: RoaringBitmap,
     /// Results from before this time were discarded by a full rescan. 0 if there was none.
@@ -55,33 +58,36 @@ pub struct Coverage {
     /// reuse that hunt's results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_started_at: Option<Timestamp>,
-    /// For each segment, the number of files that have the exception `gone` but that no listing has confirmed as gone.
-    /// No entry is 0. Derived from `excepted` and the corpus, and rebuilt when a state is read.
+    /// Number of missing files in each segment. A missing file was not found by a scan, but no listing has confirmed
+    /// that it is gone. No entry is 0.
+    ///
+    /// Derived from `excepted` and the corpus, and rebuilt when the state is loaded.
     #[serde(skip)]
     missing: BTreeMap<SegmentOrdinal, usize>,
     /// The reasons for the unreadable files in `excepted`. No entry is empty.
     #[serde(default, skip_serializing_if = "is_empty")]
     reasons: Arc<BTreeMap<SegmentOrdinal, Reasons>>,
-    /// Whether the results were produced with archives on.
+    /// Whether the results were produced with archive scanning enabled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     opens_archives: bool,
-    /// The archives of each segment that has any, at its latest done version.
+    /// The archives in each segment's latest result. Segments without archives have no entry.
     #[serde(default, skip_serializing_if = "is_empty")]
     archives: Arc<BTreeMap<SegmentOrdinal, SegmentArchives>>,
     /// The incomplete archives to rescan, for some of the segments in `marked_for_rescan`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     archive_rescans: BTreeMap<SegmentOrdinal, ArchiveRescan>,
-    /// Merged, unscanned segments that count as sweep work. Their new ordinals are at least `first_fresh`, so they
-    /// would otherwise count as fresh. Format 11.
+    /// Merged, unscanned segments whose files predate the hunt. A merge assigns a new ordinal of at least
+    /// `first_fresh`, so without this set they would be scheduled as new arrivals. Added in log format 11.
     #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
     backdated: RoaringBitmap,
-    /// For each segment, the number of clean files that the content index excluded. No entry is 0. Format 11.
+    /// For each segment, the number of clean files that the content index excluded. No entry is 0. Added in log format
+    /// 11.
     #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
     index_excluded: PagedMap<SegmentOrdinal, u32>,
 }
 
-/// Identifies the object that holds a segment's findings. Its key includes the lease, so an attempt that lost its lease
-/// cannot overwrite committed findings.
+/// Identifies the object that holds a segment's findings. The object's key includes the lease ID, so a worker that lost
+/// its lease cannot overwrite committed findings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindingsObject {
     pub version: RulesetVersion,
@@ -108,14 +114,17 @@ pub struct Hunt {
     pub rule_failures: RuleFailures,
     #[serde(default, skip_serializing_if = "is_off")]
     pub archives: ArchiveTotals,
-    /// Files among `outcomes.clean` that were not read, because the content index excluded them. Format 11.
+    /// Files among `outcomes.clean` that were not read, because the content index excluded them. Added in log format
+    /// 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub index_excluded: u64,
-    /// Number of files that retention removed from the corpus after this hunt was superseded. The receipt still counts
-    /// them as stored: a newer version has replaced their results, so their outcomes cannot be subtracted. Format 11.
+    /// Number of files that retention removed from the corpus after this hunt was superseded.
+    ///
+    /// The hunt's receipt still counts these files. Their outcomes cannot be subtracted, because a newer ruleset
+    /// version has replaced their results. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub expired_files: u64,
-    /// Total size of those files. Format 11.
+    /// Total size of the files counted in `expired_files`. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub expired_bytes: u64,
 }
@@ -289,7 +298,7 @@ impl Coverage {
         self.abandoned.get(&segment).map(String::as_str)
     }
 
-    /// Returns why files of the segment were unreadable at its latest done version.
+    /// Returns the error messages for the unreadable files in the segment's latest result.
     pub fn reasons_of(&self, segment: SegmentOrdinal) -> Option<&Reasons> {
         self.reasons.get(&segment)
     }
@@ -392,7 +401,8 @@ impl Coverage {
         u32::try_from(segments.len()).unwrap_or(u32::MAX)
     }
 
-    /// Recomputes a hunt's bytes. Subtracting from a saturated total would give a wrong result.
+    /// Recomputes a hunt's byte total from scratch. The total may have saturated, in which case subtracting from it
+    /// would give a wrong result.
     fn recount_bytes(&mut self, version: RulesetVersion, corpus: &Corpus) {
         if let Some(hunt) = self.hunts.get_mut(&version) {
             let counted = self

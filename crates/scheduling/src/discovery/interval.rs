@@ -10,8 +10,8 @@ const COST_FACTOR: u64 = 20;
 const COST_FACTOR_WITH_EVENTS: u64 = 2_000;
 const MIN_INTERVAL_WITH_EVENTS_MS: u64 = 3_600_000;
 const MAX_ADAPTIVE_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
-/// Limit on the tail, which is the set of files that are in no catalog yet. Workers keep the tail in memory, so a
-/// listing becomes due when it exceeds both this number and 1% of the corpus.
+/// Limit on the number of files that no catalog lists yet. Workers keep the list of these files in memory. A listing
+/// therefore becomes due when their number exceeds both this limit and 1% of the corpus.
 const MAX_TAIL_FILES: u64 = 200_000;
 
 impl Corpus {
@@ -32,7 +32,7 @@ impl Corpus {
         self.listing.lease.is_some() || self.discovery.pending > 0
     }
 
-    /// Makes a full listing due now. If one is in progress, schedules another after it, because the current listing may
+    /// Makes a full listing due now. If a listing is in progress, schedules another to follow. The running listing may
     /// already have passed the changed files.
     pub(crate) fn request_listing(&mut self, now: Timestamp) {
         if self.is_listing() {

@@ -29,15 +29,15 @@ pub struct Discovery {
     pub(crate) ranges: Arc<BTreeMap<Vec<u8>, KeyRange>>,
     /// Number of pending ranges. A full listing is in progress while it is not 0.
     pub(crate) pending: u32,
-    /// The segments whose files are all in catalogs. They are not part of a range's tail, even if their ordinal is at
-    /// or after the range's `through`.
+    /// The segments whose files are all listed in catalogs. They count as covered by a key range's catalog even if
+    /// their ordinal is at or after the range's `through`.
     pub(crate) catalogued: Arc<RoaringBitmap>,
     /// The running range listings.
     pub(crate) jobs: BTreeMap<LeaseId, RangeJob>,
-    /// The most files that a range has ever had. The planner uses it as an estimate of the workers' limit per range
-    /// when it combines small ranges into one job.
+    /// The highest number of files that any key range has had. When combining small ranges into one job, the planner
+    /// uses this number to estimate the workers' limit on files per range.
     pub(crate) largest_range: u64,
-    /// Number of files that have entered the tail since the last full listing began.
+    /// Number of files that were added without a catalog entry since the last full listing began.
     pub(crate) tail_files: u64,
     /// Whether another listing is due as soon as the current one completes.
     pub(crate) relist: bool,
@@ -52,11 +52,12 @@ pub struct Discovery {
     pub look_up_error: Option<String>,
     /// Number of files that look-ups have stored.
     pub files_from_events: u64,
-    /// Number of files that listings other than the first have stored while events were on.
+    /// Number of files that change notifications missed. Counts the files that listings added while notifications were
+    /// enabled, except for the corpus's first listing.
     pub files_missed_by_events: u64,
 }
 
-/// The keys from one range's start up to the next one's.
+/// A contiguous range of a corpus's file keys. It ends where the next range starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRange {
     /// The catalog, which may also hold keys outside the range. `None` is equivalent to an empty catalog.
@@ -147,7 +148,8 @@ impl Discovery {
         self.jobs.keys().copied()
     }
 
-    /// Returns the segments that are not part of any range's tail. Ordinals below every `through` may be left out.
+    /// Returns the segments whose files are all listed in catalogs. May omit segments whose ordinal is below the
+    /// `through` of every key range.
     pub fn catalogued(&self) -> &RoaringBitmap {
         &self.catalogued
     }

@@ -20,7 +20,8 @@ pub const MAX_RANGE_KEY_BYTES: usize = 4096;
 /// The backoff after a failed range listing doubles up to 32 s.
 const MAX_DOUBLINGS: u32 = 5;
 
-/// A range in a job's result. It ends where the next one starts, and the last one ends where the job does.
+/// A key range in a listing job's result. Each range ends where the next starts. The last range ends at the job's end
+/// key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewRange {
     pub start: Vec<u8>,
@@ -32,7 +33,7 @@ pub struct NewRange {
 /// The outcome of listing one range.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedRange {
-    /// May be `None` if the range has no files.
+    /// The digest of the range's catalog. May be `None` if the range has no files.
     pub catalog: Option<Digest>,
     pub files: u64,
     pub skipped: Skipped,
@@ -73,7 +74,8 @@ impl Discovery {
         self.ranges_in(start, end).map(|it| it.range.backoff.attempt()).max()
     }
 
-    /// Replaces the ranges of a successful job, or changes nothing and returns what is wrong with its result.
+    /// Replaces a successful job's key ranges with those in `result`. If `result` is invalid, returns the reason and
+    /// changes nothing.
     pub(crate) fn replace(&mut self, job: &RangeJob, result: &[NewRange]) -> Result<(), &'static str> {
         let (start, end) = (job.start.as_slice(), job.end.as_deref());
         check_starts(result.iter().map(|range| &range.start), start, end)?;
@@ -138,8 +140,9 @@ impl Discovery {
         new
     }
 
-    /// Returns a pending range that begins at `start` and inherits the catalog of the existing range that contains
-    /// `start`. It extends to `end` or to the end of the existing range, whichever comes first.
+    /// Returns a pending key range that begins at `start`. The new range is cut from the existing range that contains
+    /// `start`, and inherits that range's catalog. It extends to `end` or to the end of the existing range, whichever
+    /// comes first.
     fn remainder(&self, start: &[u8], end: Option<&[u8]>) -> Option<KeyRange> {
         let old = self.range_of(start)?;
         let is_whole = old.start == start && end.is_none_or(|end| !contains(old.start, old.end, end));

@@ -12,14 +12,14 @@ use crate::{
 
 type Result<T> = std::result::Result<T, Rejection>;
 
-/// The tables of log format 10.
+/// The model's tables for alert destinations and feeds, which were added in log format 10.
 #[derive(Default)]
 pub(super) struct AlertTables {
     /// Whether a command of log format 10 has been applied.
     pub(super) is_enabled: bool,
-    /// Only tenants that have a destination.
+    /// The alert state of each tenant that has a destination.
     pub(super) tenants: BTreeMap<Tenant, AlertRows>,
-    /// No row is empty.
+    /// The history of already reported alerts, by segment. No row is empty.
     pub(super) history: BTreeMap<SegmentKey, HistoryRow>,
     pub(super) feeds: BTreeMap<RulesetKey, Feed>,
 }

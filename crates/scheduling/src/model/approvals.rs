@@ -1,4 +1,4 @@
-//! Approvals in the reference model. Clearances are derived from the rows each time they are needed.
+//! Approvals in the reference model. Whether a corpus may be read is recomputed from the rows on each query.
 
 use types::{CorpusId, CorpusKey, CorpusSpec, Tenant};
 

@@ -66,8 +66,7 @@ impl Model {
         )
     }
 
-    /// Restarts the active hunts whose results were produced with a different archive setting (on or off) than their
-    /// corpus has now. Runs after every command.
+    /// Restarts active hunts after archive scanning was turned on or off for their corpus. Runs after every command.
     pub(super) fn restart_switched_hunts(&mut self) -> Vec<Event> {
         let mut events = Vec::new();
         for ((corpus, ruleset), opens_archives) in self.opens_archives.clone() {
@@ -92,7 +91,7 @@ impl Model {
 }
 
 impl ResultRow {
-    /// Marks the row for a rescan of its exceptions. Returns whether it was valid before.
+    /// Marks the result for a rescan of its failed files. Returns whether the result was valid before the call.
     pub(super) fn mark_for_rescan(&mut self) -> bool {
         if let Some(rescan) = &mut self.archive_rescan {
             rescan.with_exceptions = true;

@@ -1,4 +1,5 @@
-//! Site membership, the gate and allowed prefixes in the reference model.
+//! The reference model's rules for site membership, for allowed prefixes, and for rejecting the commands of tenants
+//! that the cell does not serve.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,7 @@ impl CellRows {
         Ok(self.tenancies.get(tenant).cloned().unwrap_or_default())
     }
 
-    /// Returns the rejection for a tenant that is suspended or in none of the phases.
+    /// Returns a rejection if the tenant is suspended or its phase is not in `phases`.
     fn fence(&self, tenant: &Tenant, phases: &[Phase]) -> Option<Rejection> {
         let row = self.tenancy(tenant).ok().filter(|row| row.suspended || !phases.contains(&row.phase))?;
         let moved_to = match (row.suspended, row.phase) {
@@ -54,8 +55,8 @@ impl CellRows {
 }
 
 impl Model {
-    /// Removes the items that belong to fenced tenants from a command, and returns the rejection for the first such
-    /// tenant. Fails if the whole command is about a fenced tenant.
+    /// Removes the parts of a command that concern fenced tenants, for which this cell rejects changes. Returns the
+    /// rejection for the first such tenant. Fails if the whole command concerns a fenced tenant.
     pub(super) fn gate(&self, command: &mut Command) -> Result<Option<Rejection>> {
         let fence = |tenant: &Tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting, Phase::Draining]);
         let of_corpus = |corpus: &CorpusId| fence(&self.corpora.get(corpus)?.key.tenant);
@@ -94,19 +95,19 @@ impl Model {
         whole.map_or(Ok(first), Err)
     }
 
-    /// Returns whether the tenancy of a corpus rejects writes.
+    /// Returns whether this cell rejects writes for the corpus's tenant.
     pub(super) fn is_fenced(&self, corpus: CorpusId) -> bool {
         let writable = [Phase::Serving, Phase::Exporting, Phase::Draining];
         self.cell.fence(&self.corpora[&corpus].key.tenant, &writable).is_some()
     }
 
-    /// Returns whether the tenancy of a corpus stops its jobs from starting.
+    /// Returns whether the status of the corpus's tenant in this cell prevents new jobs.
     pub(super) fn is_halted(&self, corpus: CorpusId) -> bool {
         let tenant = self.corpora.get(&corpus).map(|row| &row.key.tenant);
         tenant.is_some_and(|tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting]).is_some())
     }
 
-    /// Returns whether the gate refuses grants for a corpus.
+    /// Returns whether `gate` rejects job grants for a corpus.
     pub(crate) fn refuses_grants(&self, corpus: CorpusId) -> bool {
         self.is_halted(corpus) || self.is_outside(corpus)
     }

@@ -95,8 +95,8 @@ impl Model {
         Ok(attempt)
     }
 
-    /// Starts a merge and returns its attempt number. The merged segment will be in the tail, so the files of
-    /// catalogued sources are added to the tail's size.
+    /// Starts a merge and returns its attempt number. No catalog will cover the merged segment, so the files of
+    /// catalogued source segments are added to the count of uncatalogued files.
     pub(super) fn start_merge(&mut self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Result<u32> {
         let attempt = self.check_merge(corpus, sources)?;
         let row = &self.corpora[&corpus];

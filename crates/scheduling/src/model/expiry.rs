@@ -7,7 +7,7 @@ use types::{CorpusId, FileOrdinal, SegmentOrdinal, Timestamp};
 use super::{Model, all_hunts, commands::count, hunts::counts, merges::Merge};
 use crate::{Corpus, Event};
 
-/// The gone files of one segment that retention has seen.
+/// Tracks the retention period of one segment's deleted or changed files.
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ExpiryRow {
     pub(super) expired: BTreeSet<FileOrdinal>,
@@ -42,8 +42,8 @@ impl Model {
         Some(Event::SegmentsDropped { corpus, segments: count(segments.iter()), files })
     }
 
-    /// Expires a segment's stamped files and stamps its other gone files, unless the stamp is later than `before`.
-    /// Returns whether that made the last file expire.
+    /// Expires a segment's timestamped files, and timestamps its other gone files. Does nothing if the current
+    /// timestamp is later than `before`. Returns whether the call expired the segment's last file.
     fn advance_stamp(&mut self, corpus: CorpusId, segment: SegmentOrdinal, before: Timestamp) -> bool {
         let gone: BTreeSet<_> = self.gone_of(corpus, segment).collect();
         if gone.is_empty() {
@@ -64,7 +64,8 @@ impl Model {
         self.gone.range(all).map(|(.., file)| *file)
     }
 
-    /// Gives a merged segment the gone files and the latest stamp of its sources.
+    /// Copies the records of gone files and the latest retention timestamp from the source segments to the merged
+    /// segment.
     pub(super) fn copy_gone(&mut self, merge: &Merge, merged: SegmentOrdinal) {
         let (corpus, mut row) = (merge.corpus, ExpiryRow::default());
         for source in merge.sources.iter().copied() {

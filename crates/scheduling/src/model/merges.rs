@@ -54,7 +54,7 @@ impl Model {
         self.leases_in(corpus).find(|(_, work)| matches!(work, Work::Compact { .. })).map(|(id, _)| id)
     }
 
-    /// Returns `None` if the sources cannot be merged.
+    /// Computes the files of a merge, or returns `None` if the source segments cannot be merged.
     fn plan_merge(&self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Option<Merge> {
         let mut merge = Merge { corpus, sources: sources.to_vec(), kept: BTreeMap::new(), omitted: 0, bytes: 0 };
         for source in sources.iter().copied() {

@@ -73,8 +73,8 @@ struct HuntRow {
     caught_up_at: Option<Timestamp>,
     /// Whether the hunt was deleted and is hidden from views.
     is_deleted: bool,
-    /// Totals of the results that have no row, because they were replaced before the model was initialized or their
-    /// segment was dropped.
+    /// Totals of the results that have no row in the model. Either such a result was replaced before the model was
+    /// initialized, or its segment was dropped.
     before: Totals,
     /// Files that left the corpus after the hunt was superseded. Its receipt still counts them.
     expired_files: u64,
@@ -136,7 +136,7 @@ pub(crate) struct LeaseRow {
     pub(crate) work: Work,
     attempt: u32,
     granted_at: Timestamp,
-    /// The corpus's next ordinal at the grant. Only range listings use it.
+    /// The corpus's next segment ordinal when the job was granted. Used only by range listings.
     through: SegmentOrdinal,
     /// The segments that a range listing has appended.
     appended: Vec<SegmentOrdinal>,
@@ -171,12 +171,12 @@ pub struct Model {
     pub(crate) attempts: BTreeMap<SegmentKey, Attempts>,
     /// Time of each hunt's last full rescan.
     reset_at: BTreeMap<(CorpusId, RulesetId), Timestamp>,
-    /// For each ruleset that has hunted in a corpus, whether its results were produced with archives on.
+    /// Whether the results were produced with archive scanning enabled, for each ruleset that has hunted in a corpus.
     opens_archives: BTreeMap<(CorpusId, RulesetId), bool>,
-    /// For each ruleset that has hunted in a corpus, the first segment that arrived after the hunt or its last full
-    /// rescan began.
+    /// The first segment that counts as a new arrival, by corpus and ruleset. It is the first to arrive after the start
+    /// of the hunt or of the hunt's last full rescan.
     first_fresh: BTreeMap<(CorpusId, RulesetId), SegmentOrdinal>,
-    /// Merged segments without a result whose sources were not fresh.
+    /// Merged, unscanned segments whose files predate the hunt.
     backdated: BTreeSet<SegmentKey>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,

@@ -1,5 +1,5 @@
-//! Moves in the reference model. It shares the decoding of a staged tenant with the core, and ignores the limits on
-//! staged bytes and IDs.
+//! The reference model's rules for moving tenants between cells. The model uses the core implementation to decode an
+//! imported tenant, and ignores the limits on imported bytes and IDs.
 
 use std::collections::BTreeSet;
 

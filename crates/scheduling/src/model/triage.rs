@@ -17,7 +17,7 @@ use crate::{
 
 type Result<T> = std::result::Result<T, Rejection>;
 
-/// The tables of log format 9.
+/// The model's tables for triage and API tokens, which were added in log format 9.
 #[derive(Default)]
 pub(super) struct TriageTables {
     /// Whether a command of log format 9 has been applied.

@@ -1,6 +1,6 @@
-//! Gives index jobs to workers that have nothing else to do.
+//! Assigns jobs that build content indexes to otherwise idle workers.
 //!
-//! A worker runs one at a time, so that its other slots stay free for new files.
+//! A worker runs one index job at a time, so that its other slots stay free to scan new files.
 
 use std::collections::BTreeSet;
 

@@ -11,9 +11,10 @@ use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 use super::{Reservations, Selectivity};
 use crate::{Corpus, Priority, State, Target, Work, WorkClass};
 
-/// Number of segments at the start of a corpus that a sweep postpones to its end, where it scans them from largest to
-/// smallest. A sweep thus ends with small segments, so no worker is left with a large segment while the other workers
-/// are idle.
+/// Number of segments that a sweep saves for last. They are the corpus's first segments, and are scanned from largest
+/// to smallest.
+///
+/// A sweep thus ends with small segments, so no worker is left with a large segment while the other workers are idle.
 const SWEEP_TAIL_SEGMENTS: u32 = 1_024;
 
 const CLASSES: usize = WorkClass::ALL.len();
@@ -22,7 +23,7 @@ const CLASSES: usize = WorkClass::ALL.len();
 #[derive(Clone, Debug)]
 pub(super) struct BacklogCache {
     pub(super) corpora: Vec<CorpusBacklog>,
-    /// When it was computed.
+    /// The time at which the cache was computed.
     since: Timestamp,
     /// When the earliest backoff ends.
     until: Timestamp,
@@ -179,7 +180,8 @@ struct Cursor {
     last: usize,
 }
 
-/// A corpus's candidate segments during one plan. Excludes those that are leased, reserved or already chosen.
+/// A corpus's segments that can still be assigned during one planning pass. Excludes segments that are leased, reserved
+/// or already chosen.
 pub(super) struct Candidates<'a> {
     state: &'a State,
     now: Timestamp,
@@ -193,7 +195,7 @@ pub(super) struct Candidates<'a> {
 }
 
 impl<'a> Candidates<'a> {
-    /// Returns `None` if the corpus was deleted.
+    /// Creates the set of a corpus's assignable segments. Returns `None` if the corpus was deleted.
     pub(super) fn new(
         state: &'a State,
         reservations: &'a Reservations,

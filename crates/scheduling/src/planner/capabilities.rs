@@ -23,7 +23,8 @@ pub(super) struct Fleet {
 }
 
 impl Fleet {
-    /// Returns whether the jobs of log format 11 may be granted.
+    /// Returns whether the cluster supports the job kinds added in log format 11: range listings, look-ups, compactions
+    /// and index jobs.
     pub(super) fn allows_new_jobs(&self) -> bool {
         self.format >= SCALE_FORMAT
     }

@@ -32,10 +32,11 @@ impl Planner {
         (shared, dedicated)
     }
 
-    /// Fills dedicated slots in the same order as shared ones: listings first, with a minimum share for scans.
+    /// Fills the slots of single-tenant workers. As on shared workers, listings come first, and scans have a minimum
+    /// share.
     ///
-    /// `tenant_work` is sorted by tenant. The callback `avoids` returns whether a corpus's scans, or the given
-    /// job, should go to another worker.
+    /// `tenant_work` is sorted by tenant. The callback `avoids` returns whether a corpus's scans, or the given job,
+    /// should go to another worker.
     pub(super) fn plan_dedicated(
         &mut self,
         state: &State,

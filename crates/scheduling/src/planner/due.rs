@@ -12,7 +12,8 @@ use crate::{Corpus, Grant, MAX_RANGES_PER_JOB, MergePlanner, RangeView, State, W
 /// Minimum pause before a corpus with key ranges is listed ahead of schedule, as a multiple of the last listing's job
 /// time.
 const EARLY_COST_FACTOR: u64 = 4;
-/// Maximum number of ranges that are combined into one job. The job may split them, so its result may have more.
+/// Maximum number of key ranges that are combined into one listing job. The job may split the ranges, so its result may
+/// exceed this number.
 const MAX_COALESCED: usize = MAX_RANGES_PER_JOB / 16;
 
 /// The leader's state for scheduling listings, look-ups and compactions.
@@ -36,7 +37,7 @@ pub(super) struct Round<'a> {
     pub(super) state: &'a State,
     pub(super) reservations: &'a Reservations,
     pub(super) now: Timestamp,
-    /// Number of sessions with a free slot that may get the jobs of log format 11.
+    /// Number of sessions that have a free slot and can run the job kinds added in log format 11.
     pub(super) capable: usize,
 }
 

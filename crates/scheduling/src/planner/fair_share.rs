@@ -19,7 +19,8 @@ const MS_PER_WEIGHT: i64 = 10;
 const INITIAL_ESTIMATE_MS: i64 = 1_000;
 /// Smoothing of the cost estimate. The newest job has a weight of `1 / SMOOTHING`, so outliers have little effect.
 const SMOOTHING: i64 = 8;
-/// Maximum debt, so that a job that hung for days does not also lock its tenant out for days.
+/// Maximum scanner time that a tenant can owe. Without this cap, a job that hung for days would also lock its tenant
+/// out for days.
 const MAX_DEBT_MS: i64 = 3_600_000;
 
 #[derive(Clone, Debug, Default)]
@@ -58,8 +59,8 @@ impl Account {
 }
 
 impl DeficitRoundRobin {
-    /// Chooses the next tenant, charges it for one job and returns its index in `waiting`, which must be sorted and
-    /// non-empty.
+    /// Chooses the next tenant and charges that tenant for one job. Returns the tenant's index in `waiting`. `waiting`
+    /// must be sorted and non-empty.
     ///
     /// Runs in O(tenants).
     pub(super) fn choose(&mut self, waiting: &[(&Tenant, Share)]) -> usize {
@@ -87,7 +88,7 @@ impl DeficitRoundRobin {
         chosen
     }
 
-    /// Credits a tenant that becomes active in the middle of a round with that round's time.
+    /// Gives the current round's time credit to a tenant that becomes active mid-round.
     fn activate(&mut self, tenant: &Tenant, share: Share) {
         if !self.accounts.contains_key(tenant) {
             self.accounts.insert(tenant.clone(), Account::default());

@@ -18,8 +18,8 @@ pub(super) struct Listings<'a> {
     over_share: VecDeque<Work>,
     /// Number of additional listings that fit in each tenant's share.
     remaining: BTreeMap<&'a Tenant, u64>,
-    /// The sessions that are listing ranges, each with the corpus. A worker runs one range listing per corpus at a
-    /// time, which bounds its memory and leaves slots for other jobs.
+    /// The session and corpus of each running range listing. A worker runs one range listing per corpus at a time. This
+    /// bounds the worker's memory and leaves slots for other jobs.
     range_listers: BTreeSet<(SessionId, CorpusId)>,
 }
 
@@ -77,8 +77,10 @@ impl<'a> Listings<'a> {
         self.due.remove(position).map(|(work, _)| self.take(session, work))
     }
 
-    /// Takes the next listing that fits in its tenant's share, among those that `is_eligible` accepts. Look-ups are
-    /// exempt from the share, because they are short and the sender of the event is waiting for the result.
+    /// Takes the next listing that passes `is_eligible` and fits in its tenant's share of the workers.
+    ///
+    /// Look-ups are exempt from the share. They are short, and the sender of the change notification is waiting for the
+    /// result.
     pub(super) fn next(&mut self, session: SessionId, is_eligible: impl Fn(&Work) -> bool) -> Option<Work> {
         while let Some(index) = self.due.iter().position(|(work, _)| self.has_room(session, work) && is_eligible(work))
         {

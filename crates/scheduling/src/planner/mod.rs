@@ -103,7 +103,7 @@ struct Running {
 struct TenantWork<'a> {
     tenant: &'a Tenant,
     share: Share,
-    /// Number of additional jobs that its quota allows.
+    /// Number of additional jobs that the tenant's quota allows.
     remaining_quota: u64,
     corpora: Vec<Candidates<'a>>,
 }
@@ -218,8 +218,8 @@ impl Planner {
         self.due.look_ups = corpora;
     }
 
-    /// Records whether a session's worker can open archives. By default, it is assumed that it can. A worker that
-    /// cannot gets no jobs of corpora that have archives on.
+    /// Records whether a session's worker can open archives. The default is true. Corpora with archive scanning enabled
+    /// get only workers that can.
     pub fn set_opens_archives(&mut self, session: SessionId, opens_archives: bool) {
         if opens_archives {
             self.outdated.remove(&session);
@@ -303,8 +303,8 @@ impl Planner {
 
     /// Records the cost that a worker reported for a job.
     ///
-    /// The tenant is charged this cost instead of the time from the grant to the end of the job. That time includes
-    /// queueing behind other jobs and ignores how many scanners were used.
+    /// The tenant is charged this cost instead of the job's wall-clock time. Wall-clock time includes queueing behind
+    /// other jobs, and ignores how many scanners were used.
     pub fn record_cost(&mut self, lease: LeaseId, cost_ms: u64) {
         if let Some(running) = self.running.get_mut(&lease) {
             running.cost_ms = Some(cost_ms);

@@ -1,7 +1,7 @@
-//! Steers the jobs of a corpus away from workers that cannot reach its files.
+//! Steers a corpus's jobs away from workers that cannot reach the corpus's files.
 //!
-//! Such a worker fails quickly, so it always has a free slot. Without this steering, that worker would get most retries
-//! of the jobs that failed on it.
+//! Such a worker fails quickly, so it always has a free slot. Without this steering, most of its failed jobs would be
+//! retried on the same worker.
 
 use std::collections::BTreeMap;
 
@@ -15,11 +15,11 @@ use crate::{AttemptResult, Command, IndexResult, ListingResult, State, Work};
 const PAUSE_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 6;
 
-/// The workers whose last job in a corpus did not reach its files.
+/// Tracks the workers that failed to reach a corpus's files in their last job for that corpus.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reachability {
     suspects: BTreeMap<CorpusId, BTreeMap<SessionId, Suspect>>,
-    /// Sequence number for results, which orders those within the same millisecond.
+    /// A counter that orders job results, even if they arrive within the same millisecond.
     sequence: u64,
 }
 

@@ -1,4 +1,5 @@
-//! Remembers grants that were proposed but not yet applied, which lets the planner run ahead of commit.
+//! Remembers job assignments that were proposed to Raft but not yet applied. The planner can thus continue without
+//! waiting for them to commit.
 
 use std::collections::BTreeMap;
 

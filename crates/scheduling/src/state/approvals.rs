@@ -15,7 +15,8 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Approvals {
     pub(super) locations: Arc<BTreeMap<ApprovalKey, Approval>>,
-    /// The clearance of each corpus. A corpus whose author is not recorded has no entry.
+    /// Whether workers may read each corpus, and within which location. A corpus whose author is not recorded has no
+    /// entry.
     pub(super) clearances: Arc<BTreeMap<CorpusId, Clearance>>,
 }
 
@@ -91,7 +92,10 @@ impl State {
         Ok(())
     }
 
-    /// Removes the clearance of a deleted corpus, and the approval that came with it.
+    /// Removes a deleted corpus from the approval records.
+    ///
+    /// When a curator adds a corpus, its location is approved implicitly. That approval ends here, which may suspend
+    /// analysts' corpora in the same location.
     pub(super) fn remove_approval_of(&mut self, corpus: CorpusId, events: &mut Vec<Event>) {
         if Arc::make_mut(&mut self.approvals.clearances).remove(&corpus) == Some(Clearance::Curated) {
             Arc::make_mut(&mut self.approvals.locations).retain(|key, _| key.corpus != Some(corpus));
@@ -143,8 +147,8 @@ impl State {
         Ok(())
     }
 
-    /// Records the author of a corpus. The clearance of an analyst's corpus is provisional until
-    /// [`Self::update_clearances`] runs.
+    /// Records who added a corpus. An analyst's corpus counts as approved until [`Self::update_clearances`] checks its
+    /// location.
     fn set_author(&mut self, id: CorpusId, by: Author) {
         let Some(corpus) = self.corpus(id) else { return };
         let (tenant, url) = (corpus.key.tenant.clone(), location::normalize(&corpus.spec.url));
@@ -194,8 +198,8 @@ impl State {
         self.resume_with(id, if self.is_outside_prefixes(id) { OUTSIDE_PREFIXES } else { RESUMED }, events);
     }
 
-    /// Resumes a corpus and makes its listing due. `error` becomes its listing error: either `RESUMED`, or another
-    /// reason why the corpus remains suspended.
+    /// Resumes a corpus and makes its listing due. Stores `error` as the corpus's listing error. `error` is normally
+    /// `RESUMED`, but describes the remaining cause if the corpus is still suspended for another reason.
     pub(super) fn resume_with(&mut self, id: CorpusId, error: &str, events: &mut Vec<Event>) {
         let now = self.now;
         if let Some(corpus) = self.corpus_mut(id) {

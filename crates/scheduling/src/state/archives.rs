@@ -1,4 +1,4 @@
-//! Applies rescans of archives, and restarts hunts when their corpus turns archives on or off.
+//! Applies rescans of archives, and restarts hunts when archive scanning is turned on or off for their corpus.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -7,7 +7,8 @@ use types::{CorpusId, FileOrdinal, LeaseId, RulesetId, SegmentDescriptor, Segmen
 use super::State;
 use crate::{Event, ScanDone, Work, coverage::ArchiveRescan};
 
-/// The reason for rejecting a result from a worker of an older release. It is replicated state.
+/// The error for a result that ignores the corpus's archive setting, as workers of older releases do. The text is
+/// replicated state, so it must not change.
 pub(super) const WRONG_SETTING: &str = "the worker did not follow the corpus's archive setting; upgrade the worker";
 
 impl State {
@@ -42,8 +43,10 @@ impl State {
         scans.collect()
     }
 
-    /// Ends the running scans whose archive rescan has been widened since `before`. Their workers do not know about the
-    /// added files, so their results would complete the rescan with those files unscanned.
+    /// Ends each running scan whose archive rescan covers more files now than in `before`.
+    ///
+    /// The worker does not know about the added files. Its result would mark the rescan as complete although those
+    /// files were never scanned.
     pub(super) fn end_widened_scans(
         &mut self,
         hunt: (CorpusId, RulesetId),
@@ -57,10 +60,9 @@ impl State {
         }
     }
 
-    /// Restarts the active hunts whose results were produced with a different archive setting (on or off) than their
-    /// corpus has now.
+    /// Restarts active hunts after archive scanning was turned on or off for their corpus.
     ///
-    /// A paused or retired hunt keeps its receipt until it becomes active again.
+    /// A paused or retired hunt keeps its receipt until the hunt becomes active again.
     pub(super) fn restart_switched_hunts(&mut self, events: &mut Vec<Event>) {
         let switched = self.corpora().flat_map(|(id, corpus)| {
             let hunts = self.active_hunts(id).filter(|(.., it)| it.opens_archives() != corpus.spec.archives.is_some());
@@ -82,8 +84,8 @@ impl State {
     }
 }
 
-/// Returns whether a result was produced with the expected archive setting. If every file has an exception, the result
-/// may omit its archive data even with archives on.
+/// Returns whether a result agrees with the setting `opens_archives`. If no file could be scanned, the result may omit
+/// its archive data even when archive scanning is enabled.
 pub(super) fn follows_setting(opens_archives: bool, segment: &SegmentDescriptor, done: &ScanDone) -> bool {
     match done.archives {
         Some(_) => opens_archives,
@@ -91,8 +93,8 @@ pub(super) fn follows_setting(opens_archives: bool, segment: &SegmentDescriptor,
     }
 }
 
-/// Checks that a result's archives are files of the segment, and that no incomplete one counts as clean.
-/// `done.excepted` must be sorted.
+/// Validates the archives in a scan result. Each must be a file of the segment, and an incompletely scanned archive
+/// must not count as clean. `done.excepted` must be sorted.
 pub(super) fn check(segment: &SegmentDescriptor, done: &ScanDone) -> Result<(), &'static str> {
     let Some(archives) = &done.archives else { return Ok(()) };
     let is_outside = archives.listed.last_key_value().is_some_and(|(file, _)| file.0 >= segment.files);

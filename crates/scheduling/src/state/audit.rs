@@ -4,7 +4,7 @@ use super::{State, truncate_error};
 use crate::{AUDIT_ARCHIVE_FORMAT, AuditAction, AuditArchive, AuditEntry, AuditRecord, Event, Stamp, audit::redact};
 
 impl State {
-    /// Records `action`. The argument `events` holds the events of the action's command, which show whether the command
+    /// Adds an audit record for `action`. `events` are the events of the audited command, and show whether the command
     /// was rejected.
     pub fn record(&mut self, stamp: Stamp, mut action: AuditAction, events: &[Event]) {
         self.now = self.now.max(stamp.at);
@@ -34,7 +34,8 @@ impl State {
         !self.audit.is_empty()
     }
 
-    /// Returns the records of log entries after `index` that the state still holds, in log order.
+    /// Returns the audit records after log index `index`, in log order. Records that were evicted from the state are
+    /// not included.
     pub fn audit_after(&self, index: u64) -> impl ExactSizeIterator<Item = &AuditRecord> {
         self.audit.after(index)
     }
@@ -48,7 +49,8 @@ impl State {
         self.audit_archive.as_ref()
     }
 
-    /// Returns the log index up to which records may have been dropped before there was an archive, or 0.
+    /// Returns the log index up to which audit records may be lost, because they were evicted before archiving began.
+    /// Returns 0 if none were.
     pub fn audit_dropped_through(&self) -> u64 {
         self.audit_archive.as_ref().map_or_else(|| self.audit.dropped_through(), |archive| archive.dropped_through)
     }

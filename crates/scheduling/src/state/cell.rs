@@ -18,10 +18,12 @@ const MAX_SITE_ID_BYTES: usize = 253;
 pub(super) struct Cell {
     pub(super) site: Site,
     pub(super) tenancies: BTreeMap<Tenant, Tenancy>,
-    /// The copies of the tenants that are importing or prepared.
+    /// The received state of each tenant that is moving to this cell.
     pub(super) staged: BTreeMap<Tenant, Arc<Staging>>,
-    /// The offset that is added to a log index to form a lease index. The keys of findings objects include the lease,
-    /// so new leases must have higher indexes than those that other cells granted for imported tenants.
+    /// The offset that is added to a log index to form the index in a lease ID.
+    ///
+    /// The storage keys of findings include the lease ID, and imported tenants bring findings with lease IDs from other
+    /// cells. The offset keeps new IDs higher than those, so that keys cannot collide.
     pub(super) lease_offset: u64,
     pub(super) imports_begun: u64,
 }
@@ -71,8 +73,9 @@ impl State {
         self.cell.as_ref().map_or(0, |cell| cell.lease_offset)
     }
 
-    /// Returns the index of a lease granted by the log entry at `log_index`. For the last applied entry, the result is
-    /// at least the index of every existing lease, and less than that of every future lease.
+    /// Converts a log index to the index in the IDs of the leases that the log entry grants.
+    ///
+    /// For the last applied entry, no existing lease has a higher index than the result, and every future lease does.
     pub fn lease_index(&self, log_index: u64) -> u64 {
         log_index.saturating_add(self.lease_offset())
     }
@@ -149,7 +152,7 @@ impl State {
         Ok(())
     }
 
-    /// Returns a copy of a tenancy, which is the default if the cell has never heard of the tenant.
+    /// Returns a copy of this cell's record of a tenant, or the default record for an unknown tenant.
     pub(super) fn tenancy_in_cell(&self, tenant: &Tenant) -> Result<Tenancy, Rejection> {
         self.site().ok_or(Rejection::NotACell)?;
         Ok(self.tenancy(tenant).cloned().unwrap_or_default())
@@ -175,7 +178,8 @@ impl State {
     }
 }
 
-/// Describes a request that does not fit a tenancy. The text can become replicated state, in an audit record.
+/// Returns the rejection for a request that conflicts with a tenant's current epoch or phase. The text may be stored in
+/// an audit record, which is replicated state.
 pub(crate) fn conflict(request: &str, epoch: u64, tenant: &Tenant, tenancy: &Tenancy) -> Rejection {
     let Tenancy { phase, epoch: own, move_epoch, aborted_through, suspended, .. } = tenancy;
     let suspended = if *suspended { " and suspended" } else { "" };

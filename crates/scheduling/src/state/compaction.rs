@@ -54,7 +54,8 @@ impl State {
         self.merge_layout(id, sources).filter(|_| is_free && is_allowed).map(drop).ok_or(Rejection::NotPending)
     }
 
-    /// Returns the layout of the merged segment, if the sources fit into one and their results can be merged.
+    /// Returns the layout of the merged segment. Returns `None` if the source segments do not fit into one segment, or
+    /// if their results cannot be merged.
     fn merge_layout(&self, id: CorpusId, sources: &[SegmentOrdinal]) -> Option<Layout> {
         let corpus = self.corpus(id)?;
         let layout = Layout::new(corpus, sources).filter(Layout::is_valid)?;
@@ -95,7 +96,8 @@ impl State {
         Ok(())
     }
 
-    /// Replaces the sources with the merged segment and returns its ordinal. If the result is invalid, changes nothing.
+    /// Replaces the source segments with the merged segment and returns the new ordinal. Changes nothing if the
+    /// worker's result is invalid.
     fn merge(
         &mut self,
         lease: LeaseId,

@@ -22,7 +22,8 @@ use crate::{
 const MAX_LOOK_UP_DOUBLINGS: u32 = 3;
 
 impl Corpus {
-    /// Returns whether a job is running that keeps all other listings, look-ups and compactions from starting.
+    /// Returns whether an exclusive job is running in the corpus. Such a job prevents all other listings, look-ups and
+    /// compactions from starting.
     pub(crate) fn has_exclusive_job(&self) -> bool {
         self.listing.lease.is_some() || self.compaction.lease.is_some() || self.discovery.look_up.is_some()
     }

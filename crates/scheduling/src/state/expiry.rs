@@ -7,15 +7,15 @@ use types::{CorpusId, RulesetId, RulesetVersion, SegmentOrdinal, Timestamp};
 use super::State;
 use crate::{Command, CompactionCommand, Corpus, Coverage, Event};
 
-/// Maximum number of corpora per command, which bounds the time to apply it.
+/// Maximum number of corpora per expiry command. This bounds the time needed to apply the command.
 const MAX_CORPORA: usize = 1_000;
 
 impl State {
-    /// Returns the next command needed to expire the files that have been gone for at least `after_ms` milliseconds, or
-    /// `None` if there is nothing to do.
+    /// Returns the next command for expiring the records of deleted or changed files, or `None` if there is nothing to
+    /// do. `after_ms` is the retention period.
     ///
-    /// Listings do not record when a file disappeared, so its retention period starts with the first expiry command
-    /// that sees it as gone. Takes one pass over the segments that have gone files.
+    /// Listings do not record when a file disappeared. A file's retention period therefore starts with the first expiry
+    /// command that sees the file as gone. Takes one pass over the segments that have gone files.
     pub fn next_expiry_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
         let before = Timestamp(now.0.saturating_sub(after_ms));
         let due = self.corpora().filter(|(_, corpus)| corpus.due_for_expiry(before).next().is_some());
@@ -54,7 +54,7 @@ impl State {
         self.update_coverage(id, |_, current, coverage, corpus| coverage.update_progress(current, corpus, now));
     }
 
-    /// Calls `update` with each coverage of a corpus, and with the ID and the current version of its ruleset.
+    /// Calls `update` with each ruleset's results in a corpus, together with the ruleset's ID and current version.
     pub(super) fn update_coverage(
         &mut self,
         id: CorpusId,

@@ -1,9 +1,10 @@
-//! The gate: a tenancy check that every command passes through.
+//! The gate: checks for every command that this cell may act on the command's tenants.
 //!
-//! A tenant is *fenced* if the cell does not serve it, or if it is frozen or suspended. The gate rejects changes and
-//! job grants for fenced tenants.
+//! A tenant is *fenced* if it is frozen, suspended, or not served by this cell. The gate rejects changes and job grants
+//! for fenced tenants.
 //!
-//! The match over commands has no wildcard, so a new command does not compile until it names its tenants here.
+//! The `match` over commands has no wildcard arm, so every new command must declare its tenants here in order to
+//! compile.
 
 use types::{CorpusId, CorpusKey, RulesetId, RulesetKey, Tenant};
 
@@ -26,30 +27,31 @@ impl State {
         self.allows(tenant, Tenancy::allows_grants)
     }
 
-    /// Returns whether commands may change the tenant of a corpus. An unknown corpus is not fenced.
+    /// Returns whether this cell accepts writes for the tenant that owns a corpus. Returns true for an unknown corpus.
     pub fn is_corpus_writable(&self, corpus: CorpusId) -> bool {
         self.allows_corpus(corpus, Tenancy::allows_writes)
     }
 
-    /// Returns whether a corpus's jobs may start, as far as its tenancy is concerned.
+    /// Returns whether this cell may start jobs for the tenant that owns a corpus.
     pub fn is_corpus_active(&self, corpus: CorpusId) -> bool {
         self.allows_corpus(corpus, Tenancy::allows_grants)
     }
 
-    /// Returns whether the gate admits a grant for a corpus.
+    /// Returns whether a corpus passes the tenant-level checks for a new job. The tenant's jobs must be allowed to
+    /// start, and the corpus must be within the tenant's allowed prefixes.
     pub(super) fn admits_grant(&self, corpus: CorpusId) -> bool {
         self.is_corpus_active(corpus) && !self.is_outside_prefixes(corpus)
     }
 
-    /// Returns whether jobs of a corpus can be granted at all.
+    /// Returns whether a corpus's jobs may start: the corpus passes `admits_grant` and is not suspended.
     pub(crate) fn is_schedulable(&self, corpus: CorpusId) -> bool {
         self.admits_grant(corpus) && !self.is_suspended(corpus)
     }
 
-    /// Returns the part of a command that may be applied. Emits a rejection if any part may not.
+    /// Removes the parts of a command that concern fenced tenants, for which this cell rejects changes. Returns the
+    /// rest of the command, and emits a rejection if anything was removed.
     ///
-    /// If a command covers several tenants, only the items of fenced tenants are removed, so that a fenced tenant
-    /// cannot block the others.
+    /// A fenced tenant thus cannot block the other tenants in the same command.
     #[inline]
     pub(super) fn admit(&self, mut command: Command, events: &mut Vec<Event>) -> Option<Command> {
         if self.cell.is_none() {

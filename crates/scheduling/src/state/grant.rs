@@ -6,7 +6,7 @@ use super::{LOST_ATTEMPTS_LIMIT, State, malformed};
 use crate::{Corpus, Event, Grant, Lease, MAX_GRANTS_PER_COMMAND, Rejection, SegmentGrant, Stamp, Target, Work};
 
 impl State {
-    /// Applies `grant_one` to each grant that the gate admits, emitting one event per grant.
+    /// Calls `grant_one` for each job grant that passes the tenant-level checks. Emits one event per grant.
     pub(super) fn grant_each<G>(
         &mut self,
         stamp: Stamp,
@@ -99,7 +99,8 @@ impl State {
         Ok(stored)
     }
 
-    /// Returns the ruleset's pending target for the segment.
+    /// Returns the ruleset versions for a segment's next scan: the version of its existing result, if any, and the
+    /// current version. Fails if the segment needs no scan with this ruleset.
     fn pending_target(
         &self,
         corpus: CorpusId,
@@ -142,7 +143,8 @@ impl State {
         Ok(())
     }
 
-    /// Ends a lease whose worker was lost. Pending work is derived, so there is nothing to requeue.
+    /// Ends a lease whose worker was lost. The job need not be requeued, because pending work is computed from the
+    /// results and the remaining leases.
     fn end_lost_lease(&mut self, id: LeaseId, events: &mut Vec<Event>) {
         let Some(lease) = self.take_lease(id, events) else {
             return;

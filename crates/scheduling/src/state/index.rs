@@ -58,7 +58,8 @@ impl State {
         }
     }
 
-    /// Returns a corpus's indexes, unless the setting is off or the segment is not live.
+    /// Returns the state of a corpus's content indexes. Returns `None` if indexing is disabled or the segment does not
+    /// exist.
     fn index_of(&mut self, id: CorpusId, segment: SegmentOrdinal) -> Option<&mut IndexState> {
         let corpus = self.corpus_mut(id)?;
         (corpus.spec.index.is_some() && corpus.segment(segment).is_some()).then_some(&mut corpus.index)

@@ -7,8 +7,10 @@ use types::{CorpusId, FileOrdinal, LeaseId, MAX_SEGMENT_FILES, SegmentDescriptor
 use super::{State, malformed, truncate_error};
 use crate::{Corpus, Event, ListingResult, Rejection, Work};
 
-/// Backoff after a failed listing. It doubles with each consecutive failure, up to 32 s. The corpus's interval applies
-/// only after success, so that a brief outage does not delay the next listing by a day.
+/// Initial backoff after a failed listing. The backoff doubles with each consecutive failure, up to 32 s.
+///
+/// The corpus's listing interval applies only after a success. Otherwise a brief outage could delay the next listing by
+/// a day.
 const BACKOFF_MS: u64 = 1_000;
 
 impl State {

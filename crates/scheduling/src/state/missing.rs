@@ -1,7 +1,7 @@
-//! Queries about missing files. A file is missing if a scan did not find it and no listing has confirmed that it is
-//! gone.
+//! Queries about missing files. A missing file was not found by a scan, but no listing has confirmed that it is gone.
 //!
-//! The counts are derived and never stored, so they also cover results that earlier releases wrote.
+//! The counts of missing files are computed from the results instead of being stored. They therefore also cover results
+//! from earlier releases.
 
 use std::sync::Arc;
 
@@ -41,7 +41,7 @@ impl State {
         Some(common.iter().map(FileOrdinal).collect())
     }
 
-    /// Updates the counts after a listing reported files of a segment as gone.
+    /// Updates the counts of missing files after a listing reported some of a segment's files as gone.
     pub(super) fn confirm_gone(&mut self, id: CorpusId, segment: SegmentOrdinal) {
         let Some(corpus) = self.corpora.get(&id) else { return };
         for (_, coverage) in self.coverage.range_mut((id, RulesetId(0))..=(id, RulesetId(u32::MAX))) {
@@ -65,7 +65,7 @@ impl State {
         missing.map(|(segment, _)| segment.0).collect()
     }
 
-    /// Returns whether the corpus has a hunt that would be caught up if it had no missing files.
+    /// Returns whether any hunt in the corpus is waiting only for its missing files to be resolved.
     pub(crate) fn awaits_confirmation(&self, corpus: CorpusId) -> bool {
         self.active_hunts(corpus).any(|(_, version, coverage)| {
             coverage.missing_at(version).next().is_some()

@@ -44,9 +44,11 @@ pub(crate) use cell::conflict;
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
 pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;
-/// Limit on the number of sessions that may be lost while they hold a segment's lease. At the limit, the segment is
-/// assumed to crash workers and is abandoned. This limit is much higher than [`FAILED_ATTEMPTS_LIMIT`], because lost
-/// sessions are usually caused by a host or the network.
+/// Maximum number of workers that may be lost while scanning one segment. At the limit, the segment is assumed to crash
+/// workers and is abandoned.
+///
+/// This is much higher than [`FAILED_ATTEMPTS_LIMIT`], because workers are usually lost through host or network
+/// failures.
 pub const LOST_ATTEMPTS_LIMIT: u32 = 10;
 
 const MAX_WORKER_NAME_BYTES: usize = 253;
@@ -61,7 +63,7 @@ pub struct State {
     /// The last allocated node ID. ID 1 belongs to the bootstrap node.
     last_node: u64,
     corpora: BTreeMap<CorpusId, Arc<Corpus>>,
-    /// The largest ID of a deleted corpus. IDs are never reused, because workers key their caches by them.
+    /// The largest ID of a deleted corpus. Corpus IDs are never reused, because workers use the IDs as cache keys.
     #[serde(default, skip_serializing_if = "is_zero")]
     last_deleted_corpus: u32,
     corpus_ids: BTreeMap<CorpusKey, CorpusId>,
@@ -70,12 +72,13 @@ pub struct State {
     coverage: BTreeMap<(CorpusId, RulesetId), Arc<Coverage>>,
     sessions: BTreeMap<SessionId, Session>,
     leases: BTreeMap<LeaseId, Lease>,
-    /// Shares that differ from the default.
+    /// The fair-share weight and quota of each tenant that does not use the defaults.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     shares: BTreeMap<Tenant, Share>,
     #[serde(default, skip_serializing_if = "approvals::Approvals::is_empty")]
     approvals: approvals::Approvals,
-    /// The newest applied command format, tracked from format 4. Older releases do not have this field.
+    /// The newest log format of any applied command. Formats below 4 are not recorded, because releases before format 4
+    /// do not have this field.
     #[serde(default, skip_serializing_if = "is_zero")]
     format: u32,
     /// Recorded end times of hunts.
@@ -90,7 +93,7 @@ pub struct State {
     last_deleted_ruleset: u32,
     #[serde(default, skip_serializing_if = "prefixes::Prefixes::is_empty")]
     prefixes: prefixes::Prefixes,
-    /// `None` in a standalone cluster.
+    /// The cluster's state as a cell of a site, or `None` in a standalone cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     cell: Option<Arc<cell::Cell>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -192,7 +195,7 @@ impl State {
         events
     }
 
-    /// Returns the newest applied command format, or 0 if it is below 4.
+    /// Returns the newest log format of any applied command, or 0 if that format is below 4.
     pub fn format(&self) -> u32 {
         self.format
     }

@@ -1,4 +1,4 @@
-//! Carries out the steps of a move, and finds the moves that have stalled.
+//! Carries out the steps of moving a tenant between cells, and finds stalled moves.
 
 use std::sync::Arc;
 
@@ -13,22 +13,24 @@ use crate::{
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
 const MAX_IMPORTS: usize = 16;
-/// Number of segments and results that extend the freeze timeout by 1 ms. A tenant's state is encoded and validated
-/// while the tenant is frozen, so a fixed timeout would abort every move of a large tenant.
+/// A tenant move's freeze timeout grows by 1 ms for this many segments and results.
+///
+/// The tenant's state is encoded and validated while the tenant is frozen. A fixed timeout would therefore abort every
+/// move of a large tenant.
 const ROWS_PER_FROZEN_MS: u64 = 50;
-/// Number of bytes of triage data that extend the freeze timeout by 1 ms.
+/// A tenant move's freeze timeout grows by 1 ms for this many bytes of triage data.
 const TRIAGE_BYTES_PER_FROZEN_MS: u64 = 4 << 10;
-/// Number of outbox entries that extend the freeze timeout by 1 ms.
+/// A tenant move's freeze timeout grows by 1 ms for this many entries in the alert outbox.
 const ENTRIES_PER_FROZEN_MS: u64 = 10;
 
 impl State {
-    /// Returns the copy of a tenant that is importing or prepared.
+    /// Returns the state received so far for a tenant that is moving to this cell.
     pub fn staging(&self, tenant: &Tenant) -> Option<&Staging> {
         self.cell.as_ref()?.staged.get(tenant).map(AsRef::as_ref)
     }
 
-    /// If a tenant's staged copy needs a newer log format than this cell uses, returns the command that enables that
-    /// format. The command must be committed before the copy can be prepared.
+    /// Returns a command to enable the log format that an incoming tenant's state needs, or `None` if no such command
+    /// is needed. The command must be committed before the move's `Prepare` step.
     pub fn format_to_enable(&self, tenant: &Tenant) -> Option<Command> {
         match self.staging(tenant)?.format().filter(|format| *format > self.format)? {
             TRIAGE_FORMAT => Some(Command::EnableTriage),
@@ -38,19 +40,20 @@ impl State {
         }
     }
 
-    /// Returns whether any tenant is importing or prepared. Storage then holds objects that the state does not refer to
+    /// Returns whether any tenant is moving to this cell. If so, storage holds objects that the state does not refer to
     /// yet.
     pub fn is_importing(&self) -> bool {
         self.cell.as_ref().is_some_and(|cell| !cell.staged.is_empty())
     }
 
-    /// Returns the number of imports that have ever begun. Comparing it between two views of the state shows whether an
+    /// Returns the number of tenant imports that have ever begun. If two views of the state have different counts, an
     /// import began in between.
     pub fn imports_begun(&self) -> u64 {
         self.cell.as_ref().map_or(0, |cell| cell.imports_begun)
     }
 
-    /// Returns the commands that abort the moves whose tenants have been frozen or draining for too long.
+    /// Returns commands to abort stalled tenant moves. A move has stalled if its tenant has been frozen or draining for
+    /// too long.
     pub fn stalled_moves(&self, now: Timestamp) -> Vec<Command> {
         let stalled = self.tenancies().filter(|(tenant, it)| self.deadline(tenant, it).is_some_and(|at| at <= now));
         let abort = |tenant: &Tenant, epoch| {
@@ -64,8 +67,10 @@ impl State {
         self.tenancies().filter_map(|(tenant, tenancy)| self.deadline(tenant, tenancy)).min()
     }
 
-    /// Returns the time at which a tenant's move counts as stalled. A suspended tenancy has no deadline: it was
-    /// restored from a backup, and the move may have committed after that backup was taken.
+    /// Returns the time at which a tenant's move counts as stalled.
+    ///
+    /// A suspended tenant has no deadline. Its record comes from a backup, and the move may have committed since then,
+    /// so the move must not be aborted.
     fn deadline(&self, tenant: &Tenant, tenancy: &Tenancy) -> Option<Timestamp> {
         let timeout_ms = match (tenancy.phase, tenancy.suspended) {
             (Phase::Draining, false) => DRAIN_TIMEOUT_MS,
@@ -85,9 +90,10 @@ impl State {
         Some(tenancy.since.plus_ms(timeout_ms))
     }
 
-    /// Encodes the tenant of the move with this epoch. `source_index` is the index of the last applied log entry.
+    /// Encodes the state of a tenant for the move identified by `epoch`. `source_index` is the index of the last
+    /// applied log entry.
     ///
-    /// Runs in O(size of the tenant), so call it on a clone of the state.
+    /// Runs in O(size of the tenant), so call this method on a clone of the state.
     pub fn export_move(
         &self,
         tenant: &Tenant,
@@ -188,7 +194,8 @@ impl State {
         Ok(())
     }
 
-    /// Returns the staged state, provided that it is the complete copy of the frozen tenant and can be imported.
+    /// Returns the received state of an incoming tenant. Fails unless the state is complete, was exported while the
+    /// tenant was frozen, and can be imported.
     fn staged_copy(&self, tenant: &Tenant, digest: Digest) -> Result<TenantState, Rejection> {
         let is_final = |staging: &&Staging| {
             staging.manifest().is_some_and(|manifest| manifest.frozen && manifest.digest() == digest)

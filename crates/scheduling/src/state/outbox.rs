@@ -70,7 +70,8 @@ impl State {
         }
     }
 
-    /// Forgets the history of a hunt that is about to be deleted, or with `None`, of all hunts in the corpus.
+    /// Deletes a hunt's history of already reported alerts, before the hunt itself is deleted. If `ruleset` is `None`,
+    /// applies to all hunts in the corpus.
     pub(super) fn forget_alert_history(&mut self, corpus: CorpusId, ruleset: Option<RulesetId>) {
         let Some(corpus) = self.corpus(corpus).map(|corpus| corpus.key.clone()) else { return };
         let ruleset = ruleset.and_then(|id| self.ruleset(id)).map(|ruleset| ruleset.key.name.clone());
@@ -80,13 +81,13 @@ impl State {
         }
     }
 
-    /// Returns the segments of a corpus that have a history in any hunt.
+    /// Returns a corpus's segments that have a history of already reported alerts in any hunt.
     pub(crate) fn segments_with_alert_history(&self, corpus: &Corpus) -> RoaringBitmap {
         let alerts = self.alerts(&corpus.key.tenant).into_iter();
         alerts.flat_map(|alerts| alerts.segments_with_history(&corpus.key.name)).map(|segment| segment.0).collect()
     }
 
-    /// Forgets the history of segments that are about to be dropped.
+    /// Deletes the alert history of segments that are about to be dropped.
     pub(super) fn forget_segment_history(&mut self, corpus: CorpusId, segments: &[SegmentOrdinal]) {
         let Some(corpus) = self.corpus(corpus).map(|corpus| corpus.key.clone()) else { return };
         let Some(alerts) = self.alerts_mut(&corpus.tenant) else { return };
@@ -96,8 +97,8 @@ impl State {
         }
     }
 
-    /// Returns the outbox entries for a replay: one for each segment that has a current result and that the destination
-    /// selects. Skips ended hunts.
+    /// Returns the outbox entries that resend all current findings to a destination. There is one entry per segment
+    /// result that matches the destination's filter. Skips ended hunts.
     pub(super) fn replay_entries(&self, key: &DestinationKey) -> Vec<OutboxEntry> {
         let Some(spec) = self.destination(key).map(|destination| &destination.spec) else { return Vec::new() };
         let hunts = self.coverage.keys().filter(|it| self.owner_of(it.0) == Some(&key.tenant) && !self.has_ended(**it));
@@ -122,7 +123,8 @@ impl State {
 }
 
 impl AlertedHunt<'_> {
-    /// Returns a retroactive entry for all destinations, or `None` if there is nothing to report.
+    /// Builds an outbox entry for a segment's result, or returns `None` if there is nothing to report. The entry is
+    /// marked as retroactive and addressed to all destinations.
     fn entry(
         &self,
         segment: SegmentOrdinal,
@@ -167,9 +169,11 @@ impl AlertedHunt<'_> {
     }
 }
 
-/// Returns the exceptions of files that were not reported as unscanned `before`.
+/// Returns the unscanned files in `done` that have not been reported yet. `before` holds the segment's earlier
+/// exceptions.
 ///
-/// A deleted file is reported only by a live result. Otherwise each retrohunt would report every file ever deleted.
+/// A deleted file is reported only if `live` is set, meaning that this is the first scan of a newly arrived segment.
+/// Otherwise each retrohunt would report every file ever deleted.
 fn newly_unscanned(
     done: &ScanDone,
     before: &BTreeMap<FileOrdinal, Exception>,

@@ -2,8 +2,8 @@
 //!
 //! Shared workers can read every tenant's files, so the cluster must keep tenants from naming each other's locations.
 //!
-//! If a new restriction excludes an existing corpus, the corpus is suspended: its jobs end and its results stay. The
-//! restriction is not rejected, because a tenant could then block it by adding such a corpus.
+//! If a new restriction excludes an existing corpus, the corpus is suspended: its jobs end and its results stay.
+//! Rejecting the restriction instead would let a tenant block restrictions by adding such a corpus.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use crate::{
 pub(super) struct Prefixes {
     /// The normalized prefixes of each restricted tenant, sorted.
     pub(super) allowed: BTreeMap<Tenant, Vec<String>>,
-    /// The corpora that none of their tenant's prefixes contains.
+    /// The corpora that are outside their tenant's allowed prefixes.
     pub(super) outside: BTreeSet<CorpusId>,
 }
 
@@ -45,12 +45,13 @@ impl State {
         }
     }
 
-    /// Returns whether a corpus is suspended because none of its tenant's prefixes contains it.
+    /// Returns whether a corpus is suspended for being outside its tenant's allowed prefixes.
     pub fn is_outside_prefixes(&self, corpus: CorpusId) -> bool {
         self.prefixes.outside.contains(&corpus)
     }
 
-    /// Returns the outermost allowed prefix that contains a corpus, which workers must not leave through symbolic links.
+    /// Returns the outermost allowed prefix that contains a corpus. Workers must not follow symbolic links out of this
+    /// prefix.
     pub fn allowed_prefix_of(&self, corpus: CorpusId) -> Option<&str> {
         let corpus = self.corpus(corpus)?;
         location::outermost(self.allowed_prefixes(&corpus.key.tenant)?, &corpus.spec.url)

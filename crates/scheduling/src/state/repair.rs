@@ -8,8 +8,8 @@ use super::State;
 use crate::{Event, Rejection};
 
 impl State {
-    /// Applies a repair. A rescanned segment keeps its result until the new one is committed. The worker decides how
-    /// much to scan.
+    /// Schedules the work that recreates a corpus's lost storage objects. A rescanned segment keeps its old result
+    /// until the new result is committed. The worker decides how much of the segment to scan.
     pub(super) fn repair(
         &mut self,
         corpus: CorpusId,

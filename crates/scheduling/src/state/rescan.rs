@@ -81,7 +81,7 @@ impl State {
         }
     }
 
-    /// Ends the hunt's running scans, because their results may reuse results that were discarded.
+    /// Ends the hunt's running scans, because they may build on earlier results that have just been discarded.
     pub(super) fn end_scans(&mut self, wanted: CorpusId, ruleset: RulesetId, events: &mut Vec<Event>) {
         let is_affected = |lease: &Lease| match &lease.work {
             Work::Scan { corpus, targets, .. } => {
@@ -95,7 +95,8 @@ impl State {
         }
     }
 
-    /// Restores the result that a segment had before its rescan. Returns `false` if it has none at this version.
+    /// Cancels a segment's rescan and restores its previous result. Returns `false` if the segment has no result for
+    /// this ruleset version.
     pub(super) fn cancel_rescan(&mut self, corpus: CorpusId, segment: SegmentOrdinal, target: Target) -> bool {
         let now = self.now;
         let (Some(stored), Some(coverage)) =

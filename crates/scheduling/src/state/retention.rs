@@ -1,6 +1,6 @@
-//! Retention: deletes old superseded versions and ended hunts.
+//! Retention: deletes superseded ruleset versions and ended hunts once they are old enough.
 //!
-//! Anything that a result, findings or a lease still refers to is kept.
+//! Nothing is deleted while it is still referenced by a result, a findings object or a lease.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,11 +13,11 @@ use super::{State, selects};
 use crate::{Command, Corpus, Event, Lease, Ruleset, RulesetState, Target, Work};
 
 impl State {
-    /// Returns the next command needed to delete the hunts and versions that ended at least `after_ms` milliseconds
-    /// ago, or `None` if there is nothing to do.
+    /// Returns the next command for deleting ended hunts and superseded ruleset versions, or `None` if there is nothing
+    /// to do. `after_ms` is the retention period.
     ///
-    /// If any ended hunt has no recorded end time, the command records that time first, because no other command does.
-    /// Takes one pass over the hunts, findings, leases and versions.
+    /// Ending a hunt does not record an end time. If any end times are missing, the returned command therefore records
+    /// them first. Takes one pass over the hunts, findings, leases and versions.
     pub fn next_retention_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
         let is_old = |at: Timestamp| at.plus_ms(after_ms) <= now;
         let is_writable = |hunt: &(CorpusId, RulesetId)| self.is_corpus_writable(hunt.0);
@@ -112,7 +112,8 @@ impl State {
         self.scans().map(|(corpus, target)| (corpus, target.ruleset)).collect()
     }
 
-    /// Returns the current versions, and those that a result, findings or a lease refer to.
+    /// Returns the ruleset versions that must be kept: the current versions, and all versions referenced by a result, a
+    /// findings object or a lease.
     fn referenced_versions(&self) -> BTreeSet<(RulesetId, RulesetVersion)> {
         let mut referenced: BTreeSet<_> = self.rulesets().map(|(id, ruleset)| (id, ruleset.current().number)).collect();
         for ((_, ruleset), coverage) in &self.coverage {
@@ -124,7 +125,7 @@ impl State {
         referenced
     }
 
-    /// Returns the targets of all running scans, each with its corpus.
+    /// Returns the ruleset versions that running scans use, each with the scan's corpus.
     fn scans(&self) -> impl Iterator<Item = (CorpusId, Target)> {
         self.leases.values().flat_map(|lease: &Lease| {
             let corpus = lease.work.corpus();

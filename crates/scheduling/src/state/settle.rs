@@ -14,7 +14,8 @@ use crate::{AttemptResult, Attempts, Coverage, Event, Rejection, RulesetResult, 
 const BACKOFF_MS: u64 = 1_000;
 
 impl State {
-    /// Ends a scan lease and applies its results. `default_result` applies to targets that are not in `results`.
+    /// Ends a scan's lease and applies the scan's results. `default_result` applies to each of the job's rulesets that
+    /// has no entry in `results`.
     pub(super) fn settle_attempt(
         &mut self,
         id: LeaseId,

@@ -1,4 +1,5 @@
-//! Builds the smaller state that has only the segments of one slice.
+//! Builds a smaller copy of the state with only a subset (a slice) of the segments, for comparison with the reference
+//! model.
 
 use std::sync::Arc;
 
@@ -73,7 +74,8 @@ fn slice_corpus(id: CorpusId, whole: &Corpus, slice: Slice) -> Corpus {
     corpus
 }
 
-/// Renumbers the segments that ranges refer to, and resets the counts of files, which depend on other slices.
+/// Returns a corpus's discovery state for one slice. Renumbers the segments that key ranges refer to. Resets the file
+/// counts, because they depend on other slices.
 fn slice_discovery(id: CorpusId, whole: &Discovery, slice: Slice) -> Discovery {
     let renumber = |through: &mut SegmentOrdinal| through.0 = slice.count_before(id, through.0);
     let mut discovery = Discovery { tail_files: 0, files_from_events: 0, files_missed_by_events: 0, ..whole.clone() };

@@ -13,9 +13,10 @@ use crate::{
 };
 
 impl State {
-    /// Returns a copy of a tenant's state, in any phase. Running jobs are pending in the copy.
+    /// Returns a copy of a tenant's state, whether or not the tenant is being moved. Running jobs appear as pending
+    /// work in the copy.
     ///
-    /// The copy shares its segments and results with the state.
+    /// The copy shares the memory of its segments and results with `self`.
     pub fn export(&self, tenant: &Tenant) -> TenantState {
         let Self {
             corpora,
@@ -144,7 +145,7 @@ impl State {
         }
     }
 
-    /// Removes a tenant that has no leases. Its IDs are never reused.
+    /// Removes a tenant, which must have no leases. The IDs of its corpora and rulesets are never reused.
     pub(super) fn remove_tenant(&mut self, tenant: &Tenant, events: &mut Vec<Event>) {
         let Self {
             corpora,

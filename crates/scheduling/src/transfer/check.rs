@@ -1,4 +1,5 @@
-//! Validates a decoded tenant, so that the state can rely on its invariants after importing it.
+//! Validates the decoded state of a tenant before it is imported, so that the import cannot break the state machine's
+//! invariants.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -10,7 +10,8 @@ use types::Digest;
 
 /// Maximum size of a chunk.
 pub const MAX_CHUNK_BYTES: usize = 256 << 10;
-/// Maximum number of chunks of one state. At the average size, that is about 1 GiB, in a manifest of 512 KiB.
+/// Maximum number of chunks in one tenant's encoded state. At the average chunk size, this allows about 1 GiB of state
+/// and a manifest of 512 KiB.
 pub const MAX_MANIFEST_CHUNKS: usize = 16_384;
 
 const MIN_CHUNK_BYTES: usize = 8 << 10;
@@ -41,10 +42,10 @@ pub struct Chunk {
 /// Describes an encoded [`TenantState`](super::TenantState), which is the concatenation of its chunks.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateManifest {
-    /// Index of the source's last log entry that the copy includes.
+    /// The source cell's log index at which the state was exported.
     pub source_index: u64,
     pub chunks: Vec<Digest>,
-    /// Whether the tenant was frozen.
+    /// Whether the tenant was frozen (read-only) when its state was exported.
     pub frozen: bool,
 }
 
@@ -68,7 +69,8 @@ impl StateManifest {
         Self { source_index, chunks: chunks.iter().map(Chunk::digest).collect(), frozen }
     }
 
-    /// Returns the digest of the concatenated digests of the chunks, which identifies the state.
+    /// Returns the digest that identifies the encoded state. It is computed over the concatenated digests of the
+    /// chunks.
     pub fn digest(&self) -> Digest {
         Digest::of(&self.chunks.iter().flat_map(Digest::as_bytes).copied().collect::<Vec<_>>())
     }

@@ -31,7 +31,8 @@ const MAX_DEPTH: usize = 32;
 #[derive(Clone, Debug, PartialEq)]
 pub struct TenantState(pub(crate) Contents);
 
-/// The serialized part of a [`TenantState`]. It is private, so that every decoded state has been validated.
+/// The serialized part of a [`TenantState`]. This type is private, so that other crates cannot decode a state without
+/// validating it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Contents {
     /// The log format that a cell must support to import the state.
@@ -39,32 +40,33 @@ pub(crate) struct Contents {
     pub(crate) tenant: Tenant,
     pub(crate) share: Share,
     pub(crate) allowed_prefixes: Option<Vec<String>>,
-    /// Approvals by location, and by the corpus that they came with.
+    /// The tenant's approved locations. The key is the location and, if the approval was created by adding a corpus,
+    /// that corpus's name.
     pub(crate) approvals: BTreeMap<(String, Option<Name>), Approval>,
-    /// In order of creation.
+    /// The tenant's rulesets, in order of creation.
     pub(crate) rulesets: Vec<Arc<Ruleset>>,
-    /// In order of creation.
+    /// The tenant's corpora, in order of creation.
     pub(crate) corpora: Vec<TenantCorpus>,
-    /// Format 9.
+    /// The tenant's triage decisions. Added in log format 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) triage: Option<Arc<Triage>>,
-    /// Format 9.
+    /// The tenant's API tokens. Added in log format 9.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) tokens: Option<Arc<Tokens>>,
-    /// Format 10.
+    /// The tenant's alert destinations and outbox. Added in log format 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) alerts: Option<Arc<Alerts>>,
-    /// Format 10.
+    /// The tenant's rule feeds. Added in log format 10.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) feeds: Option<Arc<Feeds>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct TenantCorpus {
-    /// As returned by [`Corpus::exported`].
+    /// The corpus, as returned by [`Corpus::exported`].
     pub(crate) corpus: Corpus,
     pub(crate) clearance: Option<Clearance>,
-    /// By the name of the ruleset.
+    /// The hunts in the corpus, by ruleset name.
     pub(crate) hunts: BTreeMap<Name, TenantHunt>,
 }
 
@@ -74,10 +76,10 @@ pub(crate) struct TenantHunt {
     pub(crate) ended_at: Option<Timestamp>,
 }
 
-/// The reason why chunks do not form a tenant's state.
+/// An error in assembling a tenant's state from chunks.
 ///
-/// The messages become rejections, which are stored in audit records. They therefore omit the decoder's own message,
-/// which may differ between releases.
+/// The messages are stored in replicated audit records, so they must be the same on all members. They omit the
+/// decoder's own message, which may differ between releases.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ImportError {
     #[error("the tenant's state has no manifest yet")]
@@ -128,7 +130,8 @@ impl TenantState {
         State::with_tenant(self, 0, 0)
     }
 
-    /// Returns the tenant's hunts. Their IDs do not depend on the cell, so equal states have equal receipts.
+    /// Returns the tenant's hunts with their receipts. The corpus and ruleset IDs in the result do not depend on the
+    /// cell, so equal states give equal results.
     pub fn receipts(&self) -> Vec<HuntView> {
         self.to_scratch_state().hunts().collect()
     }
@@ -168,7 +171,8 @@ impl Contents {
         (contents.format == contents.required_format() && contents.encode() == bytes).then_some(contents)
     }
 
-    /// Reads the format from the first bytes of an encoded state: a map whose first field is a small number.
+    /// Reads the required log format from the first bytes of an encoded state, without decoding the rest. The encoding
+    /// is a map that starts with the one-byte `format` field.
     fn peek_format(bytes: &[u8]) -> Option<u32> {
         bytes.get(1..)?.strip_prefix(b"\xa6format")?.first().copied().map(u32::from)
     }

@@ -8,7 +8,8 @@ use types::{CorpusKey, Digest, LeaseId, Name, RulesetKey, RulesetVersion, Segmen
 use super::{Contents, TenantCorpus, TenantState};
 use crate::{Alerts, Coverage, FindingsObject};
 
-/// An object that moves with its tenant. It need not exist: a segment that was never scanned has no hashes, for example.
+/// A storage object that must be copied when its tenant moves to another cell. The object need not exist. For example,
+/// a segment that was never scanned has no file hashes.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TenantObject {
     /// The sources of a ruleset version.
@@ -19,8 +20,10 @@ pub enum TenantObject {
     /// The change times of the files in this manifest.
     Ctimes(Digest),
     Findings(ScanAttempt),
-    /// The list of rules that failed in a scan. Covers only scans with findings, because the state does not record the
-    /// lease of other scans, and so cannot derive their keys.
+    /// The list of rules that failed in a scan.
+    ///
+    /// Only the lists of scans with findings are covered. A list's storage key includes the scan's lease ID, and the
+    /// state records that ID only for scans with findings.
     RuleFailures(ScanAttempt),
     /// The catalog of a key range.
     Catalog(Digest),
@@ -51,10 +54,10 @@ impl TenantState {
         self.0.objects_since(None)
     }
 
-    /// Returns the objects that are new since an earlier copy, and the mutable objects of segments whose results have
-    /// changed. They are sorted and without duplicates.
+    /// Returns the objects that are new or may have changed since the `earlier` copy, sorted and without duplicates. A
+    /// segment's mutable objects count as changed if the segment's results have changed.
     ///
-    /// A rescan that leaves a segment's result as it was is not visible here, although it may rewrite mutable objects.
+    /// A rescan may rewrite mutable objects without changing the result. Such rewrites are not detected.
     pub fn objects_since(&self, earlier: &Self) -> Vec<TenantObject> {
         self.0.objects_since(Some(&earlier.0))
     }
@@ -75,7 +78,8 @@ impl Contents {
         objects
     }
 
-    /// Adds the objects that alerts need. They may have been replaced, or belong to a deleted corpus.
+    /// Adds the storage objects that alerts refer to. These objects may belong to a replaced result or a deleted
+    /// corpus.
     fn add_alert_objects(&self, earlier: Option<&Alerts>, objects: &mut Vec<TenantObject>) {
         let Some(alerts) = &self.alerts else { return };
         let findings = |ruleset: &Name, corpus: &Name, segment, FindingsObject { version, lease, .. }| {

@@ -1,4 +1,4 @@
-//! The copy of a tenant that the target of a move collects before it serves the tenant.
+//! Collects a tenant's state on the target cell of a move, before that cell serves the tenant.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,10 +9,12 @@ use super::{Chunk, Contents, ImportError, MAX_CHUNK_BYTES, MAX_MANIFEST_CHUNKS, 
 
 /// Maximum total size of the chunks in one command.
 pub const MAX_STAGE_COMMAND_BYTES: usize = 1 << 20;
-/// Maximum total size of the chunks that a cell stages, and of one tenant's encoded state.
+/// Maximum total size of the chunks that a cell holds for incoming tenants. Also limits the size of one tenant's
+/// encoded state.
 pub const MAX_STAGED_BYTES: usize = 1 << 30;
 
-/// The newest manifest of an importing tenant, and those of its chunks that have arrived.
+/// The state received so far for an incoming tenant: the newest manifest, and the chunks that have arrived for that
+/// manifest.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Staging {
     manifest: Option<StateManifest>,

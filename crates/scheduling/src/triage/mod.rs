@@ -1,7 +1,7 @@
 //! Triage: the states and notes that analysts give to findings.
 //!
-//! A finding is known only by its ID, which is a hash, read as a big-endian number. Triage is therefore independent of
-//! corpora and ruleset versions, and outlives them.
+//! Triage refers to a finding only by its ID, a hash stored as a big-endian number. Triage is therefore independent of
+//! corpora and ruleset versions, and survives their deletion.
 
 mod table;
 
@@ -20,9 +20,10 @@ const MAX_TRIAGE_BATCH: usize = 10_000;
 const MAX_NOTE_CHARS: usize = 2_000;
 /// Maximum length of a user's name.
 const MAX_USER_BYTES: usize = 512;
-/// Maximum number of triaged findings per tenant. It is small in this crate's tests, so that random histories reach it.
+/// Maximum number of triaged findings per tenant. This crate's tests use a small value, so that random command
+/// sequences reach the limit.
 pub(crate) const MAX_TRIAGED_FINDINGS: usize = if cfg!(test) { 10 } else { 1_000_000 };
-/// Maximum total size of the notes and user names in a tenant's decisions. Also small in tests.
+/// Maximum total size of the notes and user names in a tenant's triage decisions. This crate's tests use a small value.
 pub(crate) const MAX_TRIAGE_TEXT_BYTES: usize = if cfg!(test) { 100 } else { 64 << 20 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,13 +34,13 @@ pub enum TriageState {
     FalsePositive,
 }
 
-/// Sets the state and the note of findings, all or none.
+/// Atomically sets the triage state and the note of several findings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SetTriage {
     pub tenant: Tenant,
     pub findings: Vec<u128>,
     pub state: TriageState,
-    /// With `None`, each finding keeps its note.
+    /// The new note. With `None`, each finding keeps its current note.
     pub note: Option<String>,
     pub user: String,
 }
@@ -54,7 +55,7 @@ pub struct Decision {
 }
 
 impl SetTriage {
-    /// Checks the sizes of the command's parts.
+    /// Checks the sizes of the command's fields.
     pub fn check(&self) -> Result<(), String> {
         if !(1..=MAX_TRIAGE_BATCH).contains(&self.findings.len()) {
             return Err(format!("a call triages 1 to {MAX_TRIAGE_BATCH} findings"));
@@ -65,7 +66,7 @@ impl SetTriage {
         check_user(&self.user)
     }
 
-    /// Estimates the size of the variable parts in a log entry, in bytes.
+    /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
         self.findings.len() * 18 + self.note.as_ref().map_or(0, String::len) + self.user.len()
     }

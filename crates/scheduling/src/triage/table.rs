@@ -1,4 +1,5 @@
-//! The triage of one tenant. A decision is stored once, under a revision number, and each finding refers to it.
+//! The triage table of one tenant. Each decision is stored once, under a revision number. Findings refer to their
+//! decision by that number.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,14 +14,14 @@ const MAX_IMPORTED_REVISION: u64 = 1 << 62;
 
 /// The current decision about each triaged finding of a tenant.
 ///
-/// A finding that is reset to new keeps its entry, so that readers of changes see the reset. Such entries are purged
+/// Resetting a finding to "new" keeps its entry, so that `changes_after` can report the reset. Such entries are purged
 /// only when the table is full.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Triage {
     started_at: Timestamp,
     /// The revision of the latest decision. The first is 1.
     revision: u64,
-    /// The revision at the last purge.
+    /// The revision at which the entries of reset findings were last purged.
     purged_at: u64,
     /// The revision of each finding's decision.
     findings: PagedMap<u128, u64>,
@@ -55,7 +56,8 @@ impl Triage {
         self.revision
     }
 
-    /// Returns the oldest revision for which [`Self::changes_after`] is complete. Earlier resets may have been purged.
+    /// Returns the oldest revision for which [`Self::changes_after`] is complete. For an older revision, the result may
+    /// lack findings that were reset to "new" and then purged.
     pub fn oldest_revision(&self) -> u64 {
         self.purged_at
     }

@@ -1,4 +1,4 @@
-//! Replays commands against one slice and its model.
+//! Replays commands on one slice of the state (a subset of its segments) and on the reference model of that slice.
 
 use super::{Slice, SliceTotals, commands::Effect};
 use crate::{
@@ -14,7 +14,7 @@ pub struct SliceCheck {
 }
 
 impl SliceCheck {
-    /// Starts from `whole`. Also returns the inconsistencies that the slice already has.
+    /// Starts a check of one slice of the state `whole`. Also returns the inconsistencies that the slice already has.
     pub fn start(whole: &State, slice: Slice) -> (Self, Vec<String>) {
         let state = if slice == Slice::WHOLE { whole.clone() } else { whole.slice(slice) };
         let model = Model::from_state(&state);
@@ -53,7 +53,7 @@ impl SliceCheck {
         (actual != expected).then(|| self.slice.label(vec![format!("{actual:?} instead of {expected:?}")]).concat())
     }
 
-    /// Compares the slice with its model and with `whole`, and adds its receipts to `totals`.
+    /// Compares the slice with its reference model and with the state `whole`. Adds the slice's receipts to `totals`.
     pub fn finish(self, whole: &State, totals: &mut SliceTotals) -> Vec<String> {
         let Self { slice, state, model } = self;
         let mut differences = model.differences(&state);
@@ -69,7 +69,8 @@ impl SliceCheck {
 }
 
 impl Slice {
-    /// Prefixes each difference with the slice's number, because its segment ordinals are relative to the slice.
+    /// Prefixes each difference with the slice's number, because the segment ordinals in the messages are relative to
+    /// the slice.
     fn label(self, differences: Vec<String>) -> Vec<String> {
         if self == Self::WHOLE {
             return differences;
@@ -78,8 +79,8 @@ impl Slice {
     }
 }
 
-/// Returns a copy of a corpus for comparison. If the corpus has key ranges, clears the time of its next listing. That
-/// time depends on the size of the tail, which spans all slices.
+/// Returns a copy of a corpus for comparison. If the corpus has key ranges, clears the time of its next listing. A
+/// single slice cannot compute that time, because it depends on the number of uncatalogued files in all slices.
 fn comparable(corpus: &Corpus) -> Corpus {
     let mut corpus = corpus.clone();
     if corpus.discovery.has_ranges() {

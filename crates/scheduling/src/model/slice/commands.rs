@@ -5,8 +5,8 @@ use types::{CorpusId, SegmentOrdinal, SessionId};
 use super::Slice;
 use crate::{AlertCommand, Command, Event, Grant, SegmentGrant, State, Work};
 
-/// A session ID that never exists. Grants for segments of other slices are redirected to it. They are then rejected but
-/// still use their ID slots, so the remaining grants keep their lease IDs.
+/// A session ID that never exists, used in grants for the segments of other slices. Those grants are then rejected, but
+/// each still uses up a lease ID. The remaining grants thus get the same lease IDs as in the whole state.
 const NO_SESSION: SessionId = SessionId { index: u64::MAX, slot: u32::MAX };
 
 /// The effect of a command on the whole state.
@@ -18,7 +18,8 @@ pub(super) struct Effect<'a> {
 }
 
 impl Slice {
-    /// Returns the command that has the same effect on `own`, the slice's state, or `None` if there is no effect.
+    /// Restricts `command` to the slice's segments. `own` is the slice's state. Returns `None` if the command does not
+    /// affect the slice.
     pub(super) fn restrict(self, command: &Command, own: &State, effect: Effect<'_>) -> Option<Command> {
         match command {
             Command::GrantLeases { grants } => {

@@ -39,7 +39,8 @@ pub struct Slice {
 impl Slice {
     pub(crate) const WHOLE: Self = Self { number: 0, count: 1 };
 
-    /// Divides `rows` rows into as few slices as possible of about `max_rows` rows each. Returns at least one.
+    /// Divides `rows` model rows into as few slices as possible, each with about `max_rows` rows. Returns at least one
+    /// slice.
     pub fn divide(rows: u64, max_rows: u64) -> impl ExactSizeIterator<Item = Self> {
         let count = u32::try_from(rows.div_ceil(max_rows.max(1))).unwrap_or(u32::MAX).max(1);
         (0..count).map(move |number| Self { number, count })

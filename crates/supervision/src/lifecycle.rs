@@ -48,7 +48,8 @@ enum State {
     Stopped,
 }
 
-/// The state of one slot's scanner, across restarts. See the crate documentation.
+/// The state machine of one scanner, which persists across restarts of the scanner process. See the crate
+/// documentation.
 #[derive(Debug)]
 pub struct Lifecycle {
     limits: Limits,
@@ -142,8 +143,8 @@ impl Lifecycle {
         Vec::new()
     }
 
-    /// Starts the progress timeout if the scanner was idle. Restarting the timeout whenever a busy scanner is sent more
-    /// files would hide a hang.
+    /// Starts the progress timeout if the scanner was idle. A busy scanner keeps its current deadline, because
+    /// otherwise sending more files would hide a hang.
     fn on_files_sent(&mut self, now: Duration) -> Vec<Action> {
         if let State::Idle { .. } = self.state {
             self.state = State::Scanning { since: now };

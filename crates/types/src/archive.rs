@@ -1,4 +1,4 @@
-//! Descriptions of archive members, of the limits on unpacking, and of the reasons why it can be incomplete.
+//! Types that describe archive members, the limits on unpacking, and the reasons why an archive was not fully scanned.
 
 use std::fmt;
 
@@ -9,9 +9,10 @@ use crate::{Digest, Exception};
 /// Separates an archive from a member in displayed paths: `a.zip!/b.tar!/c.exe`.
 pub const MEMBER_SEPARATOR: &str = "!/";
 
-/// The version of the set of formats that can be unpacked.
+/// The version number of Dragnet's support for archive formats.
 ///
-/// Increase it when a release can open archives that earlier ones could not, so that hunts rescan those archives.
+/// Increase this number when a release can open more kinds of archive. Hunts then rescan the archives that were
+/// unsupported.
 pub const ARCHIVE_FORMATS_VERSION: u32 = 1;
 
 /// A file inside an archive.
@@ -26,7 +27,8 @@ pub struct Member {
     pub sha256: Digest,
 }
 
-/// Returns the path that people and rules see for a member of the stored file at `path`.
+/// Returns the full path of an archive member, as shown to users and to rules. `path` is the path of the outermost
+/// archive.
 pub fn member_path(path: &[u8], member: &[String]) -> Vec<u8> {
     let names = member.iter().flat_map(|name| [MEMBER_SEPARATOR.as_bytes(), name.as_bytes()]);
     [path].into_iter().chain(names).collect::<Vec<_>>().concat()
@@ -38,7 +40,7 @@ pub struct ArchiveLimits {
     /// Maximum nesting depth. At 1, only the stored file itself is opened.
     pub max_depth: u32,
     pub max_members: u64,
-    /// Maximum number of bytes produced.
+    /// Maximum total number of unpacked bytes.
     pub max_total_bytes: u64,
 }
 
@@ -58,11 +60,11 @@ impl Default for ArchiveLimits {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ArchiveProblem {
-    /// No known password decrypts it.
+    /// No known password decrypts the data.
     Encrypted,
-    /// Its format or compression method cannot be unpacked.
+    /// The archive format or compression method is not supported.
     Unsupported,
-    /// It is truncated or corrupt.
+    /// The archive is truncated or corrupt.
     Damaged,
     /// See [`ArchiveLimits::max_depth`].
     DepthLimit,
@@ -74,7 +76,7 @@ pub enum ArchiveProblem {
     MemberSizeLimit,
     /// Unpacking needs more memory than a scanner may use.
     MemoryLimit,
-    /// The stored file's timeout has passed.
+    /// The scan timeout for the outermost archive has expired.
     TimeLimit,
     /// The members have more findings than can be reported for one stored file.
     FindingsLimit,
@@ -114,9 +116,9 @@ impl ArchiveProblem {
         }
     }
 
-    /// Returns the outcome of a stored file that has this problem and no finding.
+    /// Returns the outcome of an archive that has this problem and no finding.
     ///
-    /// If a file has several problems, the one that is declared first in this enum determines the outcome.
+    /// If an archive has several problems, the earliest variant of this enum determines the outcome.
     pub const fn exception(self) -> Exception {
         match self {
             Self::Encrypted | Self::Unsupported | Self::Damaged => Exception::Unreadable,
@@ -175,7 +177,8 @@ impl ArchiveReport {
     }
 }
 
-/// Formats the problem for people, such as `docs/a.zip!/b.exe: damaged (wrong checksum)`. Escape it for terminals.
+/// Formats the problem for users, such as `docs/a.zip!/b.exe: damaged (wrong checksum)`. The caller must escape the
+/// text before printing it to a terminal.
 impl fmt::Display for Unopened {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if !self.member.is_empty() {

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ArchiveProblem, ArchiveReport};
 
-/// Totals over the stored files that were recognized as archives. Each is also counted under its outcome.
+/// Totals over the files that were recognized as archives. The receipt also counts each archive under its outcome, like
+/// any other file.
 ///
 /// The default value describes a scan that does not open archives.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

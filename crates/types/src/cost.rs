@@ -11,7 +11,7 @@ use crate::Digest;
 pub struct UnitCost {
     /// Number of files scanned with a ruleset that contains the unit.
     pub files: u64,
-    /// Number of those files on which the engine actually ran the unit.
+    /// Number of files on which the engine actually ran the unit. A subset of `files`.
     pub ran: u64,
     /// Engine time in nanoseconds. Units that ran together each get a share.
     pub time_ns: u64,
@@ -40,7 +40,7 @@ pub struct UnitCosts {
 pub struct StoredCost {
     #[serde(flatten)]
     pub cost: UnitCost,
-    /// The revision in which the unit last ran.
+    /// The value of `UnitCosts::revision` when the unit last ran.
     pub last_ran: u64,
 }
 
@@ -55,8 +55,7 @@ impl UnitCosts {
     /// Maximum number of units (about 1.5 MB of JSON). The least recently run are evicted.
     pub const MAX_UNITS: usize = 10_000;
 
-    /// Adds the costs in the map `unreported` to the totals, and removes them from that map. The cost of a unit that
-    /// has never run stays in the map until the unit first runs.
+    /// Moves the costs in `unreported` into the totals. If a unit has never run, its cost stays in `unreported`.
     pub fn add(&mut self, unreported: &mut BTreeMap<Digest, UnitCost>) {
         self.revision += 1;
         unreported.retain(|unit, cost| {

@@ -39,7 +39,8 @@ impl AlertFormat {
         }
     }
 
-    /// Returns whether requests are signed as Standard Webhooks specifies.
+    /// Returns whether this is a webhook format. Webhook requests are signed according to the Standard Webhooks
+    /// specification.
     pub const fn is_webhook(self) -> bool {
         matches!(self, Self::Json | Self::Ocsf | Self::Ecs)
     }
@@ -81,13 +82,13 @@ pub struct DestinationSpec {
     pub filter: AlertFilter,
     /// Whether files that could not be scanned cause alerts.
     pub unscanned: bool,
-    /// Whether alerts include the matched bytes.
+    /// Maximum number of findings to send per rule and hour. Further findings are held back. 0 means no limit.
     pub include_matches: bool,
     /// The number of a rule's findings to send per hour, after which they are held back. 0 means no limit.
     pub max_per_rule_per_hour: u32,
     /// Maximum number of alerts in one request, 1 to [`Self::MAX_BATCH_SIZE`].
     pub batch_size: u32,
-    /// The CA certificates to trust instead of the system's, in PEM format.
+    /// The web UI's address, used for links in alerts. Defaults to the address configured on the orchestrator.
     pub ca_pem: Option<String>,
     /// The address of the web UI for links. Default: the orchestrator's.
     pub web_url: Option<String>,
@@ -115,7 +116,7 @@ impl DestinationSpec {
         }
     }
 
-    /// Checks the form and size of every field. The message never quotes a URL.
+    /// Checks the form and size of every field. Error messages never quote a URL, which may hold a secret.
     pub fn validate(&self) -> Result<(), String> {
         if !check_url("the destination's origin", &self.origin)?.is_empty() {
             return Err("the destination's origin must not have a path".to_owned());

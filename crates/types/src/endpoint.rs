@@ -1,14 +1,15 @@
-//! Checks of the URLs and certificates in destinations and feeds.
+//! Validates the URLs and certificates of alert destinations and feeds.
 //!
-//! The state machine runs these checks, so they use no URL parser, whose behaviour could differ between releases. The
-//! messages never quote a URL, because a rejected one may hold a secret.
+//! The replicated state machine runs these checks, so every release must get the same result. They avoid URL parsing
+//! libraries, whose behaviour could change. Error messages never quote a URL, because a rejected URL may hold a secret.
 
 /// Maximum length of a URL that is stored unencrypted.
 pub const MAX_ENDPOINT_BYTES: usize = 2048;
 /// Maximum size of the CA certificates of a destination or feed.
 pub const MAX_CA_PEM_BYTES: usize = 64 << 10;
 
-/// Checks that `url` is an HTTP or HTTPS URL that is safe to display, and returns its path. `what` names it in errors.
+/// Checks that `url` is an HTTP or HTTPS URL and is safe to display. Returns the URL's path. `what` describes the URL
+/// in error messages.
 pub(crate) fn check_url<'a>(what: &str, url: &'a str) -> Result<&'a str, String> {
     if url.len() > MAX_ENDPOINT_BYTES {
         return Err(format!("{what} must have at most {MAX_ENDPOINT_BYTES} bytes"));

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::endpoint::check_url;
 
-/// The source of a corpus's change events. An event only names a file to look up. Listings still run, and find any
-/// change that had no event.
+/// The source of a corpus's change notifications (events). An event is only a hint to check one file. Periodic listings
+/// still run, and find any changes that events missed.
 #[derive(Clone, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
 pub enum EventSource {
     /// Notifications that are posted to the web server.

@@ -58,7 +58,7 @@ pub struct FeedSpec {
 /// The origin of a ruleset version that came from a feed.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct FeedRevision {
-    /// The displayed [`FeedSource`].
+    /// The [`FeedSource`], formatted for display.
     pub source: String,
     /// The commit ID, or the SHA-256 of the download.
     pub revision: String,
@@ -70,7 +70,8 @@ impl FeedSource {
         url
     }
 
-    /// Checks that the source is safe to display and to pass to git. The message never quotes the URL.
+    /// Checks that the source is safe to display and to pass to git. Error messages never quote the URL, which may hold
+    /// a secret.
     pub fn validate(&self) -> Result<(), String> {
         check_url("the feed's URL", self.url())?;
         match self {
@@ -136,7 +137,7 @@ impl FeedSpec {
         }
     }
 
-    /// Checks the form and size of every field. The message never quotes the URL.
+    /// Checks the form and size of every field. Error messages never quote the URL, which may hold a secret.
     pub fn validate(&self) -> Result<(), String> {
         self.source.validate()?;
         if !(Self::MIN_INTERVAL_MS..=Self::MAX_INTERVAL_MS).contains(&self.interval_ms) {

@@ -57,7 +57,8 @@ pub fn duration(text: &str) -> Result<Duration, Error> {
     }
 }
 
-/// Parses a [`duration`] that is not zero and whose milliseconds fit in a `u64`, so that it can be added to an instant.
+/// Parses a nonzero [`duration`]. The number of milliseconds must fit in a `u64`, so that the duration can be added to
+/// an instant.
 pub fn positive_duration(text: &str) -> Result<Duration, Error> {
     duration(text).and_then(check_positive)
 }

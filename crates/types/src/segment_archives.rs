@@ -10,7 +10,7 @@ use crate::{ArchiveLimits, ArchiveProblem, ArchiveReport, ArchiveTotals, FileOrd
 const MAX_DETAILS: usize = 8;
 const MAX_DETAIL_CHARS: usize = 240;
 
-/// A worker's ability to open archives.
+/// Identifies the archive formats and the passwords that a worker can use to open archives.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct Unpacker {
     /// The worker's [`ARCHIVE_FORMATS_VERSION`](crate::ARCHIVE_FORMATS_VERSION).
@@ -27,16 +27,17 @@ pub struct UnpackSettings {
     pub unpacker: Unpacker,
 }
 
-/// An archive that has a problem or on which a rule failed.
+/// The record of an archive that was not fully scanned, or on which a rule failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedArchive {
     pub members: u64,
     pub expanded_bytes: u64,
-    /// Empty if the archive is listed only because a rule failed.
+    /// The reasons why the archive was not fully scanned. Empty if the archive is recorded only because a rule failed.
     pub problems: BTreeSet<ArchiveProblem>,
-    /// A description for people that names the affected members. Untrusted text, which may be empty.
+    /// A human-readable description of the problems, naming the affected members. The text is untrusted and may be
+    /// empty.
     pub detail: String,
-    /// The settings that it was scanned with.
+    /// The settings with which the archive was scanned.
     pub settings: UnpackSettings,
 }
 
@@ -47,18 +48,19 @@ pub struct ListedArchive {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(from = "Stored", into = "Stored")]
 pub struct SegmentArchives {
-    /// Number of archives that are not listed.
+    /// Number of archives that have no entry in `listed`.
     pub files: u64,
-    /// Number of members in the archives that are not listed.
+    /// Number of members in the archives that have no entry in `listed`.
     pub members: u64,
-    /// Number of bytes unpacked from the archives that are not listed.
+    /// Number of bytes unpacked from the archives that have no entry in `listed`.
     pub expanded_bytes: u64,
     pub listed: BTreeMap<FileOrdinal, ListedArchive>,
 }
 
 impl SegmentArchives {
-    /// Records the scan of a file, replacing its entry in `listed`, if any. The file must not already be counted in the
-    /// sums. `report` is `None` if the file is not an archive or could not be scanned.
+    /// Records the scan of a file, replacing any entry for the file in `listed`. The file must not already be counted
+    /// in `files`, `members` and `expanded_bytes`. `report` is `None` if the file is not an archive or could not be
+    /// scanned.
     pub fn record(
         &mut self,
         file: FileOrdinal,

@@ -1,7 +1,7 @@
-//! Records of rules and files that were skipped when a ruleset was pushed, because they do not compile.
+//! Records of rules and files that a ruleset push skipped because they do not compile.
 //!
-//! Each skipped rule or file is recorded as a comment in the pushed sources. The record is therefore stored with the
-//! version that lacks the rule, changes only when the rules change, and has no effect on compiling and scanning.
+//! Each record is a comment in the pushed sources. It is therefore stored with the affected ruleset version, and
+//! changes only when the rules change. It has no effect on compiling or scanning.
 
 use std::{collections::BTreeSet, fmt};
 
@@ -9,8 +9,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::RulesetSource;
 
-/// Prefix of every record. A record of a single rule or statement has the same prefix, so that older releases, which
-/// can skip only whole files, still list the record. Those releases show its last field as part of the message.
+/// Prefix of the comment that records a skipped file, rule or statement.
+///
+/// The text says "file" in all three cases, because older releases recognize only this prefix. Those releases still
+/// list a skipped rule or statement, and show the comment's last field as part of the error message.
 const COMMENT_PREFIX: &str = "// This file is left out, as it does not compile.";
 const RULE_MARKER: &str = "(only the rule ";
 const STATEMENT_MARKER: &str = "(only this statement)";

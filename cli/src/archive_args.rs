@@ -1,4 +1,4 @@
-//! The options that limit unpacking, which `dragnet scan` and `dragnet corpus` share.
+//! The options that limit the unpacking of archives. `dragnet scan` and `dragnet corpus` share these options.
 
 use clap::value_parser;
 use types::ArchiveLimits;

@@ -15,7 +15,8 @@ pub fn cache_dir() -> Result<PathBuf> {
     xdg_dir("XDG_CACHE_HOME", ".cache")
 }
 
-/// Opens this user's cache of analyzed rules. With `no_cache`, or without a cache directory, it is kept in memory only.
+/// Opens this user's cache of analyzed rules. Returns an in-memory cache if `no_cache` is set or there is no cache
+/// directory.
 pub(crate) fn rule_cache(no_cache: bool) -> RuleCache {
     cache_dir().ok().filter(|_| !no_cache).map_or_else(RuleCache::default, |dir| RuleCache::open(&dir.join("rules")))
 }

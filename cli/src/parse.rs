@@ -7,7 +7,8 @@ pub use types::parse::{address, positive_duration, positive_size};
 
 use crate::render::{bytes, count};
 
-/// Largest allowed file size limit. Parts of the engine use 31-bit offsets, so the cluster rejects higher limits.
+/// Maximum value for a corpus's file size limit. The cluster rejects higher values, because parts of the scan engine
+/// use 31-bit offsets.
 const MAX_FILE_BYTES: u64 = 2_000_000_000;
 /// Maximum number of scanners. A larger value is probably a typo.
 const MAX_SCANNERS: usize = 1024;

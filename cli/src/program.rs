@@ -22,16 +22,16 @@ const EXIT_NO_COMMAND: u8 = 2;
 /// The parts that the multi-call binary adds to the CLI.
 #[derive(Clone, Copy, Debug)]
 pub struct Bundle {
-    /// Returns the complete command line: [`Args`] plus the binary's own subcommands.
+    /// Returns the clap definition of the whole CLI: [`Args`] plus the binary's own subcommands.
     pub command_line: fn() -> clap::Command,
-    /// Returns the command lines of the other programs in the binary.
+    /// Returns the clap definitions of the other programs in the binary.
     pub programs: fn() -> Vec<clap::Command>,
     /// Runs a subcommand that is not a [`Command`], given that subcommand's parsed arguments.
     pub run_subcommand: for<'a> fn(&'a ArgMatches, &'a mut Out) -> LocalBoxFuture<'a, Result<()>>,
 }
 
 impl Bundle {
-    /// Returns the command lines of the CLI and of all other programs.
+    /// Returns the clap definitions of the CLI and of all other programs.
     pub fn all_command_lines(&self) -> Vec<clap::Command> {
         std::iter::once((self.command_line)()).chain((self.programs)()).collect()
     }
@@ -73,7 +73,7 @@ pub fn run(bundle: &Bundle) -> ExitCode {
     }
 }
 
-/// Runs the selected subcommand, which belongs either to this crate or to the bundle.
+/// Runs the selected subcommand. It is implemented either by this crate or, through `bundle`, by the multi-call binary.
 async fn dispatch(matches: &ArgMatches, tunnel: Option<Arc<dyn Tunnel>>, bundle: &Bundle) -> Result<()> {
     let Some((_, subcommand)) = matches.subcommand().filter(|(name, _)| !Command::has_subcommand(name)) else {
         return commands::run(Args::from_arg_matches(matches)?, tunnel, bundle).await;

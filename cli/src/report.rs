@@ -183,7 +183,8 @@ fn query_help(error: &sql::Error) -> Option<&'static str> {
     }
 }
 
-/// Returns whether this is a TLS certificate error. Matches on text, because HTTP/2 passes on only the message.
+/// Returns whether `cause` is a TLS certificate error. Matches on the message text, because the HTTP/2 layer does not
+/// preserve the error's type.
 fn is_certificate_error(cause: &(dyn std::error::Error + 'static)) -> bool {
     let text = cause.to_string();
     text.contains("received fatal alert") || text.contains("invalid peer certificate")

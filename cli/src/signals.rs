@@ -19,8 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The signals sent by Ctrl-C, and by `kill` and `timeout`.
 const TERMINATION_SIGNALS: [Signal; 2] = [Signal::SIGINT, Signal::SIGTERM];
 
-/// Returns whether this process ignores a signal, as under `nohup`. Installing a handler would stop the signal from
-/// being ignored.
+/// Returns whether this process ignores a signal, as under `nohup`. Check this before installing a handler, because a
+/// handler would override the setting.
 pub fn is_ignored(signal: Signal) -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
@@ -29,10 +29,10 @@ pub fn is_ignored(signal: Signal) -> bool {
     ignored.and_then(|ignored| u64::from_str_radix(ignored.trim(), 16).ok()).is_some_and(|ignored| ignored & bit != 0)
 }
 
-/// Blocks the termination signals in a background thread, so that only the main thread receives them.
+/// Blocks the termination signals in the calling background thread, so that only the main thread receives them.
 ///
-/// Otherwise a thread that predates an [`Interrupt`], such as one that resolved a host name, would take the signal and
-/// end the process.
+/// An [`Interrupt`] cannot block signals in threads that already exist, such as a DNS resolver thread. If such a thread
+/// received the signal, the process would exit immediately.
 pub(crate) fn leave_to_main_thread() {
     // This cannot fail for valid signals.
     let _ = SigSet::from_iter(TERMINATION_SIGNALS).thread_block();
@@ -70,7 +70,8 @@ pub struct Interrupt {
 }
 
 impl Interrupt {
-    /// Blocks the signals. Any other thread must have called `leave_to_main_thread`.
+    /// Blocks the termination signals in the calling thread. All other existing threads must have called
+    /// `leave_to_main_thread`.
     pub fn listen() -> Result<Self> {
         let signals: SigSet = TERMINATION_SIGNALS.into_iter().filter(|signal| !is_ignored(*signal)).collect();
         let listen = || {

@@ -100,7 +100,7 @@ async fn revoke(location: &Path, ctx: &mut Context) -> Result<()> {
     }
     ctx.out.line(format!("revoked the approval of {}", one_line(&url)))?;
     if let Some(outer) = still_within {
-        ctx.out.line(format!("analysts can still use it, because {} is approved", one_line(&outer)))?;
+        ctx.out.line(format!("analysts can still use the location, because {} is approved", one_line(&outer)))?;
     }
     report_suspended(&suspended, ctx)
 }

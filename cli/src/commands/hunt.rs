@@ -209,8 +209,8 @@ fn retry_text(eta: &HuntEta) -> Option<String> {
     Some(format!("{segments} will be retried; last error: {error}"))
 }
 
-/// Returns the state to display. A failed listing is shown instead of the hunt's own state, because the corpus may have
-/// new files that have not been discovered.
+/// Returns the state to display for a hunt. If listing the corpus failed, that failure is shown instead, because the
+/// corpus may have undiscovered files.
 fn state(hunt: &v1::Hunt) -> String {
     match (hunt.state(), hunt.listing_error.is_empty()) {
         (v1::HuntState::Running | v1::HuntState::CaughtUp, false) => "listing failed".to_owned(),
@@ -306,7 +306,7 @@ fn timeout_message(hunts: &[v1::Hunt], waited: Duration) -> Option<String> {
     (remaining > 0).then_some(text)
 }
 
-/// Returns the requested hunts that can make progress. Fails if no hunt can, because a watch of zero hunts would look
+/// Returns the requested hunts that can make progress. Fails if there are none, because watching zero hunts would look
 /// like a success.
 fn select_hunts(hunts: Vec<v1::Hunt>, names: &BTreeSet<&str>) -> Result<Vec<v1::Hunt>> {
     let is_live = |hunt: &v1::Hunt| matches!(hunt.state(), v1::HuntState::Running | v1::HuntState::CaughtUp);

@@ -121,8 +121,8 @@ fn parse_validity(text: &str) -> Result<SignedDuration, String> {
     validity.ok_or_else(|| "must be from 1h to 825d".to_owned())
 }
 
-/// Prints the state of the newest CA as JSON: `signs` if the CA signs certificates, or `trusted` if it does not sign
-/// any yet.
+/// Prints the state of the newest CA as JSON. The state is `signs` if the CA signs new certificates, or `trusted` if
+/// the CA is trusted but not used for signing yet.
 fn print_ca_state(dir: &Path, state: &str, out: &mut Out) -> Result<()> {
     out.object(&serde_json::json!({ "folder": dir.to_string_lossy(), "newest": state }))?;
     out.flush()

@@ -50,12 +50,12 @@ pub struct Args {
     limit: Option<NonZeroU64>,
 }
 
-/// The output so far.
+/// Prints search results, and tracks what has been printed so far.
 #[derive(Default)]
 struct Printer {
     counts: SearchCounts,
-    /// Digests of the matches printed so far, used to skip duplicates. After a compaction, a later page can repeat a
-    /// match.
+    /// Digests of the matches printed so far, used to skip duplicates. If segments are compacted during the search, a
+    /// later page of results can repeat a match.
     matches: BTreeSet<Digest>,
     warnings: BTreeSet<String>,
     unreadable_lines: usize,

@@ -44,8 +44,8 @@ const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A short kubectl timeout, because the cluster may not be on Kubernetes at all.
 const KUBECTL_TIMEOUT_ARG: &str = "--request-timeout=5s";
-/// The operator's signer name, used to request a certificate for a Site. It is a constant because the user may lack
-/// permission to read the Site. For an Orchestrator, the name is read from its status instead.
+/// The signer name to use when requesting a certificate for a Site. The name is hard-coded because the user may lack
+/// permission to read the Site resource. For an Orchestrator, the name is read from the resource's status instead.
 const SIGNER: &str = "dragnet.dev/people";
 /// The Secrets that hold role certificates, most privileged first.
 const SECRETS: [&str; 4] = ["dragnet-admin", "dragnet-curator", "dragnet-analyst", "dragnet-viewer"];
@@ -57,8 +57,8 @@ pub struct ClientCertificate {
     pub info: CertificateInfo,
 }
 
-/// Returns a certificate for `target`, using the cached certificate unless that expires soon. Returns `None` if the
-/// target does not authenticate clients.
+/// Returns a client certificate for the Orchestrator or Site `target`. Reuses the cached certificate unless it expires
+/// soon. Returns `None` if `target` does not authenticate clients.
 pub fn certificate(kubectl: &Kubectl, target: &Target) -> Result<Option<ClientCertificate>> {
     if is_open(target) {
         return Ok(None);
@@ -94,8 +94,8 @@ pub fn renew_certificate(kubectl: &Kubectl, target: &Target) -> Result<Option<Cl
 
 /// Gets a certificate for a user who gave an address but no identity, as with `kubectl port-forward`.
 ///
-/// The cluster's trust domain identifies its Orchestrator or Site. Returns `None` if the cluster requires no
-/// certificate or if kubectl cannot find that resource.
+/// Uses the cluster's trust domain to find the Orchestrator or Site resource. Returns `None` if the cluster requires no
+/// certificate or if kubectl cannot find the resource.
 pub async fn credentials_if_required(addresses: &[String]) -> Result<Option<Credentials>> {
     let Some(domain) = client::required_trust_domain(addresses).await else { return Ok(None) };
     let Some((kubectl, target)) = target_of(&domain) else { return Ok(None) };
@@ -133,7 +133,7 @@ fn read(dir: &Path) -> Result<CertificateInfo> {
     Ok(Credentials::read(dir)?.certificate())
 }
 
-/// Returns the certificate cache directory for this target and kubectl context.
+/// Returns the certificate cache directory for this Orchestrator or Site and this kubectl context.
 fn cache_dir(kubectl: &Kubectl, target: &Target) -> Result<PathBuf> {
     // In a pod, kubectl has no configuration and this command fails.
     let user = kubectl.run_json_with_input(&["config", "view", "--minify", "--output=json"], "").unwrap_or_default();
@@ -157,7 +157,8 @@ fn for_orchestrator(kubectl: &Kubectl, orchestrator: &Value) -> Result<IssuedCer
 
 /// Gets a certificate for a Site, from a Secret or else through a signing request.
 ///
-/// Secrets are tried first, because the operator stores certificates there only if it cannot sign requests.
+/// Secrets are tried first. The operator stores certificates in Secrets only if it cannot sign requests, so finding one
+/// means that a signing request would fail.
 fn for_site(kubectl: &Kubectl, site: &Site) -> Result<IssuedCertificate> {
     if let Ok(stored) = from_secret(kubectl, &format!("{}.{}.site", site.name, site.namespace))
         && CertificateInfo::from_pem(stored.certificate.as_bytes()).is_ok_and(|info| is_fresh(&info))
@@ -228,7 +229,8 @@ fn decode(encoded: &Value) -> Result<String> {
     Ok(String::from_utf8(bytes)?)
 }
 
-/// Reads the certificate that is stored under `name` in the most privileged Secret.
+/// Reads the certificate called `name` from a Secret. There is one Secret per role, and the most privileged role is
+/// tried first.
 fn from_secret(kubectl: &Kubectl, name: &str) -> Result<IssuedCertificate> {
     let mut failure = anyhow!("no Secret holds a certificate");
     for secret in SECRETS {

@@ -41,7 +41,8 @@ pub fn detect() -> Option<Result<Invocation>> {
     (program.file_stem()? == NAME).then(|| prepare(&args.collect::<Vec<_>>()))
 }
 
-/// The command line, split into kubectl's options, the Orchestrator's or Site's name and the arguments for `dragnet`.
+/// The command line, split into three parts: kubectl's options, the name of the Orchestrator or Site, and the arguments
+/// for `dragnet`.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct SplitArgs {
     kubectl: Vec<OsString>,
@@ -179,7 +180,8 @@ fn forward_first_reachable(forwards: &PortForwards, pods: &[String]) -> Result<u
     Err(first_error.map_or_else(no_members, Into::into))
 }
 
-/// Returns the certificate to present to the first server, if that server accepts certificates.
+/// Returns the client certificate to use for the first connection, or `None` if the server does not accept
+/// certificates.
 fn certificate(
     kubectl: &Kubectl,
     target: &Target,
@@ -196,7 +198,8 @@ fn certificate(
     }
 }
 
-/// Returns the members' pods: the leader as the operator last saw it, then those that are ready, then the rest.
+/// Returns the members' pods in order of preference: the last leader known to the operator, then the ready pods, then
+/// the rest.
 fn pods(orchestrator: &Value) -> Vec<String> {
     let status = &orchestrator["status"];
     let leader = status["leader"].as_str().filter(|leader| !leader.is_empty());

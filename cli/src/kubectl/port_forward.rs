@@ -1,7 +1,7 @@
 //! Reaches the members of an Orchestrator, or a Site's router, from outside Kubernetes with `kubectl port-forward`.
 //!
-//! A forward starts when a member is first dialled and starts again if kubectl has exited. Commands can therefore
-//! follow a new leader, or ask a follower, by the in-cluster addresses that members advertise.
+//! A port forward starts on the first connection to a member, and restarts if kubectl has exited. Commands can
+//! therefore use any in-cluster address that a member advertises, for example to follow a new leader.
 
 use std::{
     collections::BTreeMap,
@@ -55,7 +55,7 @@ impl PortForwards {
         Self { kubectl, namespace: namespace.to_owned(), servers, by_name: Mutex::default() }
     }
 
-    /// Starts the forward to a Site's routers, and returns it with their address.
+    /// Starts a port forward to a Site's routers. Returns the port forward and the routers' address.
     pub(super) fn to_routers(mut kubectl: Kubectl, site: &Site) -> io::Result<(Self, String)> {
         // kubectl uses the last `--namespace` option, so this overrides one that the user passed.
         kubectl.options.push(format!("--namespace={}", site.namespace).into());
@@ -67,7 +67,7 @@ impl PortForwards {
         Ok((forwards, address))
     }
 
-    /// Returns the address that is advertised by `server`, which names a member's pod or the routers' Service.
+    /// Returns the address that `server` advertises. `server` is the name of a member's pod or of the routers' Service.
     pub(super) fn address_of(&self, server: &str) -> String {
         match &self.servers {
             Servers::Members { orchestrator } => {
@@ -85,8 +85,8 @@ impl PortForwards {
         Ok(())
     }
 
-    /// Returns the name of the server at `address`, or `None` if that belongs to another Orchestrator or Site. The host
-    /// name may be complete, or may omit trailing DNS labels.
+    /// Returns the name of the pod or Service at `address`, or `None` if the address belongs to another Orchestrator or
+    /// Site. The host name may omit trailing DNS labels.
     fn server_at<'a>(&self, address: &'a str) -> Option<&'a str> {
         let host = address.strip_suffix(&format!(":{PORT}"))?;
         let server = host.split('.').next()?;
@@ -137,9 +137,11 @@ impl Tunnel for PortForwards {
 #[derive(Debug)]
 struct Forward {
     kubectl: Child,
-    /// The file that receives kubectl's standard output and error. kubectl prints a line per connection, so it would
-    /// die on a closed pipe and block on a full one. Draining a pipe would need a thread, which would receive the
-    /// signals that CLI commands block in order to handle them later. A file has neither problem.
+    /// The file that receives kubectl's standard output and error.
+    ///
+    /// A pipe would not work. kubectl prints a line per connection, so it would die if the pipe were closed and block
+    /// if the pipe were full. A thread could drain the pipe, but that thread would receive the signals that CLI
+    /// commands block for later handling.
     output: File,
     started: Instant,
     port: Option<u16>,
@@ -158,8 +160,8 @@ impl Forward {
         Ok(Self { kubectl, output, started: Instant::now(), port: None })
     }
 
-    /// Returns `None` if the forward was established and kubectl has since exited. kubectl exits when it loses its
-    /// connection to the pod.
+    /// Returns `self`, or `None` if kubectl has exited after establishing the port forward. kubectl exits when it loses
+    /// its connection to the pod.
     fn unless_exited(mut self) -> Option<Self> {
         (self.port.is_none() || self.is_running()).then_some(self)
     }

@@ -1,7 +1,7 @@
 //! Finds the Orchestrator or Site that the users of a namespace connect to.
 //!
-//! A tenant's users may lack permission to read a Site in another namespace. The Site is therefore found through the
-//! resources in their own namespace that refer to it.
+//! A tenant's users may lack permission to read a Site in another namespace. This module therefore looks for references
+//! to the Site among the resources in the users' own namespace.
 
 use std::{fmt, fs};
 
@@ -34,8 +34,8 @@ pub struct Site {
 }
 
 impl Target {
-    /// Returns the named Orchestrator or Site. Without a name, returns the namespace's only Site, or else its only
-    /// Orchestrator, or else the Site that its resources refer to.
+    /// Returns the named Orchestrator or Site. Without a name, tries in order: the namespace's only Site, the
+    /// namespace's only Orchestrator, and the Site that the namespace's resources refer to.
     pub fn find(kubectl: &Kubectl, orchestrator: Option<&str>, site: Option<&str>) -> Result<Self> {
         if let Some(site) = site {
             ensure!(orchestrator.is_none(), "pass either --orchestrator or --site, not both");
@@ -91,8 +91,8 @@ impl fmt::Display for Site {
     }
 }
 
-/// Lists resources. Returns an empty list on failure, because the user may lack permission, and older releases have no
-/// Site resource.
+/// Lists Kubernetes resources with kubectl. Returns an empty list on failure. Failures are expected, because the user
+/// may lack permission and older releases have no Site resource.
 fn list(kubectl: &Kubectl, resources: &str) -> Vec<Value> {
     let mut list = kubectl.run_json_with_input(&["get", resources, "--output=json"], "").unwrap_or_default();
     list["items"].as_array_mut().map(std::mem::take).unwrap_or_default()

@@ -38,7 +38,7 @@ impl Format {
     }
 }
 
-/// A report on standard output.
+/// A CSV, OCSF, ECS or SARIF report that is being written to standard output.
 #[derive(Debug)]
 pub struct Export(Report);
 
@@ -68,7 +68,7 @@ impl Export {
         self.0.problem(&Problem { kind, path, message, is_error: true });
     }
 
-    /// Records something that was skipped by design.
+    /// Adds a warning to the report, for input or results that were skipped on purpose.
     pub fn warning(&mut self, kind: &str, message: &str) {
         self.0.problem(&Problem { kind, path: None, message, is_error: false });
     }

@@ -107,10 +107,10 @@ struct RuleStats {
     files: u64,
     members: u64,
     findings: u64,
-    /// The stored file of the latest finding: its corpus, segment, ordinal and path.
+    /// The stored file of the most recently added finding, as corpus, segment, index in the segment, and path.
     last_file: Option<(String, u32, u32, Vec<u8>)>,
-    /// The highest severity among the rule's findings. Their severities can differ if they come from different versions
-    /// of the rule, or if a finding's metadata was dropped because of a size limit.
+    /// The highest severity among the rule's findings. Severities can differ between versions of the rule. A finding
+    /// can also lose its metadata because of a size limit.
     severity: Option<String>,
     /// The time of the earliest finding. `None` if any finding has no timestamp, because such a finding is probably the
     /// oldest.
@@ -141,8 +141,8 @@ impl RuleSummary {
         }
     }
 
-    /// Returns a rule's display name. The name is prefixed with the namespace, as in YARA, if this summary has a rule
-    /// of the same name in another namespace.
+    /// Returns a rule's display name. If several namespaces have a rule of this name, the result is `namespace:rule`,
+    /// as in YARA.
     pub fn name(&self, finding: &Finding) -> String {
         let namespaces = self.rules.get(&(finding.ruleset.clone(), finding.rule.clone()));
         let others = namespaces.is_some_and(|namespaces| namespaces.keys().any(|other| *other != finding.namespace));
@@ -165,8 +165,8 @@ impl RuleSummary {
         self.rules.values().flat_map(BTreeMap::values)
     }
 
-    /// Returns one note for each dataset that was unavailable, so that a missing value is not taken to mean that the
-    /// file is absent from the dataset.
+    /// Returns one note for each dataset that was unavailable. Without the note, a user could mistake a missing value
+    /// for proof that the file is not in the dataset.
     pub fn dataset_notes(&self) -> impl Iterator<Item = String> {
         self.unavailable_datasets.iter().map(|(dataset, findings)| {
             format!("{} recorded while dataset {dataset} was unavailable", plural_were(*findings))

@@ -32,10 +32,11 @@ impl Progress {
         }
     }
 
-    /// Returns the total of several hunts.
+    /// Returns the combined progress of several hunts.
     ///
     /// Files are counted once per hunt, because each hunt has its own result for a file. Bytes are counted once per
-    /// corpus, because a worker reads a file once for all rulesets. A corpus has as many bytes done as its slowest hunt.
+    /// corpus, because a worker reads a file once for all rulesets. A corpus's completed bytes are taken from its
+    /// slowest hunt.
     pub fn sum<'a>(hunts: impl IntoIterator<Item = &'a v1::Hunt>) -> Self {
         let mut corpora: BTreeMap<u32, Self> = BTreeMap::new();
         for hunt in hunts {
@@ -56,8 +57,8 @@ impl Progress {
         })
     }
 
-    /// Returns the progress from 0 to 1000. It is measured in bytes, because they determine the scan time. If all files
-    /// are empty, it is measured in files.
+    /// Returns the progress from 0 to 1000. Progress is measured in bytes, because scan time depends on size. If all
+    /// files are empty, the file count is used instead.
     pub fn per_mille(&self) -> u64 {
         let (part, total) = if self.bytes > 0 { (self.bytes_done, self.bytes) } else { (self.files_done, self.files) };
         let share = u128::from(part) * 1000 / u128::from(total.max(1));
@@ -143,7 +144,7 @@ mod tests {
         }
     }
 
-    /// Formats the total progress one second after `before`.
+    /// Formats the progress line for hunts that advanced from `before` to `after` in one second.
     fn line(before: &[v1::Hunt], after: &[v1::Hunt]) -> String {
         let (start, progress) = (Instant::now(), Progress::sum(after));
         let mut speed = Speed::default();

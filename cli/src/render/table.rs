@@ -10,7 +10,8 @@ use super::{Out, one_line};
 /// Maximum number of rows per page. A page also ends at `PAGE_BYTES`.
 const PAGE_ROWS: usize = 1_000;
 const PAGE_BYTES: usize = 1 << 20;
-/// Maximum column width that carries over to the next page, so that one huge cell does not pad all later rows.
+/// Maximum column width that the next page of rows inherits. Without this limit, one huge cell would widen all later
+/// rows.
 const MAX_CARRIED_WIDTH: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{dirs::rule_cache, render::eprint_bytes};
 
-/// Rules that are read but not yet checked.
+/// Rules that have been read but not yet checked for compile errors.
 pub(super) struct Rules {
     pub(super) gathered: YaraCliSources,
     pub(super) variables: Variables,
@@ -119,12 +119,15 @@ pub(super) fn module_data(args: &Args) -> Result<Vec<ModuleData>> {
     args.module_data.iter().map(read).collect()
 }
 
-/// The content of a pipe in an unnamed temporary file, because libyara needs random access.
+/// An unnamed temporary file that holds a copy of a pipe's content. libyara cannot scan the pipe directly, because it
+/// needs random access.
 pub(super) struct Spooled(File);
 
 impl Spooled {
-    /// Copies `path` to a temporary file if it is a pipe. Copying may take a long time, so this function first calls
-    /// `wait_for_check`, which blocks until the rules are checked.
+    /// Copies `path` to a temporary file if `path` is a pipe.
+    ///
+    /// First calls `wait_for_check`, which blocks until the rules are checked. Errors in the rules are therefore
+    /// reported before the copy, which may take a long time.
     pub(super) fn if_pipe(path: &Path, wait_for_check: &mut dyn FnMut() -> Result<()>) -> Result<Option<Self>> {
         if !fs::metadata(path).is_ok_and(|metadata| metadata.file_type().is_fifo()) {
             return Ok(None);

@@ -54,7 +54,8 @@ pub struct Invocation {
     pub args: Vec<OsString>,
 }
 
-/// Returns the tool and its arguments if the program name or the first argument of this process is `yara` or `yarac`.
+/// Detects whether this process should emulate `yara` or `yarac`, based on the program name or the first argument. If
+/// so, returns the tool and its arguments.
 pub fn detect_invocation() -> Option<Invocation> {
     let mut args = std::env::args_os();
     let program = PathBuf::from(args.next()?);
@@ -107,10 +108,11 @@ fn help(tool: Tool) -> String {
     format!("Dragnet's {name}, with libyara {version}: {purpose}.\n{}\n\n{}", usage(tool), args::options_help(tool))
 }
 
-/// Checks the rules while the scan starts. No result is printed before the check has passed.
+/// Starts the scan, and concurrently checks that the rules compile. No result is printed before the check has passed.
 ///
-/// The scanners' own compilation cannot replace the check, even with `-w`. The scanners compile nothing when there are
-/// no files, leave out unused private rules, and define more variables than `yara` does.
+/// The scanners also compile the rules, but they can miss errors that `yara` reports. They compile nothing if there are
+/// no files, leave out unused private rules, and define more variables than `yara` does. The check is therefore needed
+/// even with `-w`, which hides warnings.
 fn check_and_scan(args: &Args, rules: &Rules, module_data: Vec<ModuleData>, target: &Path) -> Result<()> {
     let analyzer = Analyzer::with_cache(&rules.cache);
     std::thread::scope(|scope| {
@@ -343,7 +345,8 @@ impl Output {
     }
 }
 
-/// Prints an error line, and returns an error that prints nothing more.
+/// Prints an error line. Returns an error value that is marked as already reported, so the message is not printed
+/// twice.
 fn print_error(line: &[u8]) -> anyhow::Error {
     eprint_bytes(line);
     AlreadyReported.into()

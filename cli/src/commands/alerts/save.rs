@@ -44,7 +44,7 @@ pub struct SetArgs {
     /// Reset these options to their defaults
     #[arg(long, value_name = "OPTION,..", value_delimiter = ',')]
     clear: Vec<Setting>,
-    /// Generate a new signing secret and print it once. For 24 hours, requests are signed with the old one too
+    /// Generate a new signing secret and print it once. For 24 hours, requests are also signed with the old secret
     #[arg(long, conflicts_with = "secret_source")]
     rotate_secret: bool,
     #[command(flatten)]
@@ -91,10 +91,10 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
     }
 }
 
-/// Returns whether an admin's change to a destination should also approve it.
+/// Returns whether an admin's change to a destination should also renew the destination's approval.
 ///
-/// This is true only if the destination is already approved and the change would withdraw that approval. Otherwise an
-/// unrelated edit, such as a new filter, could approve an origin that nobody reviewed.
+/// Changing the URL, the CAs or `include_matches` withdraws an existing approval, so only those changes renew it. If
+/// every change granted approval, an unrelated edit such as a new filter could approve a receiver that nobody reviewed.
 fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url: bool) -> bool {
     let old = &current.settings;
     current.approval.is_some()
@@ -134,7 +134,8 @@ fn summary(saved: &SavedDestination) -> String {
     }
 }
 
-/// Warns if the filter names a ruleset or a corpus that does not exist, since a typo would filter out every alert.
+/// Warns about ruleset and corpus names in a destination's filter that do not exist. A misspelled name would filter out
+/// every alert.
 async fn warn_about_unknown_names(settings: &DestinationSettings, ctx: &Context) {
     let filter = &settings.filter;
     let warn =

@@ -1,6 +1,7 @@
-//! Reads a destination's URL and secret from a file, standard input or the environment, and its CAs from a file.
+//! Reads a destination's URL, secret and CA certificates. The URL and secret can come from a file, standard input or
+//! the environment. The certificates come from a file.
 //!
-//! Errors about secrets name the option but not its value, which may be a secret that was passed by mistake.
+//! Errors about secrets never print the option's value, because the user may have passed the secret itself by mistake.
 
 use std::{
     convert::Infallible,
@@ -17,14 +18,16 @@ use url::Url;
 
 use crate::report::UsageError;
 
-/// Maximum size of a file with a URL or a secret. The cluster's limits for the values are lower.
+/// Maximum size of a file that holds a URL or a secret. The cluster applies lower limits to the URL and secret
+/// themselves.
 const MAX_SECRET_BYTES: usize = 4096;
 const STDIN: &str = "-";
 
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "URL and secret")]
 pub(super) struct SecretArgs {
-    /// The receiver's URL, if it contains no secret. Other users of this machine can see arguments
+    /// The receiver's URL. Use only for a URL without a secret, because other users of this machine can see
+    /// command-line arguments
     #[arg(long, value_name = "URL", group = "url_source")]
     #[arg(value_parser = |text: &str| Ok::<_, Infallible>(Secret::new(text)))]
     url: Option<Secret>,

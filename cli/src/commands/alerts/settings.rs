@@ -122,7 +122,8 @@ impl SettingArgs {
     }
 }
 
-/// Parses a rule name pattern. Rejects a pattern that can never match, because it would filter out every alert.
+/// Parses a wildcard pattern for rule names. Rejects patterns that no rule name can match, because such a pattern would
+/// filter out every alert.
 fn parse_pattern(text: &str) -> Result<String, &'static str> {
     let is_valid = is_identifier(&text.replace(['*', '?'], "_"));
     is_valid.then(|| text.to_owned()).ok_or("use letters, digits, _, * and ?; repeat the option for several patterns")

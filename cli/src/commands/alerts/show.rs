@@ -44,7 +44,7 @@ pub(super) async fn show(name: &Name, ctx: &mut Context) -> Result<()> {
     ctx.out.line(view::receipt(&destination, details(&destination)))
 }
 
-/// Returns the labels and values of the settings.
+/// Returns a destination's settings as pairs of label and value, for display.
 fn details(destination: &Destination) -> Vec<(&'static str, String)> {
     let DestinationSettings { filter, unscanned, include_matches, max_per_rule_per_hour, batch_size, .. } =
         &destination.settings;

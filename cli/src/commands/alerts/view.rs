@@ -68,13 +68,13 @@ pub(super) fn approval_hint(destination: &Destination) -> Option<String> {
     Some(format!("nothing is sent until an admin runs: dragnet alerts approve {name} {origin} --tenant {tenant}"))
 }
 
-/// Returns the error of the last attempt, if it failed.
+/// Returns the error of the last delivery attempt, if that attempt failed.
 pub(super) fn failure(destination: &Destination) -> Option<String> {
     let since = destination.status.failing_since.map(|at| format!(" (failing since {})", utc(at.0)));
     Some(format!("{}{}", one_line(destination.status.error.as_ref()?), since.unwrap_or_default()))
 }
 
-/// Returns a note if the counts are incomplete.
+/// Returns a note if the destination's alert counts do not cover all scan results yet.
 pub(super) fn uncounted(destination: &Destination) -> Option<String> {
     let results = Some(destination.receipt.uncounted_results).filter(|results| *results > 0)?;
     Some(format!("not counted yet: the alerts of {}", plural(results, "scan result")))

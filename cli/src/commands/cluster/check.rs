@@ -14,7 +14,8 @@ use crate::{
     render::{count, plural},
 };
 
-/// Time added to `--timeout`, so that the member can also read a snapshot and compare states.
+/// Time added to `--timeout` to get the request timeout. The member needs the extra time to read a snapshot and compare
+/// states.
 const EXTRA_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[derive(Debug, clap::Args)]

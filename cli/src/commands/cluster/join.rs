@@ -87,7 +87,7 @@ pub(super) async fn add(ctx: &mut Context, node: &str, learner: bool) -> Result<
     ctx.out.line(format!("{address} is node {node_id}, a {role}"))
 }
 
-/// Waits until a node that was just assigned a role has started its services.
+/// Waits until a new member has started its services and reports `node_id` in its status.
 async fn wait_until_running(ctx: &Context, node: &str, node_id: u64) -> Result<()> {
     let deadline = tokio::time::Instant::now() + REQUEST_TIMEOUT;
     loop {

@@ -37,7 +37,8 @@ impl ArchiveArgs {
         (self.turns_on() || self.no_archives).then(|| limits.into())
     }
 
-    /// Returns the limits that the corpus now has. Fails if the cluster ignored a request to open archives.
+    /// Returns the corpus's archive limits from the cluster's response. Fails if the user enabled archives but the
+    /// cluster's release does not support them.
     pub(super) fn confirmed(&self, response: &v1::PutCorpusResponse) -> Result<Option<ArchiveLimits>> {
         match response.archives {
             Some(setting) => Ok(setting.to_limits()?),
@@ -50,7 +51,8 @@ impl ArchiveArgs {
         }
     }
 
-    /// Returns a warning if a new corpus was created with archives disabled, although the user did not ask for that.
+    /// Returns a warning if the cluster created a corpus with archive unpacking disabled, without the user asking for
+    /// it.
     pub(super) fn warning(&self, name: &Name, response: &v1::PutCorpusResponse) -> Option<String> {
         let is_off = !response.archives.is_some_and(|setting| setting.enabled);
         (response.created && is_off && !self.no_archives).then(|| {

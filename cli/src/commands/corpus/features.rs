@@ -91,7 +91,8 @@ impl FeatureArgs {
         Ok(())
     }
 
-    /// Returns the settings that the corpus now has. Fails if the cluster ignored a requested setting.
+    /// Returns the corpus's settings from the cluster's response. Fails if the user enabled a feature that the
+    /// cluster's release does not support.
     pub(super) fn confirmed(&self, response: &v1::PutCorpusResponse) -> Result<Settings> {
         if response.features.is_none() && self.turns_on() {
             bail!(
@@ -106,8 +107,8 @@ impl FeatureArgs {
 /// A corpus's settings as `--json` prints them.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub(super) struct Settings {
-    /// Whether the listing interval adapts to the time that a listing takes. If so, `listing_interval_ms` is its
-    /// minimum.
+    /// Whether the listing interval adapts to the duration of a listing. If true, `listing_interval_ms` is the minimum
+    /// interval.
     pub(super) adaptive_listing: bool,
     /// The value of `--events`, or null.
     pub(super) events: Option<String>,
@@ -116,7 +117,8 @@ pub(super) struct Settings {
 }
 
 impl Settings {
-    /// Converts the features that the cluster reports. `features` is `None` if the cluster's release predates them.
+    /// Creates the settings from the corpus features that the cluster reports. `features` is `None` if the cluster's
+    /// release is too old to report any.
     fn new(features: Option<&v1::CorpusFeatures>) -> Self {
         features.map_or_else(Self::default, |features| Self {
             adaptive_listing: features.adaptive_listing,
@@ -186,7 +188,7 @@ impl Status {
         }
     }
 
-    /// Returns the lines of `corpus show` for a corpus with this many segments.
+    /// Formats the status as lines for `corpus show`. `segments` is the corpus's number of segments.
     pub(super) fn lines(&self, segments: u32) -> Vec<String> {
         let settings = &self.settings;
         let mut lines = Vec::new();

@@ -82,8 +82,8 @@ pub struct Add {
     /// Size limit, at most 2GB. Larger files are not scanned and are reported as too_large
     #[arg(long, value_name = "SIZE", default_value = "512MiB", value_parser = parse::file_limit)]
     max_file_size: u64,
-    /// Interval between listings, which discover new and changed files. `auto` waits 20 times the duration of a
-    /// listing, and at least 5s. With --events, it waits 2,000 times that duration, and at least 1h
+    /// Interval between listings, which discover new and changed files. `auto` waits 20 times as long as a listing
+    /// takes, and at least 5s. With --events, `auto` waits 2,000 times as long as a listing takes, and at least 1h
     #[arg(long, value_name = "DURATION", default_value = "auto", value_parser = features::Interval::parse)]
     list_every: features::Interval,
     /// Dataset in which to look up each file's SHA-256, so that findings and rules can use the value. May be repeated;
@@ -237,8 +237,8 @@ fn join_names<T: ToString>(datasets: &[T]) -> String {
     datasets.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// Returns `location` as a bucket URL if it is one. Access is not checked, because only the workers need access to the
-/// bucket.
+/// Returns `location` as a string if it is a bucket URL. Does not check that the user can access the bucket, because
+/// only the workers need access.
 pub(super) fn bucket_url(location: &Path) -> Option<String> {
     let text = location.to_str()?;
     let is_bucket = ["s3://", "gs://", "az://"].iter().any(|scheme| text.starts_with(scheme));

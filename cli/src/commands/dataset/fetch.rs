@@ -87,8 +87,9 @@ fn open(url: &str) -> Result<Store> {
     Store::open(url).with_context(|| format!("failed to open {url}"))
 }
 
-/// Fails if `dir` has files that are not listed in `expected`. A build would read those files too, which would bring
-/// back rows that were deleted from the source.
+/// Fails if `dir` has files that are not listed in `expected`.
+///
+/// A build reads the whole directory, so leftover files would bring back rows that were deleted from the source.
 fn ensure_no_other_files(dir: &Path, expected: &[String]) -> Result<()> {
     let expected: BTreeSet<PathBuf> = expected.iter().map(|name| dir.join(name)).collect();
     match list_files(dir)?.iter().find(|file| !expected.contains(*file)) {

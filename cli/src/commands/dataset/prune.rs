@@ -103,8 +103,9 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     ctx.out.line(format!("\n{}{dirs} ({}) {verb}", plural(versions, "version"), bytes(freed)))
 }
 
-/// Returns the stable JSON value and the table label for a removal. A `reason` of `None` means that the version was
-/// kept, because it was announced or pinned during the prune.
+/// Describes why a version was removed. Returns a stable value for JSON and a label for the table.
+///
+/// `reason` is `None` for a version that was kept after all, because it was announced or pinned during the prune.
 fn describe(reason: Option<RemovalReason>) -> (&'static str, &'static str) {
     match reason {
         Some(RemovalReason::Old) => ("old", "old"),

@@ -125,7 +125,8 @@ pub(super) fn show(address: &str, states: &[serde_json::Value], ctx: &mut Contex
     Ok(())
 }
 
-/// Formats a field of the status. Structures that cannot be parsed, as a newer server may send, are shown as JSON.
+/// Formats one field of a server's status. A newer server may send a structure that this release cannot parse. Such a
+/// field is shown as JSON.
 fn format_field(name: &str, value: &serde_json::Value) -> String {
     let formatted = match name {
         "last_error" => LastError::deserialize(value).ok().map(format_error),
@@ -154,7 +155,8 @@ fn format_error(error: LastError) -> String {
     format!("{}: {}", details.join(", "), error.error)
 }
 
-/// Formats as one line the versions that the dataset's owner wants the server to serve, prepare and fall back to.
+/// Formats a server's desired state as one line. The desired state is set by the dataset's owner, and names the dataset
+/// versions to serve, to prepare and to fall back to.
 fn format_desired(Desired { owner, generation, selection }: Desired) -> String {
     let Selection { serve, prepare, fallback } = selection;
     let parts = [

@@ -85,7 +85,7 @@ pub struct Args {
     /// Delete the feed's stored credentials
     #[arg(long, conflicts_with = "token")]
     no_credentials: bool,
-    /// Leave the approval to another admin, even if you are one
+    /// Do not approve the feed, even if you are an admin
     #[arg(long)]
     request_approval: bool,
     /// Do not wait for the first poll
@@ -173,14 +173,15 @@ pub(super) async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     if ctx.out.is_json() { ctx.out.object(&show::to_json(&feed)) } else { Ok(()) }
 }
 
-/// Returns the corpora that an existing ruleset is limited to, so that a new feed does not widen its hunts.
+/// Returns the corpora that an existing ruleset is limited to. A new feed keeps this list, so that the ruleset does not
+/// start hunting in other corpora.
 async fn corpora_of(cluster: &Cluster, name: &Name) -> Result<Vec<Name>> {
     let rulesets = cluster.rulesets().await?;
     let ruleset = rulesets.into_iter().find(|ruleset| names::has_name(ruleset.key.as_ref(), name.as_str()));
     Ok(protocol::names("corpora", ruleset.map(|ruleset| ruleset.corpora).unwrap_or_default())?)
 }
 
-/// Names the settings that a feed had before, and no longer has.
+/// Returns the names of the feed settings that are set in `before` but not in `after`.
 fn removed_settings(before: &Feed, after: &Feed) -> Vec<&'static str> {
     let present = |feed: &Feed| {
         [

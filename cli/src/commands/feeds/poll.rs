@@ -12,7 +12,9 @@ use crate::{
     report::notify,
 };
 
-/// Polls a feed, and fails unless the ruleset then has the newest revision. `accept` names a held revision to apply.
+/// Polls a feed now. Fails if the newest revision of the feed's source was not applied to the ruleset.
+///
+/// `accept` names a revision that is being held for review and should be applied anyway.
 pub(super) async fn run(name: &Name, accept: Option<&str>, ctx: &mut Context) -> Result<()> {
     let (outcome, feed) = ctx.cluster.poll_feed(name, accept).await?;
     if ctx.out.is_json() {
@@ -45,7 +47,8 @@ pub(super) async fn run(name: &Name, accept: Option<&str>, ctx: &mut Context) ->
     })
 }
 
-/// Says why the newest revision was not applied, and on a second line what to do. Returns `None` if it was applied.
+/// Returns a message that explains why a feed's newest revision was not applied, with advice on a second line. Returns
+/// `None` if the revision was applied.
 pub(super) fn describe_blocked(feed: &Feed) -> Option<String> {
     let (name, blocked) = (&feed.ruleset, feed.blocked.as_ref()?);
     let (revision, reason) = (short_revision(&blocked.revision), one_line(&blocked.reason));

@@ -1,4 +1,5 @@
-//! `--follow` and `--cursor`: prints each finding once, as it is committed and across runs.
+//! Implements `--follow`, which prints findings as they are committed, and `--cursor`, which remembers the printed
+//! findings between runs. Each finding is printed once.
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Interval between passes over the findings while no hunt changes. These passes pick up findings objects that were
-/// unreadable and have since been repaired.
+/// Interval at which to check for unprinted findings even though no hunt has changed. A findings object that was
+/// unreadable earlier may have been repaired in the meantime.
 const IDLE_PASS_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Follower<'a, 'p> {
@@ -48,10 +49,10 @@ impl<'a, 'p> Follower<'a, 'p> {
         Ok(Self { args, cluster, reader: args.reader(cluster), cursor, printer, out })
     }
 
-    /// Prints the findings that the cursor has not recorded yet. With `--follow`, continues until `--limit` is reached
+    /// Prints the findings that are not yet recorded as printed. With `--follow`, continues until `--limit` is reached
     /// or a signal arrives.
     ///
-    /// Signals are handled only between batches, so an interrupted run repeats nothing when it resumes.
+    /// Signals are handled only between batches of findings, so resuming an interrupted run prints no duplicates.
     pub(super) async fn run(mut self) -> Result<ReadSummary> {
         let filter = Filter { since: self.cursor.since(), ..self.args.filter() };
         let interrupt = Interrupt::listen()?;
@@ -93,9 +94,9 @@ impl<'a, 'p> Follower<'a, 'p> {
         }
     }
 
-    /// Runs a pass over the findings if a hunt has changed since the last pass, or if `IDLE_PASS_INTERVAL` has elapsed.
+    /// Looks for new findings if a hunt has changed since the last look, or if `IDLE_PASS_INTERVAL` has elapsed.
     ///
-    /// The hunts are checked first because the leader can list them much more cheaply than findings objects.
+    /// The hunts are checked first because listing hunts costs the leader much less than listing findings objects.
     async fn pass_if_changed(
         &mut self,
         filter: &Filter,
@@ -126,7 +127,8 @@ impl<'a, 'p> Follower<'a, 'p> {
         Ok(summary)
     }
 
-    /// Prints a batch and then records it, so that a crash can repeat findings but cannot lose any.
+    /// Prints a batch of findings, and then records them as printed. In this order, a crash can cause duplicates but
+    /// cannot lose a finding.
     fn print(&mut self, batch: &UnseenBatch) -> Result<()> {
         let rows = self.printer.select(&batch.findings);
         self.printer.print(&rows, self.out)?;

@@ -77,7 +77,8 @@ pub struct Args {
     /// Keep running, and print new findings as they are committed
     #[arg(long, short)]
     follow: bool,
-    /// Record the printed findings in this file, and skip those that it already lists. The file is created if necessary
+    /// Record the printed findings in this file, and skip findings that are already recorded there. The file is created
+    /// if necessary
     #[arg(long, value_name = "FILE")]
     cursor: Option<PathBuf>,
     /// Show every match of a finding. In CSV, OCSF, ECS and SARIF, include the matched bytes
@@ -104,7 +105,8 @@ impl Args {
         if self.through_leader { ObjectReader::through_leader(cluster) } else { ObjectReader::new(cluster) }
     }
 
-    /// Describes the findings that were omitted because their files are gone, if there are any.
+    /// Returns a note about the findings that were omitted because their files were deleted or changed. Returns `None`
+    /// if there are no such findings.
     fn gone_note(&self, read: &ReadSummary) -> Option<String> {
         let (findings, any_state) =
             (plural(read.gone, "finding"), if self.state.is_empty() { "" } else { " of any state" });
@@ -177,7 +179,8 @@ async fn print_all(args: &Args, cluster: &Cluster, printer: &mut Printer<'_>, ou
     result
 }
 
-/// Adds the reasons why a report may lack findings, other than files that could not be scanned.
+/// Adds to an exported report the reasons why it may lack findings. Files that could not be scanned are added
+/// separately.
 fn add_omissions(export: &mut Export, read: &ReadSummary, unfinished: &str) {
     if !unfinished.is_empty() {
         export.error("pending", None, &format!("the findings may be incomplete: {unfinished}"));

@@ -1,4 +1,4 @@
-//! Prints findings in the chosen format, with their triage, up to `--limit`.
+//! Prints findings and their triage decisions in the chosen output format, up to `--limit`.
 
 use std::{borrow::Cow, num::NonZeroU64};
 

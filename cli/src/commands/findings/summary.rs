@@ -8,7 +8,7 @@ use crate::render::{Out, count, findings::RuleSummary, plural, utc};
 
 /// Prints the table of rules, or the reason why there are no findings. Fails if some findings could not be read.
 ///
-/// `unfinished` is `None` if no hunt matches the filters, and otherwise lists what the hunts have not finished.
+/// `unfinished` describes the hunts' remaining work. It is `None` if no hunt matches the filters.
 pub(super) fn print(
     args: &Args,
     summary: &RuleSummary,

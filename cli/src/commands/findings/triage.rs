@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use crate::render::{one_line, utc};
 
-/// The fields that are added to each rule of a JSON line.
+/// The finding ID and triage fields that are added to each matching rule in the JSON output.
 #[derive(Serialize)]
 pub(super) struct JsonFields<'a> {
     id: FindingId,
@@ -34,7 +34,7 @@ pub(super) fn json_fields<'a>(finding: &Finding, triage: &'a Triage) -> JsonFiel
     JsonFields { id, triage }
 }
 
-/// Returns the latest decision about a finding, for a report.
+/// Returns the latest triage decision about a finding, in the form that exported reports use.
 pub(super) fn decision<'a>(finding: &Finding, triage: &'a Triage) -> Option<formats::Decision<'a>> {
     let decision = triage.decision(&finding.id())?;
     let state = match decision.state {
@@ -46,7 +46,7 @@ pub(super) fn decision<'a>(finding: &Finding, triage: &'a Triage) -> Option<form
     Some(formats::Decision { state, note: &decision.note, user: &decision.user, at: decision.at })
 }
 
-/// Formats a finding's ID, followed by the latest decision about it if there is one.
+/// Formats a finding's ID, followed by the finding's latest triage decision, if any.
 pub(super) fn text_line(finding: &Finding, triage: &Triage) -> String {
     let id = finding.id();
     let Some(decision) = triage.decision(&id) else { return format!("    id {id}") };

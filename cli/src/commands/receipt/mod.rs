@@ -86,7 +86,8 @@ async fn only_destinations(ctx: &mut Context) -> Result<()> {
 
 /// Prints the receipts of alert destinations after the receipts of hunts.
 ///
-/// A failure is only a warning. Listing destinations requires a leader, and the rest of the command works without one.
+/// A failure to list the destinations is only a warning. That request needs a leader, while the rest of the command
+/// also works when the cluster has no leader.
 async fn append_destinations(ctx: &mut Context) -> Result<()> {
     ctx.out.flush()?;
     match ctx.cluster.destinations().await {

@@ -40,8 +40,8 @@ impl Options {
     }
 }
 
-/// Loads and compiles rules and splits them into units. Prints problems to standard error, as one JSON object each if
-/// `json` is set.
+/// Loads and compiles rules, and splits them into units. Prints errors and warnings to standard error. If `json` is
+/// set, each is printed as a JSON object.
 pub(super) fn compile(path: &Path, options: &Options, json: bool) -> Result<Compiled> {
     let Options { definitions, skip_invalid, follow_links, no_cache } = options;
     let links = if *follow_links { SymlinkPolicy::Follow } else { SymlinkPolicy::Report };
@@ -96,7 +96,8 @@ fn print_problems(problems: &[Problem], json: bool) -> Result<()> {
     eprint_colored(&rules::render(&problems, stderr_is_terminal()))
 }
 
-/// Replaces each control or deceptive character with one U+FFFD, so that error markers stay aligned.
+/// Replaces each control or deceptive character with U+FFFD. Replacing one character with one keeps error markers
+/// aligned with the source line.
 pub(super) fn replace_control(text: &str) -> String {
     text.replace(|c: char| c != '\t' && corpus::is_deceptive(c), "\u{fffd}")
 }

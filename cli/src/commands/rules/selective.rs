@@ -21,7 +21,8 @@ use crate::{
     report::notify,
 };
 
-/// A push that is divided into two versions.
+/// A push that creates two ruleset versions. The first omits the new rules that would read much of the indexed data,
+/// and the second has all rules.
 pub(super) struct TwoStepPush<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) name: &'a Name,
@@ -59,7 +60,8 @@ impl TwoStepPush<'_> {
         cluster.save_ruleset(request).await.context("the deferred rules were not pushed")
     }
 
-    /// Returns the version to push first, or prints why there is none.
+    /// Returns the reduced ruleset to push first. If a two-step push would not help, prints the reason and returns
+    /// `None`.
     async fn first_version(&self, exists: bool) -> Result<Option<SelectiveVersion>> {
         let Some(test) = self.test().await?.filter(|test| test.rules.iter().any(|it| it.index_read_share.is_some()))
         else {
@@ -101,8 +103,8 @@ impl TwoStepPush<'_> {
         )))
     }
 
-    /// Waits until each hunt of `version` has left the running state at least once. A hunt may be running again by
-    /// then, because new files have arrived.
+    /// Waits until each hunt of the ruleset version `version` has left the running state at least once. On return, a
+    /// hunt may already be running again to scan new files.
     async fn wait_for_hunts(&self, version: u32) -> Result<()> {
         let (mut changes, mut done) = (pin!(self.cluster.watch_hunts().changes()), BTreeSet::new());
         while let Some(hunts) = changes.try_next().await? {

@@ -43,7 +43,7 @@ pub struct Test {
     /// Time to spend scanning, from 1 to 60
     #[arg(long, default_value_t = 5, value_parser = clap::value_parser!(u32).range(1..=60))]
     seconds: u32,
-    /// Number that selects the sample. Use another one to test on other files
+    /// Seed that selects the sample. Use a different seed to test on other files
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     seed: u32,
 }

@@ -21,7 +21,7 @@ pub(super) struct ArchiveArgs {
     archive_passwords: Option<PathBuf>,
     #[command(flatten)]
     limits: ArchiveLimitArgs,
-    /// Maximum size of one member, which is held in memory [default: 512MiB]
+    /// Maximum size of one archive member, which is held in memory [default: 512MiB]
     #[arg(long, value_name = "SIZE", value_parser = types::parse::positive_size, conflicts_with = "on_cluster")]
     max_member_size: Option<u64>,
 }

@@ -31,7 +31,7 @@ pub(super) struct FailOn {
 }
 
 impl FailOn {
-    /// Fails if the receipt meets one of the conditions.
+    /// Fails if the receipt meets one of the `--fail-on` conditions.
     pub(super) fn check(&self, receipt: &Receipt) -> Result<()> {
         let Receipt { matched, clean, partly_scanned, prefilter_false_negatives, findings, not_listed, .. } = receipt;
         // Filtered files were excluded on purpose, and vanished files no longer exist, so neither counts.
@@ -48,8 +48,10 @@ impl FailOn {
         }
     }
 
-    /// With `--fail-on`, turns the error for a closed standard output (for example by `head`) into a failure, so that
-    /// an unfinished scan does not exit with 0. Returns other errors unchanged.
+    /// With `--fail-on`, treats a closed standard output as a failure. Returns other errors unchanged.
+    ///
+    /// A closed output, as when `head` exits, normally gives exit code 0. An unfinished scan would then seem to have
+    /// passed the check.
     pub(super) fn check_aborted(&self, error: anyhow::Error) -> anyhow::Error {
         if error.is::<StdoutClosed>() && !self.fail_on.is_empty() {
             return failed(EXIT_UNSCANNED, "standard output was closed before the scan finished");

@@ -261,7 +261,8 @@ fn escaped(path: &Path) -> String {
     corpus::display_key(path.as_os_str().as_bytes())
 }
 
-/// Returns a hint with the commands that hunt continuously with the same rules in the same directory.
+/// Returns a hint with the commands that turn this one-time scan into a continuous hunt, with the same rules and
+/// directory.
 fn hunt_hint(rules: Option<&Path>, options: &Options, targets: &[PathBuf], selection: &Selection) -> String {
     let word =
         |path: PathBuf, otherwise: &str| path.to_str().and_then(shell_quote).unwrap_or_else(|| otherwise.to_owned());

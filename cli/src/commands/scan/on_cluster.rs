@@ -211,8 +211,10 @@ fn report_response(
     reporter.scanned(response.bytes, &findings)
 }
 
-/// Clears the exceptions in `answers` that were caused by the archive problems in `report`, which the caller reports
-/// separately. Only rulesets without a finding have such an exception.
+/// Clears the exceptions in `answers` that stem from the archive problems in `report`. The caller reports those
+/// problems separately.
+///
+/// `answers` has one result per ruleset. A result has such an exception only if it has no finding.
 fn clear_archive_exceptions(answers: &mut [v1::FileAnswer], report: &ArchiveReport) {
     for unopened in &report.problems {
         let v1::ExceptedFile { exception, .. } = (FileOrdinal(0), unopened.problem.exception()).into();

@@ -21,8 +21,8 @@ pub(super) struct Receipt {
     pub(super) not_scanned: u64,
     pub(super) interrupted: bool,
     pub(super) findings: u64,
-    /// Number of files that have findings but were not fully scanned, because some rules failed or some archive members
-    /// were not scanned.
+    /// Number of files that have findings but were not fully scanned. Either some rules failed on such a file, or some
+    /// of its archive members were not scanned.
     pub(super) partly_scanned: u64,
     /// Number of matches that the prefilter wrongly skipped, as detected by the self-check.
     pub(super) prefilter_false_negatives: u64,
@@ -32,8 +32,8 @@ pub(super) struct Receipt {
     pub(super) elapsed_ms: u64,
 }
 
-/// The reason why a file is neither matched nor clean. A file with several reasons is counted under the reason that is
-/// declared first here.
+/// The reason why a file is neither matched nor clean. If several reasons apply, the file is counted under the variant
+/// that is declared first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Unscanned {
     /// No corpus has the file.

@@ -80,7 +80,8 @@ impl<'a> Reporter<'a> {
         if self.bar.is_some() { self.out.flush() } else { Ok(()) }
     }
 
-    /// Adds an archive to the totals, and warns about the parts that were not scanned. Does not count its outcome.
+    /// Adds an archive to the receipt's archive totals, and warns about the parts that were not scanned. The file's
+    /// outcome is counted separately.
     pub(super) fn archive(&mut self, path: &Path, report: &ArchiveReport, has_findings: bool) {
         self.receipt.archives.add(report);
         if !report.problems.is_empty() {
@@ -150,7 +151,8 @@ impl<'a> Reporter<'a> {
         Ok(())
     }
 
-    /// Prints the receipt. An interruption or a `--fail-on` condition is an error, even if the output was closed.
+    /// Prints the receipt. Returns an error if the scan was interrupted or a `--fail-on` condition is met. That error
+    /// takes precedence over a closed standard output.
     pub(super) fn finish(mut self, hint: &str, interrupted: Option<Interrupted>) -> Result<()> {
         drop(self.bar.take());
         self.receipt.interrupted = interrupted.is_some();

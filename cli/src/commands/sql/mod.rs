@@ -69,7 +69,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
 }
 
-/// Runs a command or a query. `Break` ends the shell.
+/// Runs a dot command or an SQL query. Returns `Break` if the shell should exit.
 async fn execute(
     text: &str,
     options: &Options,

@@ -121,7 +121,8 @@ fn to_text(value: &Value) -> String {
     }
 }
 
-/// Adds a row and prints the page if it is full. A column with any text in it is aligned to the left.
+/// Adds a row to `table`, and prints the buffered rows once they fill a page. Columns that contain text are
+/// left-aligned.
 fn table_row(table: &mut Table, cells: &[Value], out: &mut Out) -> Result<()> {
     for (column, cell) in cells.iter().enumerate() {
         if matches!(cell, Value::Text(_) | Value::Blob(_)) {
@@ -172,7 +173,8 @@ fn spreadsheet_cell(value: &Value) -> String {
     }
 }
 
-/// Prepends an apostrophe if a spreadsheet would evaluate or convert the text. CSV quoting does not prevent that.
+/// Prepends an apostrophe if a spreadsheet would evaluate the text as a formula or convert it to a value. Spreadsheets
+/// do so even for quoted CSV fields.
 fn escape_for_spreadsheet(text: &str) -> String {
     if text.starts_with(FORMULA_PREFIXES) || looks_like_value(text) { format!("'{text}") } else { text.to_owned() }
 }

@@ -55,10 +55,10 @@ struct Summary<'a> {
     /// The cluster's name in its site, if it is a cell.
     #[serde(skip_serializing_if = "str::is_empty")]
     cell: &'a str,
-    /// True if a router reports on a site.
+    /// True if this status comes from a router and describes a site of several clusters.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     router: bool,
-    /// The cells that the router's report leaves out.
+    /// The cells that did not respond to the router, and are therefore missing from this status.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     missing_cells: Vec<String>,
     leader_id: Option<u64>,
@@ -75,7 +75,8 @@ struct Summary<'a> {
     worker_storage_trouble: Option<&'a str>,
     /// Number of missing or corrupt objects that are not repaired yet.
     damaged_objects: u64,
-    /// The access mode. Empty for older releases, which do not report it.
+    /// The access mode, which decides whether clients need a certificate. Empty if the cluster's release does not
+    /// report the mode.
     #[serde(skip_serializing_if = "str::is_empty")]
     access: &'a str,
     owed_segments: u64,
@@ -138,8 +139,8 @@ async fn destinations(ctx: &Context) -> Vec<Destination> {
     listed.ok().and_then(Result::ok).unwrap_or_default()
 }
 
-/// Returns the status with the highest term. Among statuses with that term, prefers the leader's, and then the one with
-/// the highest applied index.
+/// Returns the most up-to-date of the members' statuses. Prefers the highest Raft term, then the leader's own status,
+/// then the highest applied index.
 fn most_recent_status(responses: &Responses) -> Option<&v1::StatusResponse> {
     responses.values().flatten().max_by_key(|status| (status.term, is_leader(status), status.applied_index))
 }

@@ -62,7 +62,8 @@ async fn query_leader(cluster: &Cluster) -> Option<(String, v1::StatusResponse)>
     Some((address, status))
 }
 
-/// Queries the configured addresses, then any other members that the responses list. Also returns the missing cells.
+/// Requests the status of the configured addresses, and then of any other members that the responses list. Also returns
+/// the cells that did not respond to a router.
 async fn query_all(cluster: &Cluster) -> (Responses, Vec<String>) {
     let (mut responses, mut missing) = (Responses::new(), BTreeSet::new());
     let mut next: BTreeSet<String> = cluster.addresses().iter().cloned().collect();
@@ -84,7 +85,8 @@ async fn query_all(cluster: &Cluster) -> (Responses, Vec<String>) {
 
 /// Returns the members that did not respond to this client but have since responded to the leader.
 ///
-/// Waiting for a new heartbeat distinguishes a member that is unreachable from here from one that has just failed.
+/// Waits for each member to acknowledge a new heartbeat. An earlier heartbeat is not enough, because the member may
+/// have failed just after it.
 async fn confirm_with_leader(cluster: &Cluster, responses: &Responses) -> BTreeSet<u64> {
     let mut confirmed = BTreeSet::new();
     let leaders = responses.iter().filter_map(|(address, response)| Some((address, response.as_ref().ok()?)));

@@ -17,7 +17,8 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Interval between progress lines when there is no terminal and the stage does not change.
+/// Interval between progress lines while the move stays in the same stage. Applies only if the output is not a
+/// terminal.
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 /// How long requests to the router may keep failing before the command stops following the move.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,7 +31,7 @@ pub struct Args {
     /// The tenant
     name: Tenant,
 
-    /// The cell to move it to
+    /// The cell to move the tenant to
     #[arg(long, value_name = "CELL", required_unless_present = "abort")]
     to: Option<Name>,
 
@@ -104,7 +105,7 @@ async fn send(args: &Args, ctx: &Context) -> Result<v1::TenantMove> {
     response.with_context(|| format!("failed to move tenant {tenant}"))
 }
 
-/// Shows the progress until the move has ended or is held, and returns its last state.
+/// Shows a tenant move's progress until the move ends or pauses because of `--hold`. Returns the move's last state.
 async fn follow(tenant: &Tenant, mut state: v1::TenantMove, ctx: &mut Context) -> Result<v1::TenantMove> {
     let mut display = Display::new(&ctx.out);
     let (mut responded_at, mut reported_at) = (Instant::now(), Some(Instant::now()));
@@ -140,7 +141,8 @@ fn is_at_rest(state: &v1::TenantMove) -> bool {
         || (state.stage() == MoveStage::Held && state.hold)
 }
 
-/// Prints the last state, and fails if the move ended differently than the user asked.
+/// Prints the last state of a tenant move. Fails if the move was aborted unexpectedly, or if it completed despite
+/// `--abort`.
 fn conclude(state: &v1::TenantMove, wants_abort: bool, out: &mut Out) -> Result<()> {
     let v1::TenantMove { tenant, from, to, error, .. } = state;
     if out.is_json() {
@@ -169,7 +171,7 @@ fn conclude(state: &v1::TenantMove, wants_abort: bool, out: &mut Out) -> Result<
 /// The progress display of a move: a bar on a terminal, and otherwise a periodic line of text or JSON.
 struct Display {
     bar: Option<ProgressBar>,
-    /// The stage and error of the last line, and the time at which it was printed.
+    /// The move's stage and error as last printed, and the time of printing.
     printed: Option<(MoveStage, String, Instant)>,
 }
 

@@ -155,7 +155,7 @@ impl Args {
         Err(UsageError(problem))
     }
 
-    /// Returns the source to list, or `None` if this step does not need it.
+    /// Returns the description of the build's input files, or `None` if this build step does not need to list them.
     pub(super) fn source(&self) -> Option<SourceSpec> {
         let format = self.format.map(|format| match format {
             FormatArg::Parquet => Format::Parquet,

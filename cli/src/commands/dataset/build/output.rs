@@ -98,7 +98,7 @@ fn print_summary(built: &Built, duration: Duration, ctx: &mut Context) -> Result
             "the version is announced; servers will switch to it".to_owned()
         }
         Some(AnnounceOutcome::Superseded { by }) => {
-            format!("the version is not announced, because the newer version {by} already is")
+            format!("the version is not announced, because the newer version {by} is already announced")
         }
         None => format!("the version is not announced yet; run: dragnet dataset announce URL {}", manifest.version),
     })

@@ -14,7 +14,8 @@ pub enum Mode {
     Strict,
     /// Like `Strict`, but limits the compiler's memory and time. Used by servers.
     Limited(Duration),
-    /// Skips files that cannot be loaded, rules that do not compile, and their dependents.
+    /// Skips files that cannot be loaded and rules that do not compile. Also skips the rules that depend on a skipped
+    /// rule.
     SkipInvalid,
 }
 
@@ -53,7 +54,7 @@ pub struct CompileErrors {
 }
 
 impl Error {
-    /// Returns `false` if the compiler could not be run at all.
+    /// Returns whether the rules caused this error. The result is `false` if the compiler could not be run at all.
     pub fn is_caused_by_rules(&self) -> bool {
         match self {
             Self::Compiler(error) => {
@@ -76,7 +77,8 @@ impl Compiled {
         self.artifact.units.iter().map(|unit| unit.rules.len()).sum()
     }
 
-    /// Counts the sources that were not skipped entirely. A skipped source contains only a comment that records it.
+    /// Counts the sources that were not skipped entirely. A skipped source remains in the artifact as a placeholder,
+    /// with a comment and no rules.
     pub fn source_count(&self) -> usize {
         let is_placeholder = |source: &RulesetSource| {
             !SkippedSource::from_sources(std::slice::from_ref(source)).is_empty()

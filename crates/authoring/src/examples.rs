@@ -23,7 +23,8 @@ pub fn unmasked(masked: &[u8]) -> Vec<u8> {
     masked.iter().enumerate().map(|(offset, byte)| byte ^ mask(offset)).collect()
 }
 
-/// Returns the XOR mask for an offset. It varies because rules also detect single-byte XOR.
+/// Returns the XOR mask for the byte at `offset`. The mask varies by offset, because YARA rules can find strings that
+/// are XORed with a constant byte.
 const fn mask(offset: usize) -> u8 {
     (offset % 251).to_le_bytes()[0] ^ 0xa5
 }
@@ -67,7 +68,8 @@ const FILES: &[EmbeddedFile] = embed! {
     "samples/web-shell.txt"
 };
 
-/// Returns the files below a subdirectory of `examples`, such as `rules/`, with paths relative to it.
+/// Returns the path and content of each file below `prefix`, which is a subdirectory of `examples` such as `rules/`.
+/// Paths are relative to `prefix`.
 pub fn files(prefix: &str) -> impl Iterator<Item = (&'static str, Vec<u8>)> {
     FILES.iter().filter_map(move |file| Some((file.path.strip_prefix(prefix)?, unmasked(file.masked))))
 }

@@ -20,12 +20,12 @@ pub async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> clie
     Ok(corpora.iter().filter(missing).collect())
 }
 
-/// Removes duplicate units from `edited` if they were also removed from `base`, the version that was edited. A unit is
-/// kept if it is no longer an exact duplicate.
+/// Removes duplicate rules from the units of `edited`, if the same duplicates were removed from `base`. `base` is the
+/// ruleset version before the edit. A rule is kept if it is no longer an exact duplicate.
 ///
 /// When several sources include the same file, each rule in that file is reported only once. But sources are stored
-/// with their includes expanded, so each has its own copy of the rule. Without this step, every copy would report its
-/// own findings after an edit.
+/// with their includes expanded, so each source has its own copy of the rule. Without this step, every copy would
+/// report its own findings after an edit.
 pub fn keep_shared_rules_merged(mut edited: RulesetArtifact, base: &RulesetArtifact) -> RulesetArtifact {
     let namespace = |artifact: &RulesetArtifact, unit: &UnitSource| {
         artifact.sources.get(unit.source as usize).map(|source| source.namespace.clone()).unwrap_or_default()

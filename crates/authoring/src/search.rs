@@ -6,7 +6,8 @@ use utoipa::ToSchema;
 
 use crate::test_report::{self, RuleTestMatch, RuleTestPattern, RuleTestUnscanned, non_empty};
 
-/// The result of searching a part of the corpora. A page may have no matches although later ones do.
+/// One page of search results, which covers a part of the corpora. Even if a page has no matches, later pages may have
+/// some.
 #[derive(Debug, Serialize, ToSchema)]
 pub struct SearchPage {
     /// Every file of this page that contains the pattern, with at most 100 members of each archive.

@@ -1,8 +1,8 @@
-//! Derives the ruleset version that `--selective-first` pushes first. That version omits new rules that are
-//! unselective, meaning that the content index excludes too few files for them.
+//! Derives the reduced ruleset that `--selective-first` pushes first. It omits new rules that are unselective. A rule
+//! is unselective if the content index can exclude only a few files from its scan.
 //!
-//! One job runs all new rules of a version together. A few unselective rules therefore make the job read much more
-//! data, which delays the results of all other rules.
+//! One job runs all new rules of a ruleset version together. A few unselective rules therefore make the job read much
+//! more data, which delays the results of all other rules.
 
 use std::collections::BTreeSet;
 
@@ -11,19 +11,20 @@ use types::{RulesetArtifact, RulesetSource};
 
 use crate::test_report::RuleTest;
 
-/// Thresholds for deferring a rule, as the fraction of the indexed bytes that the rule would read. The second threshold
-/// is used if the first would defer every new rule.
+/// Thresholds for postponing a rule to the second push. A rule is postponed if it would read more than this fraction of
+/// the indexed bytes. The second threshold is used if the first would postpone every new rule.
 const MAX_SHARES: [f64; 2] = [0.01, 0.1];
 
-/// A ruleset without its deferred rules.
+/// The ruleset for the first step of a two-step push. It omits the rules that are deferred to the second step.
 #[derive(Debug)]
 pub struct SelectiveVersion {
     pub artifact: RulesetArtifact,
-    /// The names of the deferred rules.
+    /// The names of the rules that are left out until the second push.
     pub deferred: BTreeSet<String>,
 }
 
-/// Returns the version to push before `full`, or `None` if a two-step push would not speed up any new rule.
+/// Returns the reduced ruleset to push before the complete ruleset `full`. Returns `None` if a two-step push would not
+/// speed up any new rule.
 pub fn first_version(
     full: &RulesetArtifact,
     current: Option<&RulesetArtifact>,
@@ -38,11 +39,14 @@ fn unselective_rules(test: &RuleTest, max_share: f64) -> BTreeSet<(&str, &str)> 
     rules.map(|rule| (rule.namespace.as_str(), rule.rule.as_str())).collect()
 }
 
-/// Removes the `unselective` rules from `full`. Returns `None` if no rule can be removed, or if no new rule remains.
+/// Removes the `unselective` rules from the ruleset `full`. Returns `None` if no rule can be removed, or if no new rule
+/// remains.
 ///
-/// A rule is kept if `current` has a rule of the same name, because its findings would otherwise disappear until the
-/// second push. It is also kept if it is global or if a remaining rule depends on it, so that the remaining rules keep
-/// their meaning and their units.
+/// A rule is kept if the `current` ruleset version has a rule of the same name. Otherwise the rule's existing findings
+/// would disappear until the second push.
+///
+/// Global rules and dependencies of the remaining rules are also kept. Removing them would change the meaning and the
+/// units of the remaining rules.
 fn without(
     full: &RulesetArtifact,
     current: Option<&RulesetArtifact>,

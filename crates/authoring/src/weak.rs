@@ -1,5 +1,5 @@
-//! Finds weak rules: those that pass the prefilter on nearly every file. Such rules slow down scans, which their
-//! authors cannot tell from the findings.
+//! Finds weak rules, which pass the prefilter on nearly every file. Weak rules slow down scans, but nothing in the
+//! findings reveals this to the rules' authors.
 
 use std::collections::BTreeMap;
 
@@ -36,7 +36,8 @@ pub fn names(units: &Units) -> Vec<&str> {
     weak.flat_map(|unit| &unit.rules).map(String::as_str).collect()
 }
 
-/// Returns a warning at the header of each weak rule, for at most [`rules::MAX_PROBLEMS`] of them.
+/// Returns a warning at the header of each weak rule, up to [`rules::MAX_PROBLEMS`] warnings. A weak rule passes the
+/// prefilter on nearly every file.
 pub fn warnings(compiled: &Compiled) -> Vec<Problem> {
     let units = &compiled.program.units;
     let mut weak: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();

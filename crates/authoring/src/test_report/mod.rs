@@ -14,7 +14,8 @@ pub use self::schema::{
 };
 use crate::weak;
 
-/// Fixed overhead of a file, as an equivalent number of scanned bytes.
+/// Fixed cost of scanning one file, for time estimates. Expressed as the number of bytes that take equally long to
+/// scan.
 const FILE_WEIGHT: u64 = 16 << 10;
 /// A rule is flagged as `defeats_index` if it would read more than this fraction of the indexed bytes.
 const MAX_INDEX_READ_SHARE: f64 = 0.1;

@@ -65,7 +65,7 @@ pub struct RuleTestMatch {
 
 #[derive(Debug, Serialize, ToSchema)]
 pub struct RuleTestPattern {
-    /// The identifier with its `$`.
+    /// The pattern's identifier, including the leading `$`.
     pub pattern: String,
     pub offset: u64,
     pub length: u64,
@@ -114,11 +114,11 @@ pub struct RuleTestEstimate {
     pub files: u64,
     /// The number of bytes to scan. It does not include `index_excluded_bytes`, or files above a corpus's size limit.
     pub bytes: u64,
-    /// The bytes that content indexes rule out. Null if no sampled corpus has one.
+    /// The number of bytes that content indexes exclude from the scan. Null if no sampled corpus has a content index.
     #[schema(required)]
     pub index_excluded_bytes: Option<u64>,
     pub findings: u64,
-    /// The duration if the workers have no other work.
+    /// The estimated duration of the hunt, assuming that the workers have no other work.
     pub seconds: f64,
     /// The number of connected workers that serve the tenant.
     pub workers: u32,

@@ -19,13 +19,13 @@ use crate::{
     stream::{ChunkBuffer, next_message},
 };
 
-/// Default request timeout. It spans several elections, so a cluster without a leader for this long has lost its
-/// quorum.
+/// Default request timeout. It is long enough for several elections. A cluster that still has no leader after this time
+/// has lost its quorum.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a call waits for a leader, even if the call's own timeout is longer.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for pushing a ruleset. The leader splits the rules first, which takes seconds for thousands of rules on a
-/// slow CPU.
+/// Timeout for pushing a ruleset. Before responding, the leader splits the ruleset into units. With thousands of rules
+/// and a slow CPU, splitting takes seconds.
 pub(crate) const PUSH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A cluster client for one tenant.
@@ -68,8 +68,8 @@ impl Cluster {
 
     /// Returns whether this client may access the cluster's object storage at `url` directly.
     ///
-    /// Reading a bucket must be enabled explicitly. A bucket URL does not identify the endpoint or account, so with the
-    /// user's cloud settings the URL might refer to a different bucket than it does on the cluster.
+    /// Reading a bucket must be enabled explicitly, because a bucket URL does not identify the endpoint or account.
+    /// With the user's cloud settings, the same URL might refer to a different bucket.
     pub fn may_read_storage(&self, url: &str) -> bool {
         self.reads_bucket || (url.starts_with("file:") && !self.dialer.has_tunnel())
     }
@@ -176,7 +176,7 @@ impl Cluster {
         }
     }
 
-    /// Lists the hunts of current versions, and optionally of superseded ones.
+    /// Lists the hunts of current ruleset versions. With `include_superseded`, also lists the hunts of older versions.
     pub async fn hunts(&self, include_superseded: bool) -> Result<Vec<v1::Hunt>> {
         let request = v1::ListHuntsRequest { tenant: self.tenant.to_string(), include_superseded };
         let response = self
@@ -217,7 +217,8 @@ impl Cluster {
         object.finish()
     }
 
-    /// Lists exceptions by segment. An empty ruleset or corpus name matches all rulesets or corpora.
+    /// Lists the files that have no scan result, grouped by segment. An empty ruleset or corpus name matches all
+    /// rulesets or corpora.
     pub async fn exceptions(&self, ruleset: String, corpus: String) -> Result<Streaming<v1::SegmentExceptions>> {
         let request = v1::ListExceptionsRequest { tenant: self.tenant.to_string(), ruleset, corpus };
         self.call_leader("list exceptions", request, async |mut client, request| client.list_exceptions(request).await)
@@ -237,8 +238,8 @@ impl Cluster {
         require_all_cells(response.await.map_err(Error::request("list exceptions"))?)
     }
 
-    /// Returns the leader's brief status. Followers also answer status requests, so a follower's response is treated as
-    /// a redirect to the leader.
+    /// Returns the leader's status, without worker sessions and the backlog. If a follower answers the request instead,
+    /// its response is treated as a redirect to the leader.
     pub async fn find_leader(&self, time_limit: Duration) -> Result<v1::StatusResponse> {
         let probe = |channel| async move {
             let status = ClusterClient::new(channel)

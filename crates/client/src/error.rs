@@ -23,7 +23,7 @@ pub enum Error {
     /// The leader does not implement the request.
     #[error("failed to {operation}: the leader runs an older release; upgrade every member first")]
     Unsupported { operation: String },
-    /// A member refused to authenticate or authorize the client. Other members would refuse it too.
+    /// A member refused to authenticate or authorize the client. Trying another member would give the same result.
     #[error("{}", .0.message())]
     AccessDenied(Box<Status>),
     /// A request to one particular member failed.
@@ -65,7 +65,7 @@ pub enum Error {
         plural(*.objects, "object")
     )]
     Incomplete { findings: u64, objects: u64 },
-    /// A router's response lacks the tenants of these cells.
+    /// A router's response is incomplete. These cells did not respond, so their tenants are missing.
     #[error("the result is incomplete: {} did not respond ({})", plural(.cells.len() as u64, "cell"), .cells.join(", "))]
     MissingCells { cells: Vec<String> },
 }
@@ -129,8 +129,8 @@ impl Error {
         matches!(self, Self::Request { source: CallError::Rejected(_), .. })
     }
 
-    /// Returns the hint about where the tenant has moved, if the request failed because the cell does not serve the
-    /// tenant.
+    /// Returns the cell's hint about where the tenant has moved. Only a rejection by a cell that does not serve the
+    /// tenant has such a hint.
     pub fn tenant_whereabouts(&self) -> Option<Moved> {
         let Self::Request { source, .. } = self else { return None };
         whereabouts(source)

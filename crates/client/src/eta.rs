@@ -17,9 +17,9 @@ pub struct EtaEstimator {
     /// Number of the tenant's pending files that are not assigned to a worker, keyed by priority rank. Priorities apply
     /// only within a tenant.
     backlog: BTreeMap<u8, u64>,
-    /// The backlog of all other tenants. It is 0 for a tenant-scoped caller, which cannot see other tenants.
+    /// Number of files in the backlog of all other tenants. Always 0 if the caller may see only its own tenant.
     other_tenants_files: u64,
-    /// The work class of each ruleset.
+    /// The work class (scheduling priority) of each ruleset, by name.
     classes: BTreeMap<String, WorkClass>,
 }
 
@@ -103,8 +103,9 @@ impl EtaEstimator {
         })
     }
 
-    /// Returns the tenant's assumed share of the workers, for use when an older leader reports no share. It is 50% if
-    /// both this tenant and other tenants have a backlog, and otherwise 100%.
+    /// Guesses the tenant's share of the workers. Used if the leader's release is too old to report the share.
+    ///
+    /// The guess is 50% if both this tenant and other tenants have a backlog, and otherwise 100%.
     fn assumed_share(&self) -> v1::WorkerShare {
         let contended = self.other_tenants_files > 0 && !self.backlog.is_empty();
         v1::WorkerShare { permille: if contended { 500 } else { 1_000 }, limited_to_jobs: 0, contended }
@@ -247,8 +248,8 @@ mod tests {
         assert_eq!((eta.retrying_segments, eta.last_error.as_deref()), (2, Some("disk full")));
     }
 
-    /// Estimates a sweep of 6,000 files at 10 files/s. `blue_files` is tenant blue's urgent backlog, if the caller can
-    /// see it.
+    /// Estimates the time for a sweep of 6,000 files at 10 files/s. `blue_files` is the urgent backlog of another
+    /// tenant, named blue. It is `None` if the caller cannot see other tenants.
     fn eta_with_other_tenant(blue_files: Option<u64>, worker_share: Option<v1::WorkerShare>) -> HuntEta {
         let blue = blue_files.map(|files| backlog("blue", WorkClass::Urgent, files));
         let status = v1::StatusResponse {

@@ -1,7 +1,8 @@
-//! Reads exceptions: files that have no scan result, files on which some rules failed, and incomplete archives.
+//! Reads exceptions: files that have no scan result, files on which some rules failed, and archives that were not fully
+//! scanned.
 //!
-//! The leader sends the file names. A leader that runs an older release does not send them. The client then reads the
-//! names from object storage, if it is allowed to access the storage.
+//! The file names normally come from the leader. If the leader's release is too old to send names, the client reads
+//! them from object storage, provided that direct access is allowed.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +25,8 @@ pub struct FileException<'a> {
     pub file: u32,
     /// The file's path in the corpus, or `None` if the segment's manifest cannot be read.
     pub key: Option<&'a [u8]>,
-    /// The file's outcome, or `None` if it has findings although some rules failed or it was not fully unpacked.
+    /// The file's outcome. `None` for a file that has findings but was not fully scanned, because some rules failed or
+    /// unpacking was incomplete.
     pub exception: Option<Exception>,
     /// The reason why the corpus's storage did not return this file.
     pub storage_error: Option<&'a str>,
@@ -34,7 +36,8 @@ pub struct FileException<'a> {
     pub rules: Vec<RuleFailure<'a>>,
     /// The reasons why the file was not fully scanned, if it is an archive.
     pub archive_problems: Vec<ArchiveProblem>,
-    /// A description of those problems that names the affected members, if the cluster kept one. Untrusted text.
+    /// A description of `archive_problems` that names the affected archive members. `None` if the cluster stored no
+    /// description. The text is untrusted.
     pub archive_detail: Option<&'a str>,
 }
 
@@ -50,7 +53,8 @@ enum Source {
 }
 
 impl<'a> Exceptions<'a> {
-    /// Starts reading. Empty names in `request` match everything.
+    /// Starts reading exceptions from the leader. An empty ruleset or corpus name in `request` matches all rulesets or
+    /// corpora.
     pub async fn read(cluster: &'a Cluster, request: v1::ReadExceptionsRequest) -> Result<Self> {
         let source = match cluster.read_exceptions(request.clone()).await {
             Ok(mut segments) => {
@@ -67,7 +71,7 @@ impl<'a> Exceptions<'a> {
         Ok(Self { cluster, source })
     }
 
-    /// Returns the reason why the results do not name the rules that failed, or `None` if they do name them.
+    /// Returns the reason why the responses omit the names of failed rules, or `None` if the names are included.
     pub fn why_rule_failures_omitted(&self) -> Option<&'static str> {
         match self.source {
             Source::Leader { gaps_withheld, .. } => gaps_withheld.then_some("showing them requires the analyst role"),
@@ -75,8 +79,10 @@ impl<'a> Exceptions<'a> {
         }
     }
 
-    /// Returns the next segment. This call needs no timeout, because the leader limits how long it waits for storage
-    /// and keepalives detect a dead leader.
+    /// Returns the exceptions of the next segment.
+    ///
+    /// This call needs no timeout. The leader applies its own timeout to storage reads, and keepalives detect a dead
+    /// leader.
     pub async fn next(&mut self) -> Result<Option<v1::ReadExceptionsResponse>> {
         match &mut self.source {
             Source::Leader { segments, .. } => segments.message().await.map_err(Error::interrupted),
@@ -152,7 +158,8 @@ pub fn files(details: &v1::ReadExceptionsResponse) -> Result<Vec<FileException<'
     Ok(files.collect())
 }
 
-/// Returns whether a file can get the outcome `reason` when only some rules failed on it and no other rule matched.
+/// Returns whether the failure of individual rules can give a file the outcome `reason`. A file gets such an outcome
+/// only if none of the other rules matched.
 fn can_result_from_rule_failure(reason: Exception) -> bool {
     matches!(reason, Exception::TimedOut | Exception::Crashed | Exception::Unreadable)
 }

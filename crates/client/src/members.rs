@@ -13,7 +13,8 @@ use crate::{Cluster, Error, Notice, Result, status::brief_status};
 /// Timeout for finding a leader, the same as for other requests.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(150);
-/// A member that has had no contact with the leader for this long is tried after other followers.
+/// Maximum time since a follower's last contact with the leader. A follower that exceeds it is tried after the other
+/// followers.
 const MAX_SILENCE_MS: u64 = 2_000;
 
 /// The members of a cluster, in the order in which to try them.
@@ -88,17 +89,19 @@ impl Members {
         Self { addresses, leader, log_index: status.applied_index, are_routers: false }
     }
 
-    /// Creates the list for a site's routers.
+    /// Creates a member list that consists of a site's routers.
     ///
-    /// `log_index` is 0 because each cell has its own Raft log, so there is no single index to wait for. Routers get
-    /// current data by reading from the cells' leaders.
+    /// `log_index` is 0, because each cell has its own Raft log and there is no single index to wait for. The data is
+    /// still current, because routers read from the cells' leaders.
     fn routers(addresses: Vec<String>) -> Self {
         Self { addresses, leader: None, log_index: 0, are_routers: true }
     }
 }
 
-/// Of the members that claim to be the leader, returns the one with the highest term. Ignores nodes that await a role.
-/// They would look like leaders, because their own ID and their leader ID are both 0.
+/// Returns the member with the highest term among those that claim to be the leader.
+///
+/// Ignores nodes that have not joined a cluster yet. Such a node would look like a leader, because its own ID and its
+/// leader ID are both 0.
 fn current_leader<'a>(members: impl Iterator<Item = &'a v1::StatusResponse>) -> Option<&'a v1::StatusResponse> {
     members
         .filter(|member| member.leader_id != 0 && member.node_id == member.leader_id)

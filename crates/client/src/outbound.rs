@@ -3,7 +3,7 @@
 use protocol::v1;
 use types::Timestamp;
 
-/// An administrator's permission to contact a destination or a feed's source.
+/// An administrator's approval, which allows the cluster to contact an alert destination or a feed's source.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Approval {
     pub user: String,
@@ -15,9 +15,9 @@ pub struct Approval {
 pub enum PutMode {
     #[default]
     CreateOrUpdate,
-    /// Fails with a conflict if the object exists and the request would change it.
+    /// Creates the destination or feed. Fails with a conflict if it already exists and differs from the request.
     Create,
-    /// Fails if the object does not exist.
+    /// Updates the destination or feed. Fails if it does not exist.
     Update,
 }
 

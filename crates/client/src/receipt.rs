@@ -27,13 +27,14 @@ pub struct Receipt<'a> {
     pub scanned_bytes: u64,
     pub started_at_ms: u64,
     pub caught_up_at_ms: Option<u64>,
-    /// Number of files that are counted as gone, although no listing has confirmed yet that they are gone.
+    /// Number of files that a scan found missing, but whose absence no listing has confirmed yet. They are counted as
+    /// gone.
     pub missing_files: u64,
     /// Entries that the listing skipped. They are not counted in `stored_files`.
     pub not_listed: Skipped,
     pub listing_error: Option<&'a str>,
-    /// Files for which only some rules have a result. Each is already counted under its outcome, so this is not added
-    /// to the receipt's total.
+    /// Files for which only some rules have a result. These files are already counted under their outcomes, so they do
+    /// not add to the receipt's total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_some_rules: Option<RuleFailures<'a>>,
     /// Counts of the archives among the files that have an outcome. These are not added to the receipt's total.

@@ -21,8 +21,10 @@ use crate::{
 const TEST_SETUP_TIMEOUT: Duration = Duration::from_secs(80);
 
 impl Cluster {
-    /// Returns the response header and the artifact of a ruleset's version, or of the current one if `version` is
-    /// `None`. The header identifies the version, and for the current version holds the measured cost of its units.
+    /// Reads a version of a ruleset, or the current version if `version` is `None`. Returns the response header and the
+    /// encoded ruleset artifact.
+    ///
+    /// The header identifies the version. For the current version, it also has the measured cost of each unit.
     pub async fn read_ruleset(&self, name: &Name, version: Option<u32>) -> Result<(v1::ReadRulesetResponse, Vec<u8>)> {
         let request = v1::ReadRulesetRequest { key: Some(self.key(name)), version };
         let (time_limit, operation) = (self.dialer().timeout(REQUEST_TIMEOUT), format!("read ruleset {name}"));
@@ -54,7 +56,8 @@ impl Cluster {
         message("test the rules", response.await)
     }
 
-    /// Pushes a ruleset, unless it has changed since the version that was edited.
+    /// Pushes an edited ruleset. Fails if the ruleset has changed on the cluster since the version on which the edit is
+    /// based.
     pub async fn save_ruleset(&self, request: v1::SaveRulesetRequest) -> Result<v1::PutRulesetResponse> {
         let response = self.call(PUSH_TIMEOUT, |channel| {
             let (mut client, request) = (RulesClient::new(channel), request.clone());

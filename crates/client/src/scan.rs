@@ -60,7 +60,7 @@ fn read(file: &File, from: u64, length: usize) -> io::Result<Vec<u8>> {
     Ok(chunk)
 }
 
-/// Converts the matches in a response to findings of `tenant`. They belong to no segment.
+/// Converts the matches of an on-demand scan to findings of `tenant`. These findings belong to no segment.
 pub fn findings(response: &v1::ScanFileResponse, tenant: String) -> Result<Vec<Finding>> {
     let sha256 = Digest::try_from(response.sha256.as_slice()).unwrap_or_else(|_| Digest::of(b""));
     let pattern = |found: &v1::PatternMatch| Match {

@@ -14,7 +14,8 @@ use crate::{Cluster, Result};
 const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Cluster {
-    /// Returns one page of a search. Pass its cursor in the next request, until the cursor is empty.
+    /// Returns one page of search results. To get the next page, pass the response's cursor in another request. The
+    /// last page has an empty cursor.
     pub async fn search(&self, request: v1::SearchRequest) -> Result<v1::SearchResponse> {
         let find = |channel, request: v1::SearchRequest| async move {
             SearchClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES).find(request).await

@@ -18,8 +18,8 @@ const MOVE_TIMEOUT: Duration = Duration::from_secs(5);
 const MOVE_BACKOFF: Duration = Duration::from_millis(100);
 
 impl Cluster {
-    /// Runs an idempotent tenant-level `call` against the leader, and retries it while the tenant is being cut over to
-    /// another cell. `time_limit` applies to each such try.
+    /// Runs an idempotent, tenant-level `call` against the leader. Retries the call while the tenant is being cut over
+    /// to another cell. `time_limit` applies to each attempt.
     pub async fn call<T, Fut>(&self, time_limit: Duration, call: impl Fn(Channel) -> Fut) -> Result<T, CallError>
     where
         Fut: Future<Output = Result<T, Status>>,
@@ -35,7 +35,8 @@ impl Cluster {
     }
 }
 
-/// Returns the hint about where the tenant has moved, if a call failed because the cell does not serve the tenant.
+/// Returns the cell's hint about where the tenant has moved. Only a rejection by a cell that does not serve the tenant
+/// has such a hint.
 pub(crate) fn whereabouts(error: &CallError) -> Option<Moved> {
     let CallError::Rejected(status) = error else { return None };
     moved_hint(status)

@@ -20,7 +20,8 @@ pub enum OpenError {
     NotEnabled,
     #[error("it is a directory on another machine")]
     NotLocal,
-    /// The URL refers to a different storage here than on the cluster.
+    /// An expected object does not exist. The URL therefore refers to a different storage on this machine than on the
+    /// cluster.
     #[error("object {key} does not exist there")]
     MissingObject { key: String },
     #[error("{}", .0.summary())]
@@ -29,7 +30,8 @@ pub enum OpenError {
     Timeout,
 }
 
-/// Opens the storage at `url` if the client is allowed to read the storage and the object named by `key` exists there.
+/// Opens the object storage at `url`. Fails if the client may not read the storage directly, or if the object `key`
+/// does not exist there.
 pub async fn open(cluster: &Cluster, url: &str, key: &str) -> Result<Store> {
     probe(cluster, url, key).await.map_err(|source| Error::OpenStorage { url: url.to_owned(), source })
 }
@@ -56,8 +58,8 @@ pub async fn read_manifest(store: &Store, digest: &Digest) -> Result<Manifest> {
     Manifest::decode(digest, &bytes).map_err(|source| Error::DecodeManifest { key, source })
 }
 
-/// Returns the directory of a `file://` URL if that directory does not exist. Opening a store would create the
-/// directory, even for a mistyped URL.
+/// Returns the directory of a `file://` URL if that directory does not exist. Call this before opening a store, because
+/// opening would create the directory even for a mistyped URL.
 pub fn missing_dir(url: &str) -> Option<PathBuf> {
     let dir = Url::parse(url).ok().filter(|url| url.scheme() == "file")?.to_file_path().ok()?;
     (!dir.is_dir()).then_some(dir)

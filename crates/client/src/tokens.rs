@@ -14,7 +14,7 @@ use types::{Digest, Tenant, Timestamp};
 
 use crate::{Cluster, ErrorKind, Result};
 
-/// The start of every token, by which secret scanners can recognize one.
+/// The prefix of every token. It lets secret scanners recognize tokens.
 const PREFIX: &str = "dgnt_";
 
 /// The text of a token: `dgnt_TENANT_` and 64 random hex digits.
@@ -43,7 +43,8 @@ pub struct Token {
 }
 
 impl Cluster {
-    /// Creates a token that belongs to the caller. Its role defaults to the caller's, and cannot be higher.
+    /// Creates a token that belongs to the caller. The token's role defaults to the caller's role, and cannot be
+    /// higher.
     pub async fn create_token(
         &self,
         name: &str,
@@ -63,7 +64,7 @@ impl Cluster {
         Ok((secret, parse_token(token.ok_or_else(ConvertError::missing("token"))?)?))
     }
 
-    /// Lists the caller's valid tokens, or all of the tenant's for an admin, newest first.
+    /// Lists the caller's valid tokens, newest first. For an admin, lists the valid tokens of the whole tenant.
     pub async fn tokens(&self) -> Result<Vec<Token>> {
         let request = v1::ListTokensRequest { tenant: self.tenant().to_string() };
         let call = async |channel: Channel, request| TokensClient::new(channel).list_tokens(request).await;
@@ -77,7 +78,7 @@ impl Cluster {
         self.call_new_service("revoke the token", request, call).await.map(drop)
     }
 
-    /// Looks up a token in the tenant whose name is part of the token's text. Returns `None` if the token is unknown,
+    /// Looks up a token. The token's text names the tenant in which to look. Returns `None` if the token is unknown,
     /// revoked or expired.
     ///
     /// The client must have the role `router`, and must not be calling on behalf of a user.

@@ -23,7 +23,7 @@ pub const MAX_TRIAGED_FINDINGS: usize = 1_000_000;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum TriageState {
-    /// Also the state of a finding that was never triaged.
+    /// The initial state. A finding that was never triaged has this state too.
     #[default]
     New,
     InProgress,
@@ -44,14 +44,14 @@ pub struct Decision {
     pub at: Timestamp,
 }
 
-/// The triage decisions that were made since a cursor was issued.
+/// The triage decisions that were made since an earlier read. A cursor identifies the position of that read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TriageChanges {
     /// The cursor for the next read.
     pub cursor: String,
     /// Whether `decisions` is the tenant's complete set, which replaces all decisions that were read before.
     pub is_full: bool,
-    /// Oldest first. Each finding appears at most once.
+    /// Each decision with the findings that it applies to, oldest first. Each finding appears at most once.
     pub decisions: Vec<(Decision, Vec<FindingId>)>,
 }
 
@@ -138,7 +138,7 @@ impl fmt::Display for TriageState {
 impl FromStr for TriageState {
     type Err = UnknownTriageState;
 
-    /// Accepts a hyphen in place of the underscore.
+    /// Parses a triage state such as `in_progress`. Accepts a hyphen in place of the underscore.
     fn from_str(text: &str) -> Result<Self, UnknownTriageState> {
         let text = text.replace('-', "_");
         Self::ALL.into_iter().find(|state| state.as_str() == text).ok_or(UnknownTriageState)

@@ -17,10 +17,10 @@ pub struct DestinationSettings {
     pub unscanned: bool,
     /// Whether alerts include the matched bytes.
     pub include_matches: bool,
-    /// `Some(0)` means no cap, and `None` the format's default. The cluster always returns `Some`.
+    /// Maximum number of alerts per rule per hour. `Some(0)` means no limit, and `None` means the alert format's
+    /// default. The cluster always returns `Some`.
     pub max_per_rule_per_hour: Option<u32>,
-    /// Maximum number of alerts per rule per hour. `Some(0)` means no limit, and `None` means the format's default. The
-    /// cluster always returns `Some`.
+    /// Maximum number of alerts in one request. `None` means the alert format's default.
     pub batch_size: Option<u32>,
     /// PEM certificates of the CAs that may sign the receiver's certificate.
     pub ca_pem: Option<String>,
@@ -42,7 +42,8 @@ pub struct Destination {
     pub status: DeliveryStatus,
 }
 
-/// Accounts for a destination's alerts: `due = delivered + pending + held_back + failed`.
+/// The number of a destination's alerts with each outcome. Every alert is counted:
+/// `due = delivered + pending + held_back + failed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DestinationReceipt {
     pub due: u64,
@@ -50,7 +51,8 @@ pub struct DestinationReceipt {
     pub pending: u64,
     pub held_back: u64,
     pub failed: u64,
-    /// Scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
+    /// Number of scan results that the leader has not read yet. The alerts for those results are not included in `due`
+    /// and `pending`.
     pub uncounted_results: u64,
 }
 
@@ -65,7 +67,8 @@ pub struct DeliveryStatus {
     pub last_delivered_at: Option<Timestamp>,
     /// The commit time of the oldest scan result that still has undelivered alerts.
     pub oldest_pending_at: Option<Timestamp>,
-    /// The reason for the most recent alert that was counted as `failed`. Escape it before printing to a terminal.
+    /// The cause of the most recent failure that was counted in `failed`. Escape the text before printing it to a
+    /// terminal.
     pub last_loss: Option<String>,
 }
 
@@ -83,7 +86,7 @@ pub enum DeliveryState {
 }
 
 impl DestinationSettings {
-    /// Returns the default settings for a format, which select every finding.
+    /// Returns the default settings for an alert format. The default filter selects every finding.
     pub fn new(format: AlertFormat) -> Self {
         Self {
             format,

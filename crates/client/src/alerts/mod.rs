@@ -27,7 +27,7 @@ pub struct PutDestination {
     /// The receiver's URL. `None` keeps the stored one.
     pub url: Option<Secret>,
     /// A webhook's signing secret, or a Splunk HEC token. `None` keeps the stored secret, unless the URL's origin
-    /// changes. If that leaves a webhook without a secret, one is generated.
+    /// changes. A new secret is generated for a webhook that would otherwise have none.
     pub secret: Option<Secret>,
     /// If true, the request does not approve the destination, even if the caller is an administrator.
     pub request_approval: bool,
@@ -56,7 +56,7 @@ pub struct TestOutcome {
 }
 
 impl PutDestination {
-    /// Returns a request that creates or updates a destination, and keeps its URL and secret.
+    /// Returns a request that creates or updates a destination. The request does not change the stored URL or secret.
     pub fn new(settings: DestinationSettings) -> Self {
         Self { settings, url: None, secret: None, request_approval: false, mode: PutMode::default() }
     }
@@ -127,7 +127,8 @@ impl Cluster {
         required(self.call_new_service(&format!("approve destination {name}"), request, call).await?.destination)
     }
 
-    /// Sends a test alert to an approved destination. A failed delivery is an outcome, not an error.
+    /// Sends a test alert to an approved destination. A failed delivery is reported in the `TestOutcome`, not as an
+    /// `Err`.
     pub async fn test_destination(&self, name: &Name) -> Result<TestOutcome> {
         let request = v1::TestDestinationRequest { key: Some(self.key(name)) };
         let call = async |channel: Channel, request| AlertsClient::new(channel).test_destination(request).await;

@@ -18,10 +18,11 @@ pub struct FeedSettings {
     pub interval: Option<Duration>,
     /// The corpora to hunt in. An empty list means all of the tenant's corpora.
     pub corpora: Vec<Name>,
-    /// A corpus of harmless files. An update is held if its rules match any of these files.
+    /// A corpus of harmless files. If an update's rules match any of these files, the update is held until a user
+    /// accepts it.
     pub known_good: Option<Name>,
-    /// Maximum percentage of the rules that an update may remove without being held. `None` means 50. The cluster
-    /// always returns `Some`.
+    /// Maximum percentage of the rules that an update may remove. An update that removes more is held until a user
+    /// accepts it. `None` means 50. The cluster always returns `Some`.
     pub max_loss_percent: Option<u32>,
     /// Whether rules that do not compile are skipped, instead of rejecting the update.
     pub skip_invalid: bool,
@@ -58,7 +59,8 @@ pub struct AppliedRevision {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BlockedRevision {
     pub revision: String,
-    /// Whether a user can accept the revision. Otherwise it was rejected, for example because it does not compile.
+    /// True if the revision is waiting for a user to accept it. False if the revision was rejected, for example because
+    /// it does not compile.
     pub is_held: bool,
     /// The reason why the revision was not applied. Escape it before printing to a terminal.
     pub reason: String,

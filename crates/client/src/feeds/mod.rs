@@ -68,7 +68,7 @@ pub enum PollOutcome {
 }
 
 impl PutFeed {
-    /// Returns a request that creates or updates a feed, and keeps its credentials.
+    /// Returns a request that creates or updates a feed. The request does not change the stored credentials.
     pub fn new(settings: FeedSettings) -> Self {
         Self { settings, credentials: Credentials::Keep, request_approval: false, mode: PutMode::default() }
     }

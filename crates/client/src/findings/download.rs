@@ -8,7 +8,7 @@ use super::ObjectReader;
 use crate::{Error, Result};
 
 /// A findings object that has been fetched but not decoded. Decoding takes a few microseconds per finding, so a server
-/// should do it on a blocking thread.
+/// should decode on a blocking thread.
 pub struct Download {
     key: String,
     version: RulesetVersion,
@@ -26,7 +26,8 @@ impl Download {
         Ok(Self { key, version, segment, expected: object.findings, bytes })
     }
 
-    /// Decodes all findings. Drops rows of any version or segment other than the one that the leader listed.
+    /// Decodes all findings in the object. Keeps only the rows of the ruleset version and segment that the leader
+    /// listed.
     pub fn decode(self) -> Result<Vec<Finding>> {
         let Self { key, version, segment, expected, bytes } = self;
         let mut rows =
@@ -36,7 +37,8 @@ impl Download {
         Ok(rows)
     }
 
-    /// Decodes only the findings for whose rule name `wanted` returns true.
+    /// Decodes only the findings of selected rules. `wanted` receives a rule name and returns whether to select the
+    /// rule.
     pub fn decode_rules(self, wanted: impl Fn(&str) -> bool) -> Result<Selection> {
         let Self { key, version, segment, expected, bytes } = self;
         let selection = findings::decode_rules(bytes.into(), version.0, segment.0, wanted)

@@ -1,7 +1,7 @@
 //! Fetches findings objects, either directly from object storage or through the leader.
 //!
-//! A local directory is read directly. A bucket is read through the leader unless the client has bucket access. Each
-//! cell has one object store, so the choice made for its first object applies to the others.
+//! A local directory is read directly. A bucket is read through the leader unless the client has bucket access. The
+//! choice is made once per object store, when its first object is read. Each cell has one object store.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,8 @@ pub struct ObjectReader<'a> {
 }
 
 impl<'a> ObjectReader<'a> {
-    /// Reads the storage directly if that is allowed and works, and otherwise through the leader.
+    /// Creates a reader that prefers direct access to the object storage. It reads through the leader if direct access
+    /// is not allowed or fails.
     pub fn new(cluster: &'a Cluster) -> Self {
         Self { cluster, reads_storage: true, stores: BTreeMap::new() }
     }
@@ -52,7 +53,8 @@ impl<'a> ObjectReader<'a> {
         Err(Error::ReadObject { object: "findings", source })
     }
 
-    /// Returns the storage at `url`, which should have the object `key`, or `None` to read through the leader.
+    /// Returns the object store at `url`, or `None` if its objects must be read through the leader. On first use, opens
+    /// the store and checks that the object `key` exists there.
     async fn store(&mut self, url: &str, key: &str) -> Option<&Store> {
         if !self.reads_storage || !self.cluster.may_read_storage(url) {
             return None;

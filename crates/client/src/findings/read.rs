@@ -35,7 +35,7 @@ pub struct ReadSummary {
     pub undated: u64,
 }
 
-/// An index of the rules that have findings in each object.
+/// An index that maps each findings object to the names of the rules with findings in that object.
 pub trait RuleNames: Send {
     /// Returns whether the object is known to have no findings of rules that match `rule`.
     fn excludes(&mut self, object: &v1::FindingsObject, rule: &Glob) -> bool;
@@ -46,8 +46,8 @@ pub trait RuleNames: Send {
 
 /// Passes findings to the callback `on_segment` until all findings are read or the callback returns `Break`.
 ///
-/// Each call gets the findings of one segment, sorted by file and member, provided that the leader lists a segment's
-/// objects consecutively. Only one segment's findings are held in memory.
+/// Each call gets the findings of one segment, sorted by file and archive member. This grouping relies on the leader
+/// listing a segment's findings objects consecutively. Only one segment's findings are held in memory.
 pub async fn read<E: From<Error>>(
     reader: ObjectReader<'_>,
     filter: &Filter,
@@ -56,8 +56,8 @@ pub async fn read<E: From<Error>>(
     read_indexed(reader, filter, None, on_segment).await
 }
 
-/// Reads findings like [`read()`], using an index of rule names if [`Filter::rule`] is set. Skips the objects that
-/// `index` excludes, and adds each object that is read to the index.
+/// Reads findings like [`read()`], but uses `index` if [`Filter::rule`] is set. Skips the findings objects that are
+/// known to contain no matching rule. Records the rule names of the other objects in `index`.
 pub async fn read_indexed<E: From<Error>>(
     mut reader: ObjectReader<'_>,
     filter: &Filter,

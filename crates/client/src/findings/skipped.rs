@@ -8,7 +8,8 @@ use protocol::v1::{self, storage_client::StorageClient};
 use super::{Download, ObjectReader};
 use crate::{Cluster, Error, ErrorKind, Notice, Result, names::key_name};
 
-/// Maximum number of damaged objects to report. The leader finds any others itself.
+/// Maximum number of damaged findings objects to report to the user and the leader. The leader finds any further damage
+/// by itself.
 const MAX_REPORTED: u64 = 10;
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 

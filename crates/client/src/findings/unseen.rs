@@ -1,4 +1,4 @@
-//! Reads the findings that a cursor has not recorded.
+//! Reads the findings that have not been printed yet, according to a cursor.
 
 use std::collections::HashSet;
 
@@ -14,17 +14,18 @@ use super::{
 };
 use crate::{Error, Result};
 
-/// One pass over the objects that the leader lists. Objects that the cursor has recorded are not fetched.
+/// One pass over the findings objects that the leader lists, to find unprinted findings. Skips the objects that the
+/// cursor marks as fully printed.
 pub struct Unseen<'a> {
     filter: &'a Filter,
-    /// A description of everything that decides which of an object's findings are printed.
+    /// A description of the filters that select which findings in each object are printed.
     selection: String,
     objects: Streaming<v1::FindingsObject>,
     listed: HashSet<ObjectId>,
     summary: ReadSummary,
 }
 
-/// The findings of one object that the cursor has not recorded.
+/// The findings in one findings object that have not been printed yet.
 pub struct UnseenBatch {
     pub object: ObjectId,
     /// Sorted by file and member. Each ID appears once.
@@ -32,16 +33,18 @@ pub struct UnseenBatch {
 }
 
 impl<'a> Unseen<'a> {
-    /// Starts a pass. `extra_filter` describes any additional filter that the caller applies. If that description
-    /// changes, all objects are read again.
+    /// Starts a pass over the findings objects. `extra_filter` describes any additional filter that the caller applies.
+    /// If the description differs from that of earlier passes, all objects are read again.
     pub async fn start(reader: &ObjectReader<'_>, filter: &'a Filter, extra_filter: &str) -> Result<Self> {
         let selection = format!("{:?} {} {extra_filter}", filter.rule, filter.gone);
         let objects = list(reader.cluster(), filter).await?;
         Ok(Self { filter, selection, objects, listed: HashSet::new(), summary: ReadSummary::default() })
     }
 
-    /// Returns the unseen findings of the next object that the cursor has not recorded. A missing or corrupt object is
-    /// counted in the summary, and the next pass tries it again.
+    /// Reads the next findings object that `cursor` does not mark as fully printed, and returns the object's unprinted
+    /// findings.
+    ///
+    /// A missing or corrupt object is counted in the summary, and is retried on the next pass.
     pub async fn next(&mut self, reader: &mut ObjectReader<'_>, cursor: &Cursor) -> Result<Option<UnseenBatch>> {
         while let Some(listed) = self.objects.message().await.map_err(Error::interrupted)? {
             let (key, ..) = object_key(&listed)?;
@@ -66,13 +69,14 @@ impl<'a> Unseen<'a> {
         Ok(None)
     }
 
-    /// Ends a pass after [`Self::next`] has returned `None`.
+    /// Ends a complete pass over the findings objects, and removes the objects that are no longer listed from `cursor`.
+    /// Call this after [`Self::next`] has returned `None`.
     pub fn finish(self, cursor: &mut Cursor) -> ReadSummary {
         cursor.retain_objects(&self.listed);
         self.summary
     }
 
-    /// Ends a pass before its last object.
+    /// Ends the pass early, before all findings objects have been read.
     pub fn stop(self) -> ReadSummary {
         ReadSummary { stopped_early: true, ..self.summary }
     }

@@ -21,9 +21,11 @@ use findings::FindingId;
 use types::{Digest, Timestamp};
 
 const HEADER: &str = "dragnet-cursor 1 since=";
-/// Maximum length of a line. It bounds how much is read if the path names some other kind of file.
+/// Maximum length of a line in a cursor file. This limit avoids reading much data if the user names an unrelated file
+/// by mistake.
 const MAX_LINE_BYTES: u64 = 64;
-/// The file is rewritten when its obsolete lines outnumber both this limit and the lines that are still needed.
+/// Number of obsolete lines that a cursor file may always contain. Above this number, the file is rewritten once most
+/// of its lines are obsolete.
 const MAX_OBSOLETE_LINES: usize = 1_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -38,8 +40,8 @@ pub enum CursorError {
     Damaged { path: PathBuf, line: u64 },
 }
 
-/// Identifies a findings object together with the filter that was used to read it. Wraps `FindingId` to reuse its text
-/// format.
+/// Identifies the combination of a findings object and the filter with which the object was read. Wraps a `FindingId`
+/// only to reuse that type's text format.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
 pub struct ObjectId(FindingId);
 
@@ -49,7 +51,8 @@ impl ObjectId {
     }
 }
 
-/// The findings that have been printed. Each takes 35 bytes in the file, and about as much in memory.
+/// The set of findings that have already been printed. Each finding takes 35 bytes in the cursor file, and about as
+/// much in memory.
 #[derive(Debug, Default)]
 pub struct Cursor {
     since: Option<Timestamp>,
@@ -89,10 +92,10 @@ impl Cursor {
         Ok(cursor)
     }
 
-    /// Returns the `since` time with which the cursor was created.
+    /// Returns the `--since` time with which the cursor was created.
     ///
-    /// The time is stored because a relative value such as `1h` would otherwise move forward on each run, and skip
-    /// findings if runs are more than 1 hour apart.
+    /// The cursor stores the absolute time, because a relative value such as `1h` would move forward on each run. Runs
+    /// more than 1 hour apart would then miss findings.
     pub fn since(&self) -> Option<Timestamp> {
         self.since
     }
@@ -105,8 +108,8 @@ impl Cursor {
         self.objects.contains(id)
     }
 
-    /// Records findings as printed. Pass `object` once all of its findings have been printed, so that it is not read
-    /// again.
+    /// Records findings as printed. Pass `object` once all findings in that findings object have been printed. The
+    /// object is then not fetched again.
     pub fn record(&mut self, findings: &[FindingId], object: Option<ObjectId>) -> Result<(), CursorError> {
         self.findings.extend(findings);
         self.objects.extend(object);
@@ -116,7 +119,8 @@ impl Cursor {
         journal.file.write_all(text.as_bytes()).map_err(|source| CursorError::Io { path: journal.path.clone(), source })
     }
 
-    /// Forgets the objects that are not in `listed`, because newer ones have replaced them.
+    /// Removes from the cursor the findings objects that are not in `listed`. The leader no longer lists those objects,
+    /// because newer objects have replaced them.
     pub fn retain_objects(&mut self, listed: &HashSet<ObjectId>) {
         let before = self.objects.len();
         self.objects.retain(|object| listed.contains(object));
@@ -125,7 +129,7 @@ impl Cursor {
         }
     }
 
-    /// Flushes the file to disk, and rewrites it if most of it is obsolete.
+    /// Flushes the cursor file to disk. Rewrites the file if most of its lines are obsolete.
     pub fn sync(&mut self) -> Result<(), CursorError> {
         let header = self.header();
         let Some(journal) = &mut self.journal else { return Ok(()) };
@@ -218,8 +222,8 @@ fn parse_header(line: &str) -> Option<Option<Timestamp>> {
     }
 }
 
-/// Formats findings and objects as journal lines. Objects come last, so that a partial write cannot mark an object as
-/// done before its findings are recorded.
+/// Formats the IDs of findings and findings objects as lines of the cursor file. Objects come last. Otherwise a partial
+/// write could mark an object as done without recording its findings.
 fn lines<'a>(
     findings: impl IntoIterator<Item = &'a FindingId>,
     objects: impl IntoIterator<Item = &'a ObjectId>,

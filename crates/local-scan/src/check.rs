@@ -21,7 +21,7 @@ impl Options<'_> {
     }
 }
 
-/// See [`compiler::messages`].
+/// Returns the compiler's errors and warnings for each text. Like [`compiler::messages`], but reuses cached results.
 pub fn messages(analyzer: &Analyzer<'_>, texts: &[&str], options: &Options<'_>) -> Result<Vec<Vec<Message>>, Error> {
     let message = |Warning { line, rule, text }| Message { is_error: false, line, rule: Some(rule), text };
     let known = warnings(analyzer, texts, options).into_iter();
@@ -30,7 +30,8 @@ pub fn messages(analyzer: &Analyzer<'_>, texts: &[&str], options: &Options<'_>) 
     })
 }
 
-/// See [`compiler::check_each`]. The sources must have distinct namespaces.
+/// Returns the errors and warnings of each source. Like [`compiler::check_each`], but reuses cached results. The
+/// sources must have distinct namespaces.
 pub fn check_each(
     analyzer: &Analyzer<'_>,
     sources: &[LoadedSource],
@@ -42,7 +43,7 @@ pub fn check_each(
     Ok(problems)
 }
 
-/// See [`compiler::skip_invalid`].
+/// Finds the invalid rules to skip in each source. Like [`compiler::skip_invalid`], but reuses cached results.
 pub fn skip_invalid(
     analyzer: &Analyzer<'_>,
     sources: &[LoadedSource],
@@ -65,7 +66,8 @@ fn complete<S: Clone, R>(
     results.ok_or_else(|| Error::Refused { reason: "the compiler returned too few results".to_owned() })
 }
 
-/// Returns the warnings of each source that is found to compile with the built-in variables and `definitions`.
+/// Returns the warnings of each source, or `None` for a source that is not known to compile. The check defines the
+/// built-in variables and `definitions`.
 fn warnings_as_problems(
     analyzer: &Analyzer<'_>,
     sources: &[LoadedSource],

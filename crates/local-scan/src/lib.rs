@@ -41,9 +41,9 @@ use queue::Queue;
 use reorder::ReorderBuffer;
 use slot::Slot;
 
-/// Capacity of the result channel. Slots block when it is full.
+/// Capacity of the result channel. When the channel is full, the threads that drive the scanners block.
 const RESULT_CHANNEL_CAPACITY: usize = 256;
-/// Interval at which the callback runs while there are no new results.
+/// Interval at which `scan` calls its result callback with `None` while there are no new results.
 const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The totals of the files listed so far.
@@ -62,7 +62,7 @@ pub struct ScanPlan {
     pub scanners: usize,
     pub launcher: Launcher,
     pub hash: HashPolicy,
-    /// `None` if archives are not opened.
+    /// The settings for unpacking archives, or `None` if unpacking is disabled.
     pub unpack: Option<Unpack>,
     /// The time at which the scan stops, even if files remain.
     pub deadline: Option<Instant>,

@@ -1,4 +1,4 @@
-//! The bounded queue between the directory walk and the scanner slots.
+//! The bounded queue of files between the directory walk and the threads that drive the scanners.
 
 use std::{
     collections::VecDeque,

@@ -13,8 +13,8 @@ pub struct FileReport {
     /// The path as it was listed.
     pub path: PathBuf,
     pub outcome: Outcome,
-    /// Rules that match the file although the prefilter skipped them, as detected by the self-check. The outcome
-    /// includes their hits, but the prefilter may have skipped them for other files too.
+    /// Rules that match the file although the prefilter skipped them. The prefilter's self-check detects these rules.
+    /// This file's outcome includes their matches, but their matches in other files may have been missed.
     pub false_negatives: Vec<String>,
 }
 

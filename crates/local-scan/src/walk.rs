@@ -105,7 +105,7 @@ struct OpenDir {
     path: PathBuf,
     identity: Option<(u64, u64)>,
     names: atime::Names,
-    /// Whether it has been reported as unreadable.
+    /// Whether this directory has been reported as unreadable.
     is_reported: bool,
 }
 
@@ -174,8 +174,8 @@ mod tests {
         assert_eq!(walk(true, true), ["/a", "/link", "/sub/b"]);
     }
 
-    /// Uses paths longer than the kernel accepts. This acts like a directory without search permission, and also works
-    /// as root.
+    /// Makes the entries unreadable by giving them paths that are longer than the kernel accepts. Removing the
+    /// directory's search permission would have the same effect, but not when the test runs as root.
     #[test]
     fn unreadable_directory_is_reported_once() {
         let dir = tempfile::tempdir().unwrap();

@@ -10,9 +10,9 @@ use std::{
 
 use super::pack::Pack;
 
-/// Size limit for all packs together. A pack for 7,000 rules has about 13 MB.
+/// Size limit for all cache files (packs) together. The pack for 7,000 rules takes about 13 MB.
 pub(super) const MAX_BYTES: u64 = 256 << 20;
-/// Maximum number of packs. A rule that is not cached is looked up in all of them.
+/// Maximum number of cache files (packs). The number is limited because a cache miss searches every pack.
 pub(super) const MAX_PACKS: usize = 32;
 
 const PACK_SUFFIX: &str = ".pack";
@@ -24,13 +24,14 @@ const UNFINISHED_SUFFIX: &str = ".unfinished";
 pub(super) struct Directory(PathBuf);
 
 impl Directory {
-    /// Creates the directory if it is missing. Returns `None` if that fails or if it is not private.
+    /// Opens the cache directory, creating it if necessary. Returns `None` on failure, or if another user can modify
+    /// the directory.
     pub(super) fn open(path: &Path) -> Option<Self> {
         DirBuilder::new().recursive(true).mode(0o700).create(path).ok()?;
         is_private(&fs::metadata(path).ok()?).then(|| Self(path.to_owned()))
     }
 
-    /// Opens the packs, most recently used first.
+    /// Opens the cache files (packs), most recently used first.
     pub(super) fn packs(&self) -> Vec<Pack> {
         let open = |(path, _): (PathBuf, Metadata)| {
             let file = File::open(&path).ok()?;
@@ -41,8 +42,8 @@ impl Directory {
         self.files(&[PACK_SUFFIX]).into_iter().take(MAX_PACKS).filter_map(open).collect()
     }
 
-    /// Writes a new pack and deletes the `old` packs that it supersedes. Then evicts the least recently used packs
-    /// until the cache is within its limits.
+    /// Writes a new cache file (pack), and deletes the superseded packs among `old`. Then evicts the least recently
+    /// used packs until the cache is within its limits.
     pub(super) fn write(&self, pack: &[u8], old: &[Pack]) -> io::Result<()> {
         if pack.len() as u64 > MAX_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());
@@ -79,7 +80,8 @@ impl Directory {
     }
 }
 
-/// Returns whether only this user can modify a file. A forged entry could make a rule miss files.
+/// Returns whether only the current user can modify a file. Otherwise another user could forge a cache entry that makes
+/// a rule miss matching files.
 fn is_private(metadata: &Metadata) -> bool {
     metadata.uid() == rustix::process::geteuid().as_raw() && metadata.mode() & 0o022 == 0
 }

@@ -43,7 +43,7 @@ impl RuleCache {
 
     /// Creates a cache in memory from the result of [`RuleCache::export`].
     ///
-    /// Nothing is ever saved from it, so entries from an untrusted file cannot affect other scans.
+    /// This cache is never saved to disk, so entries from an untrusted file cannot affect other scans.
     pub fn import(pack: Vec<u8>) -> Self {
         Self { packs: vec![Pack::from_bytes(pack)], ..Self::default() }
     }
@@ -55,7 +55,8 @@ impl RuleCache {
         pack::encode(&self.packs.iter().flat_map(Pack::used_entries).chain(added).collect())
     }
 
-    /// Writes the added entries to the directory, and removes the packs that are obsolete or exceed its size limit.
+    /// Writes the added entries to the cache directory. Removes cache files that are obsolete or that exceed the
+    /// directory's size limit.
     pub fn save(&self) {
         let Some(directory) = &self.directory else { return };
         let is_saved = !self.added().is_empty() && directory.write(&self.export(), &self.packs).is_ok();

@@ -55,7 +55,7 @@ struct Record {
     value: Range<usize>,
     checksum: u32,
     is_used: AtomicBool,
-    /// The value, if it was read on its own.
+    /// The entry's value, if it was read individually instead of together with all other values.
     single: OnceLock<Option<Vec<u8>>>,
 }
 
@@ -108,16 +108,18 @@ impl Pack {
         self.used().filter_map(|record| Some((record.key, self.value(record)?)))
     }
 
-    /// Returns the pack's path if this run used at least 90% of its entries. The new pack includes those entries, so
-    /// this pack can be deleted.
+    /// Returns the path of this cache file (pack) if the file can be deleted.
     ///
-    /// This applies to the previous version of an edited ruleset, and to a pack without readable entries.
+    /// A pack can be deleted if this run used at least 90% of its entries, because all used entries are copied to the
+    /// new pack. Examples are the pack for the previous version of an edited ruleset, and a pack without readable
+    /// entries.
     pub(super) fn path_if_obsolete(&self) -> Option<&Path> {
         let Storage::File { path, .. } = &self.storage else { return None };
         (self.used().count() * 10 >= self.records().len() * 9).then_some(path)
     }
 
-    /// Updates the file's modification time, which decides the order of lookups and of eviction.
+    /// Updates the cache file's modification time if this run used the file. Recently used files are searched first and
+    /// evicted last.
     pub(super) fn touch_if_used(&self) {
         if let (Storage::File { file, .. }, Some(_)) = (&self.storage, self.used().next()) {
             // The directory may be read-only.

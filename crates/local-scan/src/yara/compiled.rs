@@ -1,30 +1,33 @@
 //! The file that `yarac` writes and `yara -C` reads.
 //!
-//! After a header, it holds checked sources with their includes resolved, as JSON, and then their analysis. libyara's own
-//! binary format is not used, because the prefilter needs the sources, and because that format is not safe to load from
-//! an untrusted file.
+//! The file has three parts: a header, the rule sources as JSON, and the cached analysis of the rules. The sources have
+//! been checked, and their includes are resolved.
+//!
+//! libyara's own binary format is not used, for two reasons. The prefilter needs the sources, and libyara's format is
+//! not safe to load from an untrusted file.
 
 use rules::{ANALYZER_VERSION, RuleFile, YaraCliSources};
 use serde::{Deserialize, Serialize};
 
 use crate::RuleCache;
 
-/// The file header. It has libyara's magic and a version that libyara never used, so the real `yara -C` gives a clear
-/// error.
+/// The file header. It has libyara's magic bytes, followed by a format version that libyara never used. The real
+/// `yara -C` therefore rejects the file with a clear error.
 const HEADER: &[u8] = b"YARA\0dragnet 2\n";
-/// The header of a file without an analysis.
+/// The header of file format version 1, which has no cached analysis of the rules.
 const HEADER_1: &[u8] = b"YARA\0dragnet 1\n";
 
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CompiledRules {
-    /// One for each rule file, in command-line order.
+    /// The source of each rule file, in command-line order.
     sources: Vec<Source>,
     /// The values of `--define`.
     pub defines: Vec<Vec<u8>>,
     pub max_strings_per_rule: Option<i64>,
     #[serde(default)]
     pub strict_escape: bool,
-    /// The version of the analysis that follows the JSON. Empty if there is none.
+    /// The version of the analyzer that produced the cached rule analysis, which follows the JSON in the file. Empty if
+    /// the file has no analysis.
     #[serde(default)]
     analyzer: String,
 }
@@ -63,7 +66,7 @@ impl CompiledRules {
         }
     }
 
-    /// Serializes the rules, and the entries that their analysis used in `cache`.
+    /// Serializes the rules, followed by the entries of `cache` that were used to analyze the rules.
     pub fn encode(&self, cache: &RuleCache) -> serde_json::Result<Vec<u8>> {
         let mut bytes = HEADER.to_vec();
         serde_json::to_writer(&mut bytes, self)?;
@@ -71,9 +74,10 @@ impl CompiledRules {
         Ok(bytes)
     }
 
-    /// Decodes a compiled rules file, and its analysis if this version of Dragnet can use it.
+    /// Decodes a compiled rules file. Also returns the file's cached rule analysis, if that is compatible with this
+    /// Dragnet release.
     ///
-    /// The error is the line to print, which starts with the message that `yara` prints.
+    /// On failure, returns the error line to print. The line starts with the message that `yara` prints.
     pub fn decode(bytes: &[u8]) -> Result<(Self, Option<RuleCache>), &'static str> {
         match bytes.strip_prefix(HEADER).or_else(|| bytes.strip_prefix(HEADER_1)) {
             Some(body) => Self::decode_body(body).ok_or("corrupt compiled rules file."),
@@ -106,7 +110,8 @@ impl CompiledRules {
 mod tests {
     use super::*;
 
-    /// Users keep these files, so every later release must read this one.
+    /// A compiled rules file in format version 1. Users keep such files, so every later release must be able to read
+    /// this format.
     const VERSION_1: &[u8] = b"YARA\0dragnet 1\n\
         {\"sources\":[{\"namespace\":\"n\",\"text\":\"rule r { condition: a }\"}],\
         \"defines\":[[97,61,49]],\"max_strings_per_rule\":7}";

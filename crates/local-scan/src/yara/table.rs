@@ -1,4 +1,4 @@
-//! Builds the table of rules in the order in which `yara` reports them, and the sources for the scanners.
+//! Builds a table of all rules, ordered as in the output of `yara`. Also prepares the rule sources for the scanners.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -85,8 +85,9 @@ pub fn program(analyzer: &Analyzer<'_>, sources: Vec<RulesetSource>, prefilter: 
 
 /// Returns a rule's patterns by name.
 ///
-/// Matches of anonymous patterns are indistinguishable. If a rule has both hex and non-hex anonymous patterns, all its
-/// anonymous patterns get generated names, which are recorded in `renamed` by source offset.
+/// All anonymous patterns are named `$`, so their matches cannot be told apart. But matches of hex patterns are printed
+/// differently. If a rule has both hex and non-hex anonymous patterns, each therefore gets a generated name. The new
+/// names are recorded in `renamed` by source offset.
 fn patterns(text: &str, rule: &RuleOutline, renamed: &mut BTreeMap<usize, String>) -> BTreeMap<String, PatternEntry> {
     let anonymous = || rule.patterns.iter().filter(|pattern| &text[pattern.name.clone()] == "$");
     let is_mixed = anonymous().any(|pattern| pattern.is_hex) && anonymous().any(|pattern| !pattern.is_hex);

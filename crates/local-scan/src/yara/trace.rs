@@ -7,7 +7,8 @@ use types::RulesetSource;
 
 const CONSOLE: &[&str] = &["console"];
 
-/// Returns the trace that is needed to print `console` messages and module fields, or `None` if no trace is needed.
+/// Returns the scanners' trace settings for printing `console` messages and module fields. Returns `None` if there is
+/// nothing to trace.
 pub fn needed(sources: &[RulesetSource], console: bool, module_fields: bool) -> Option<Trace> {
     let sources: Vec<_> = match (module_fields, console) {
         (true, _) => sources.to_vec(),

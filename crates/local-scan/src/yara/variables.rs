@@ -14,7 +14,8 @@ pub struct Variables(pub Vec<(String, Variable)>);
 /// An error in a variable definition.
 #[derive(Debug, PartialEq, Eq)]
 pub enum DefineError {
-    /// The definition has no `=`. `yara` reports this and continues without this and all later variables.
+    /// The definition has no `=`. `yara` reports the error and continues, but ignores this definition and all later
+    /// definitions.
     NoValue,
     Repeated,
 }

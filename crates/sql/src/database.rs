@@ -40,7 +40,7 @@ impl Reads {
         self.0.get(table).is_some_and(|columns| columns.contains(column))
     }
 
-    /// Returns the tables that are fetched from a member, which are all except `findings`.
+    /// Returns the query's tables that must be fetched from a cluster member. These are all tables except `findings`.
     pub(crate) fn member_tables(&self) -> Vec<String> {
         self.0.keys().filter(|table| *table != "findings").cloned().collect()
     }
@@ -127,11 +127,11 @@ impl Database {
         self.compiled_reads(query)
     }
 
-    /// Extracts tables and columns from the query's bytecode (<https://sqlite.org/opcode.html>), which does not depend
-    /// on the rows.
+    /// Extracts the tables and columns that a query reads from its bytecode (<https://sqlite.org/opcode.html>). The
+    /// bytecode does not depend on the tables' rows.
     ///
-    /// The authorizer is not enough: it misses USING and NATURAL joins, and it reports some table names as they are
-    /// spelled in the query, not in the schema.
+    /// SQLite's authorizer callback is not enough, because it misses USING and NATURAL joins. It also reports some
+    /// table names with the query's spelling instead of the schema's.
     fn compiled_reads(&self, query: &str) -> Result<Reads> {
         let mut explain = self.connection.prepare(&format!("explain {}", skip_blank(query)))?;
         let program = explain

@@ -17,16 +17,16 @@ use crate::{Error, Result};
 /// Timeout for the first response. A follower may wait several seconds to catch up.
 const FIRST_PART_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A read that has started.
+/// A streamed read of tables from a member, after its first message has arrived.
 pub(crate) struct Read {
     pub(crate) head: v1::FrozenTables,
-    /// The parts that follow the head.
+    /// The rest of the stream, after the first message with the table schemas.
     pub(crate) parts: Streaming<v1::ReadTablesResponse>,
-    /// The cells whose tenants a router left out.
+    /// The cells that did not respond to the router. The rows of their tenants are missing.
     pub(crate) missing_cells: Vec<String>,
 }
 
-/// Starts a read on the first member that accepts it.
+/// Starts reading tables from the first member that accepts the request.
 pub(crate) async fn read(cluster: &Cluster, members: &Members, request: v1::ReadTablesRequest) -> Result<Read> {
     let mut last_error = Status::unavailable("the cluster has no members");
     // Findings are read from the leader, which records the read in the audit log.
@@ -56,8 +56,8 @@ async fn start_read(dialer: &Dialer, address: &str, request: v1::ReadTablesReque
     }
 }
 
-/// Returns the next part of a read. A complete read ends with [`Part::End`], so it is an error if the stream ends
-/// before that part.
+/// Returns the next message of a table stream. Fails if the stream has ended, because a complete stream always finishes
+/// with [`Part::End`].
 pub(crate) async fn next_part(parts: &mut Streaming<v1::ReadTablesResponse>) -> Result<Part> {
     let message = next_message(parts).await?.ok_or(client::Error::Interrupted { source: None })?;
     message.part.ok_or(Error::UnknownPart)

@@ -1,4 +1,5 @@
-//! Fills in `exceptions.name`, which is stored in manifests and not in the members' state.
+//! Fills in the file names in the column `exceptions.name`. The names are stored in segment manifests, not in the
+//! members' replicated state.
 
 use client::{Cluster, exceptions::Exceptions, storage, text::error_chain};
 use protocol::v1;
@@ -7,7 +8,8 @@ use types::Digest;
 
 use crate::{Error, Result, database::Database};
 
-/// Reads the names from object storage if this client has access to it, and otherwise through the leader.
+/// Fills in the file names of the `exceptions` table. Reads the names from object storage if this client has access,
+/// and otherwise through the leader.
 ///
 /// A name that cannot be read stays NULL, and the reason is returned. An empty `tenant` means all tenants.
 pub(crate) async fn fill(

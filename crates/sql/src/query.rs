@@ -1,4 +1,4 @@
-//! Loads the tables that a query reads, and runs it.
+//! Loads the tables that a query reads, and runs the query.
 
 use client::{
     Cluster, Members,
@@ -28,7 +28,8 @@ pub async fn tables(cluster: &Cluster, scope: Scope) -> Result<Vec<v1::Table>> {
     Ok(database::tables(head.tables))
 }
 
-/// Returns a request for the schemas without any rows. A follower serves it once it has caught up with the leader.
+/// Returns a request for the table schemas, without any rows. A follower responds only after catching up with the
+/// leader.
 fn schema_request(cluster: &Cluster, members: &Members, scope: Scope) -> v1::ReadTablesRequest {
     let tenant = match scope {
         Scope::Tenant => cluster.tenant().to_string(),
@@ -111,7 +112,8 @@ impl Query {
         Ok(())
     }
 
-    /// Makes the query fail once `should_stop` returns true. SQLite calls it periodically while the query runs.
+    /// Makes the query fail once `should_stop` returns true. SQLite calls `should_stop` periodically while the query
+    /// runs.
     pub fn stop_when(&mut self, should_stop: impl FnMut() -> bool + Send + 'static) -> Result<()> {
         self.database.stop_when(should_stop)
     }

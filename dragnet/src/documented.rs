@@ -78,8 +78,8 @@ fn invalid_commands_are_detected() {
     }
 }
 
-/// A duplicate group name makes debug builds panic at startup. Other tests would miss that panic, because tests are
-/// built without debug assertions.
+/// Checks that the names of clap's argument groups are unique. A duplicate name makes debug builds panic at startup.
+/// Other tests would miss that panic, because tests are built without debug assertions.
 #[test]
 fn argument_group_names_are_unique() {
     let mut commands = BUNDLE.all_command_lines();

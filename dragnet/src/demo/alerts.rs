@@ -25,7 +25,7 @@ use tokio::{
 use types::{AlertFormat, Name};
 
 const NAME: &str = "demo";
-/// Maximum number of requests that are not read yet. The demo's 20 new files cause far fewer.
+/// Maximum number of webhook requests that the receiver queues. The demo's 20 new files cause far fewer requests.
 const MAX_REQUESTS: usize = 1024;
 /// Timeout for the delivery of all alerts, which normally takes less than 1 s.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -46,7 +46,8 @@ struct Request {
 }
 
 impl Webhook {
-    /// Starts a receiver, and adds a destination that sends it the future findings in `corpus`.
+    /// Starts a webhook receiver, and adds an alert destination for it. The destination covers future findings in
+    /// `corpus`.
     pub(super) async fn add(cluster: &Cluster, corpus: &str, out: &mut Out) -> Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.context("failed to start the receiver")?;
         let url = format!("http://{}/alerts", listener.local_addr()?);
@@ -99,7 +100,7 @@ impl Webhook {
         out.flush()
     }
 
-    /// Waits until nothing is pending.
+    /// Waits until the destination has no pending alerts, and returns its receipt.
     async fn final_receipt(&self, cluster: &Cluster) -> Result<DestinationReceipt> {
         loop {
             let receipt = cluster.destination(&self.name).await?.receipt;

@@ -142,8 +142,7 @@ pub(super) fn names(dirs: &[CorpusDir], taken: &[&str]) -> Vec<String> {
     names
 }
 
-/// Converts a path to a corpus name. If the path is too long, the name is made from its end, which is the more specific
-/// part.
+/// Converts a path to a corpus name. A long path is truncated at the start, because the end is more specific.
 fn name(path: &Path) -> String {
     let text: String = path
         .to_string_lossy()

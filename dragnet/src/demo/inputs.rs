@@ -19,15 +19,16 @@ pub(super) struct Examples {
 
 /// The EICAR antivirus test file (eicar.org, "Anti Malware Testfile").
 ///
-/// It is split in two so that scanners do not quarantine this source file. The parts are masked because the linker may
-/// place them next to each other in the binary.
+/// The content is split in two so that antivirus scanners do not quarantine this source file. The parts are also
+/// XOR-masked, because the linker could place them next to each other and so reassemble the content in the binary.
 static EICAR: ([u8; 43], [u8; 25]) =
     (masked(br"X5O!P%@AP[4\PZX54(P^)7CC)7}$EICAR-STANDARD-"), masked(b"ANTIVIRUS-TEST-FILE!$H+H*"));
 pub(super) const EICAR_FILE: &str = "eicar.com";
 
 /// An encrypted ZIP file that contains the EICAR file, made with `zip -X -0 -P infected sample.zip eicar.com`.
 ///
-/// It is escaped and masked despite the encryption, because antivirus scanners also try the password `infected`.
+/// Encryption does not hide the content from antivirus scanners, because they also try the password `infected`. The
+/// bytes are therefore escaped in the source and XOR-masked in the binary.
 static ENCRYPTED_ZIP: [u8; 212] = masked(
     b"\x50\x4b\x03\x04\x0a\x00\x09\x00\x00\x00\x00\x00\x21\x5c\x3c\xcf\x51\x68\x50\x00\x00\x00\x44\x00\x00\x00\x09\x00\
       \x00\x00\x65\x69\x63\x61\x72\x2e\x63\x6f\x6d\x79\x77\x05\x19\x95\x23\x16\x99\x29\x6b\xda\x06\x0a\x9c\x33\x7a\xd9\
@@ -40,7 +41,8 @@ static ENCRYPTED_ZIP: [u8; 212] = masked(
 );
 pub(super) const ENCRYPTED_ZIP_FILE: &str = "sample.zip";
 
-/// The name of a program that belongs to no package. The rule that uses the dataset must match it.
+/// The file name of a sample program that belongs to no package. The demo's rule for unpackaged programs must match
+/// this file.
 pub(super) const UNPACKAGED_FILE: &str = "unpackaged-program";
 /// An x86-64 ELF header without segments or sections, so it cannot be executed. See elf(5).
 const UNPACKAGED: [u8; 64] = {

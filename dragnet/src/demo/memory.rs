@@ -6,8 +6,8 @@ use tokio::time::sleep;
 
 use crate::up::cluster::LocalCluster;
 
-/// Sampling interval. The kernel tracks each process's peak, so the interval mainly determines how soon a new process
-/// is noticed.
+/// Interval between memory samples. The kernel tracks each process's peak between samples, so the interval mainly
+/// determines how soon a new process is noticed.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Peak memory use since the start of the demo.

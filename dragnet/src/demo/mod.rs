@@ -52,7 +52,8 @@ use crate::up::{
     web::LocalWeb,
 };
 
-/// Maximum number of queued process notices. Further ones are dropped; a demo produces only a few.
+/// Maximum number of queued notices about process exits and restarts. Further notices are dropped. A demo produces only
+/// a few.
 const MAX_NOTICES: usize = 64;
 
 pub(crate) async fn run(args: up::Args, out: &mut Out) -> Result<()> {

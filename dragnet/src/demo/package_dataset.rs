@@ -65,8 +65,8 @@ impl Dataset {
         &self.packages
     }
 
-    /// Builds a version as `dragnet dataset build` does. If `prevalence` is true, the rows include the prevalence
-    /// column, which is new in the second version.
+    /// Builds a dataset version as `dragnet dataset build` does. If `prevalence` is true, each row includes the number
+    /// of packaged files with that content. The demo adds this column in its second dataset version.
     pub(super) async fn build(&self, prevalence: bool, announce: bool) -> Result<VersionId> {
         let path = self.dir.join(if prevalence { "packages-2.jsonl" } else { "packages-1.jsonl" });
         let (packages, to) = (Arc::clone(&self.packages), path.clone());

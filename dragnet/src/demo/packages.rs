@@ -1,7 +1,7 @@
 //! Maps this machine's files to their packages, using the dpkg database.
 //!
-//! dpkg records the MD5 of each installed file. A file that still has that MD5 is unmodified, so its SHA-256 is mapped
-//! to the package. Hunts use the SHA-256 as the lookup key. Both digests are computed in one pass.
+//! Hunts look up files by SHA-256, but dpkg records only the MD5 of each installed file. This module computes both
+//! digests in one pass. If the MD5 equals dpkg's, the file is unmodified and its SHA-256 is mapped to the package.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -39,11 +39,11 @@ use crate::up::{cluster::LocalCluster, kv::KvConfig, layout::Layout};
 const STEPS: usize = 9;
 const INCOMING: &str = "incoming";
 const SWEEP: &str = "demo-sweep";
-/// Sweep progress at which the leader is killed, in thousandths of the bytes. The leader is killed early because the
+/// Sweep progress at which the demo kills the leader, in thousandths of the total bytes. The value is low because the
 /// last part of the sweep may be assigned to the worker all at once.
 const KILL_AT_PER_MILLE: u64 = 250;
-/// Minimum total size of the directories to scan on a typical machine. With less data, the leader is killed as soon as
-/// the sweep starts.
+/// Amount of data that the demo expects to find on a typical machine. With less data to scan, the demo kills the leader
+/// as soon as the sweep starts.
 const TYPICAL_BYTES: u64 = 1 << 30;
 const TYPICAL_FILES: u64 = 5_000;
 
@@ -470,8 +470,8 @@ impl Demo<'_> {
         Ok((failover, duration, switched))
     }
 
-    /// Prints the findings of the rule that uses the dataset, and checks that it matched the unpackaged program and no
-    /// packaged file.
+    /// Prints the findings of the rule that detects unpackaged programs. Checks that the rule matched the unpackaged
+    /// sample and no packaged file.
     async fn show_unpackaged(&mut self) -> Result<()> {
         let ruleset: Name = SWEEP.parse().context("invalid ruleset name")?;
         let rule: Glob = sweep::UNPACKAGED_RULE_NAME.parse()?;
@@ -502,7 +502,7 @@ impl Demo<'_> {
         Ok(())
     }
 
-    /// Checks that no lookup failed before or after the version switch.
+    /// Checks that no dataset lookup failed before or after the switch to the new dataset version.
     async fn check_lookups(&mut self, local: &LocalCluster, before: Lookups) -> Result<String> {
         let Lookups { lookups, hits, unavailable } = package_dataset::lookups(&local.config().kv).await?;
         let since = lookups - before.lookups;

@@ -24,9 +24,11 @@ const SYSCALLS: [&str; 12] = [
 ];
 
 pub(super) const UNPACKAGED_RULE_NAME: &str = "unpackaged_program";
-/// A rule that depends on the package dataset and on only the first 4 bytes of a file.
+/// A rule that matches programs that belong to no package. It needs only the package dataset and the first 4 bytes of a
+/// file.
 ///
-/// It skips archive members, such as the objects in a static library, because packages list only the archive.
+/// The rule skips archive members, such as the objects in a static library. Packages list only the archive, so every
+/// member would look unpackaged.
 const UNPACKAGED_RULE: &str = "
 rule unpackaged_program
 {
@@ -38,8 +40,8 @@ rule unpackaged_program
 }
 ";
 
-/// Writes the rules to a file in `dir`. The rule that uses the dataset is included only if `has_dataset` is true,
-/// because without a dataset that rule would match every program.
+/// Writes the rules to a file in `dir`. Includes the rule for unpackaged programs only if `has_dataset` is true.
+/// Without the package dataset, that rule would match every program.
 pub(super) fn write(dir: &Path, has_dataset: bool) -> Result<()> {
     fs::create_dir_all(dir).with_context(|| format!("failed to create {}", dir.display()))?;
     let path = dir.join("sweep.yar");

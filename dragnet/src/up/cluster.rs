@@ -51,7 +51,7 @@ impl LocalCluster {
         (self.config.settings, self.config.kv) = (settings, kv);
     }
 
-    /// Sets the URL to which alerts link. Must be called before `start`.
+    /// Sets the web UI's URL, which is used for links in alerts. Must be called before `start`.
     pub(crate) fn set_web_url(&mut self, url: Option<Url>) {
         self.config.web_url = url;
     }
@@ -136,9 +136,10 @@ impl LocalCluster {
         self.processes.pids()
     }
 
-    /// Kills a member with SIGKILL and suspends its restart until [`Self::restart_member`]. Returns its PID.
+    /// Kills a member with SIGKILL and returns its PID. The member is not restarted until [`Self::restart_member`] is
+    /// called.
     ///
-    /// The restart is suspended because a leader that is back within 1 s may keep its leadership.
+    /// An automatic restart could prevent a failover, because a leader that is back within 1 s may keep its leadership.
     pub(crate) fn kill_member(&self, member: u16) -> Result<u32> {
         self.processes.kill_and_hold(&orchestrator_name(member))
     }
@@ -190,7 +191,8 @@ async fn wait_members(addresses: Vec<String>, straggler_timeout: Option<Duration
     }
 }
 
-/// Returns the members that are not ready or that the leader does not list as voters, counting from 1.
+/// Returns the numbers of the members that are not ready, or are not voters according to the leader. Members are
+/// numbered from 1.
 async fn missing_members(addresses: &[String]) -> Vec<u16> {
     let responses = futures::future::join_all(addresses.iter().map(|address| member_status(address))).await;
     let leader = newest_leader(responses.iter().flatten());
@@ -222,7 +224,8 @@ fn newest_leader<'a>(responses: impl Iterator<Item = &'a v1::StatusResponse>) ->
     responses.filter(leads).max_by_key(|status| status.term)
 }
 
-/// Waits until a member other than `killed` is the leader. Returns its number, counting from 1, and the elapsed time.
+/// Waits until a member other than `killed` is the leader. Returns the new leader's number, counting from 1, and the
+/// elapsed time.
 pub(crate) async fn wait_other_leader(addresses: &[String], killed: u16, timeout: Duration) -> Result<(u16, Duration)> {
     let started = Instant::now();
     let others: Vec<_> =

@@ -1,4 +1,5 @@
-//! The dark-read settings of a local cluster, and the worker's arguments for them.
+//! Stores the dark-read settings of a local cluster, and converts them to worker arguments. A dark read also sends a
+//! dataset lookup to a second source, the candidate, to compare the answers.
 
 use std::{ffi::OsString, path::PathBuf};
 
@@ -13,8 +14,8 @@ use super::kv::KvConfig;
 #[derive(Debug, clap::Args)]
 #[group(id = "dark-read-args")]
 pub(crate) struct Args {
-    /// Candidate source for the dataset NAME: a URL as in --kv, or the name of another dataset. May be repeated.
-    /// Remembered like --dataset
+    /// Candidate source to compare with the dataset NAME: a URL as in --kv, or the name of another dataset. May be
+    /// repeated. Remembered like --dataset
     #[arg(long, value_name = "NAME=URL", value_parser = parse_candidate, conflicts_with_all = ["demo", "no_datasets"])]
     kv_candidate: Vec<String>,
     /// YAML or JSON file that sets, for each dataset, the percentage of keys to compare with the candidate and the
@@ -31,7 +32,7 @@ pub(crate) struct Args {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct DarkReads {
     candidates: Vec<String>,
-    /// An absolute path.
+    /// The absolute path of the `--dark-reads` file.
     file: Option<PathBuf>,
 }
 
@@ -91,7 +92,7 @@ fn parse_candidate(text: &str) -> Result<String, SourceError> {
     Ok(text.to_owned())
 }
 
-/// Splits a candidate of the form `NAME=OTHER_NAME`.
+/// Splits a `--kv-candidate` value of the form `NAME=OTHER_NAME` into its two dataset names.
 fn dataset_pair(candidate: &str) -> Option<(Name, Name)> {
     let (name, other) = candidate.split_once('=')?;
     Some((name.parse().ok()?, other.parse().ok()?))
@@ -103,7 +104,8 @@ fn current_sources(kv: &KvConfig) -> Vec<String> {
     args.windows(2).filter(|pair| pair[0] == "--kv").map(|pair| pair[1].to_string_lossy().into_owned()).collect()
 }
 
-/// Returns a candidate as `NAME=URL`, or `None` if it names a dataset that is not among the `current` sources.
+/// Converts a `--kv-candidate` value to the form `NAME=URL`. Returns `None` if the value refers to a dataset that is
+/// not in `current`, the worker's `--kv` values.
 fn resolve(candidate: &str, current: &[String]) -> Option<String> {
     let Some((name, other)) = dataset_pair(candidate) else { return Some(candidate.to_owned()) };
     let url = current.iter().find_map(|source| source.strip_prefix(&format!("{other}=")))?;

@@ -50,8 +50,8 @@ pub(crate) struct KvConfig {
     /// Externally served datasets, as values of the worker's `--kv` flag.
     pub(crate) external: Vec<String>,
     pub(crate) servers: u16,
-    /// True if each server holds only the shard for its own hash slots. Every version must then have one shard per
-    /// server.
+    /// True if each server holds only the shard for its own hash slots. Every dataset version must then have one shard
+    /// per server.
     own_shards: bool,
     port: u16,
 }
@@ -72,7 +72,8 @@ impl KvConfig {
         Ok(Self { datasets, external, servers, own_shards: false, port: settings.port })
     }
 
-    /// Makes each server fetch only the shard for its own hash slots. Every version must have one shard per server.
+    /// Makes each server fetch only the shard for its own hash slots. Every dataset version must have one shard per
+    /// server.
     #[must_use]
     pub(crate) fn with_own_shards(self) -> Self {
         Self { own_shards: true, ..self }
@@ -207,8 +208,10 @@ async fn resolve(url: &str) -> Result<LocalDataset> {
     })
 }
 
-/// Assigns separate databases to datasets with the same key prefix. Fails if datasets share a prefix and there are
-/// several servers, because several servers run in cluster mode, which has only one database.
+/// Assigns separate Redis databases to datasets with the same key prefix.
+///
+/// With several servers, a shared prefix is an error. The servers then run in cluster mode, which has only one
+/// database.
 fn assign_databases(datasets: &mut [LocalDataset], servers: u16) -> Result<()> {
     for index in 0..datasets.len() {
         let (before, rest) = datasets.split_at_mut(index);

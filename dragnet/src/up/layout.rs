@@ -77,8 +77,8 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) const FORMAT: u32 = 1;
-    /// The format version of a site's settings. It differs from a cluster's, so that releases without cell support
-    /// refuse to start the directory as a standalone cluster.
+    /// The format version of `up.json` for a site. A standalone cluster uses a different version. Releases without site
+    /// support therefore reject a site's directory instead of starting it as a standalone cluster.
     pub(crate) const SITE_FORMAT: u32 = 2;
 
     /// Merges command-line options with the stored settings. Fails if they conflict with an existing cluster.
@@ -155,8 +155,8 @@ impl Settings {
         Self { group: group.or(self.group).filter(|_| !clear), ..self }
     }
 
-    /// Replaces the password file if one is given, or removes it if `clear` is true. Fails if the worker could not use
-    /// the resulting file.
+    /// Sets the path of the archive password file to `given`, if any. If `clear` is true, forgets the path instead.
+    /// Fails if the worker could not use the selected file.
     pub(crate) fn with_archive_passwords(self, given: Option<PathBuf>, clear: bool) -> Result<Self> {
         let problem = match given {
             Some(_) => "--archive-passwords: failed to load the file",

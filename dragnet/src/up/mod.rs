@@ -98,7 +98,7 @@ pub(crate) struct Args {
     pub(crate) kv: Vec<String>,
     #[command(flatten)]
     pub(crate) dark_reads: dark_reads::Args,
-    /// Clear the remembered datasets and their candidates
+    /// Clear the remembered datasets and their --kv-candidate sources
     #[arg(long, conflicts_with_all = ["datasets", "kv"])]
     pub(crate) no_datasets: bool,
     /// File with passwords to try on encrypted archives after `infected`, one per line. It can be changed without a

@@ -28,7 +28,8 @@ const SITE_ENTRIES: [&str; 3] = ["cells", "site.yaml", "site.yaml.next"];
 
 /// Creates the cluster's directories, accessible only to the owner, root and the configured group.
 ///
-/// The data directory itself may be shared, so it is restricted only if it contains nothing but the cluster's files.
+/// The top-level data directory may have other uses. Its permissions are restricted only if it contains nothing but the
+/// cluster's files.
 pub(super) fn create_dirs(layout: &Layout, settings: &Settings) -> Result<()> {
     let group = match &settings.group {
         None => None,

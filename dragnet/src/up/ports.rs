@@ -5,12 +5,12 @@ use std::{io::ErrorKind, net::TcpListener, time::Duration};
 use anyhow::{Context as _, Result, bail};
 use tokio::time::{Instant, sleep};
 
-/// Distance between candidate base ports.
+/// Step by which the first orchestrator's port is increased during the search for free ports.
 const STEP: u16 = 10;
 
-/// Fails if a port is in use, with an error that names it and suggests a fix.
+/// Fails if a required port is in use. The error names the port and suggests a fix.
 ///
-/// Retries for the duration `timeout`, because the children of a killed `up` hold their ports until they exit. `fixed`
+/// Retries for up to `timeout`, because the child processes of a killed `dragnet up` may still hold the ports. `fixed`
 /// is true if the cluster already exists and cannot change its ports.
 pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
     if first.checked_add(members).is_none() {
@@ -34,8 +34,8 @@ pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout
     }
 }
 
-/// Returns the first usable base port, searching from the port `from`. A base port is usable if the `members`
-/// consecutive ports that start at it are free, and so is the base port plus each of `offsets`.
+/// Searches upward from `from`, in steps of `STEP`, for a base port at which all required ports are free. The required
+/// ports are `members` consecutive ports starting at the base, and the base plus each of `offsets`.
 pub(crate) fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
     let span = offsets.iter().copied().max().unwrap_or(0).max(members);
     let bases = (from..u16::MAX - span).step_by(STEP.into());

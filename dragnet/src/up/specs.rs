@@ -72,8 +72,10 @@ pub(super) fn orchestrator(config: &ClusterConfig, member: Member<'_>, mode: Sta
     Ok(ProcessSpec { name, program: "orchestrator", args, log, grace_period: ORCHESTRATOR_GRACE_PERIOD })
 }
 
-/// Writes the topology file and returns the key-value servers. Nothing needs to wait for them: a worker that cannot
-/// reach them notes this in its findings and retries.
+/// Writes the topology file, and returns the process specifications of the key-value servers.
+///
+/// Startup does not need to wait for these servers. If a worker cannot reach them, it records the failed lookup in its
+/// findings and retries.
 pub(super) fn kv_servers(config: &ClusterConfig) -> Result<Vec<ProcessSpec>> {
     let ClusterConfig { layout, kv, .. } = config;
     kv.write_topology(layout)?;

@@ -1,4 +1,5 @@
-//! Runs the web server of a local cluster. The cluster works without it, so its failures are only warnings.
+//! Runs the web server of a local cluster. A web server failure is only a warning, because the cluster works without
+//! the web server.
 
 use std::{ffi::OsString, fs, os::unix::fs::DirBuilderExt as _, time::Duration};
 
@@ -35,7 +36,7 @@ pub(crate) struct Args {
     no_web: bool,
 }
 
-/// The process of the web server, which is supervised apart from those of the cluster.
+/// The web server's process. It is supervised separately from the cluster's processes.
 pub(crate) struct LocalWeb {
     args: Args,
     processes: ProcessGroup,
@@ -54,10 +55,11 @@ impl LocalWeb {
         Self { args, processes: ProcessGroup::new(on_status), url: None }
     }
 
-    /// Starts the server, waits until it listens and returns its URL. Returns `None` if it is disabled or fails to
-    /// start.
+    /// Starts the web server, waits until it listens, and returns its URL. Returns `None` if the server is disabled or
+    /// fails to start.
     ///
-    /// Call this before starting the orchestrators. They need the URL, and the server may choose another port.
+    /// Call this before starting the orchestrators, which need the URL. The URL is not known in advance, because the
+    /// server picks another port if the requested port is in use.
     pub(crate) async fn start(&mut self, config: &ClusterConfig) -> Option<Url> {
         let dir = StateDir::of_local_cluster(config.layout.root());
         // Remove the URL file of an earlier run, so that its URL is not mistaken for the new server's.
@@ -143,7 +145,7 @@ async fn wait_url(dir: &StateDir) -> Url {
 }
 
 impl WebAccess {
-    /// Prints the login link, and the command that prints another.
+    /// Prints the login link, and the command that creates a new link.
     pub(crate) fn print(&self, layout: &Layout, out: &mut Out) -> Result<()> {
         let root = layout.root().to_string_lossy();
         let is_default =

@@ -50,7 +50,7 @@ fn add_cells(text: &str, dir: &Path, cells: &[LocalCell]) -> Result<String> {
     let entries: String = missing.iter().map(|cell| entry(cell, indent, newline)).collect();
     let text = [before.concat(), entries, after.concat()].concat();
     if !SiteFile::parse(&text, dir).is_ok_and(|file| cells.iter().all(|cell| is_listed(&file, cell))) {
-        bail!("its `cells` lack this entry: {}", entry(first, "", ""));
+        bail!("the `cells` map lacks this entry: {}", entry(first, "", ""));
     }
     Ok(text)
 }

@@ -29,7 +29,7 @@ const ROUTER: &str = "router";
 const CONTROLLER: &str = "controller";
 /// Shutdown grace period for the router and the controller, which keep no state.
 const GRACE_PERIOD: Duration = Duration::from_secs(15);
-/// Time to wait for existing cells. The site then starts without those that are not ready.
+/// Time to wait for existing cells to become ready. After this time, the site starts without the remaining cells.
 const STRAGGLER_TIMEOUT: Duration = Duration::from_secs(20);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -61,7 +61,7 @@ pub(super) async fn start(config: &mut ClusterConfig, processes: &mut ProcessGro
     processes.wait_for(wait_joined(&address, &ready_cells), CONTROLLER).await
 }
 
-/// Starts the orchestrators, bootstrapping those of new cells. Returns the cells that are ready.
+/// Starts each cell's orchestrator, and bootstraps the cells that are new. Returns the cells that are ready.
 async fn start_cells(config: &mut ClusterConfig, processes: &mut ProcessGroup) -> Result<Vec<LocalCell>> {
     // Save the count and fix the port first, so that cells whose bootstrap is interrupted are started again.
     config.settings.bootstrapped = true;
@@ -95,7 +95,8 @@ async fn start_cells(config: &mut ClusterConfig, processes: &mut ProcessGroup) -
     Ok(ready_cells)
 }
 
-/// Waits until the controller has added the cells to the placement.
+/// Waits until the site controller has added `cells` to the placement, which records the site's cells and their
+/// tenants.
 async fn wait_joined(router: &str, cells: &[LocalCell]) {
     let have_joined = async || {
         let mut client = SiteClient::new(protocol::client::channel(router).ok()?);
@@ -115,7 +116,7 @@ async fn wait_routed(address: &str, cells: usize) {
     }
 }
 
-/// Stops the clients of the cells first, and the orchestrators last.
+/// Stops the site's processes. The orchestrators stop last, after the processes that connect to them.
 pub(super) async fn stop(config: &ClusterConfig, processes: &ProcessGroup) {
     let cells = config.settings.local_cells();
     processes.stop(&[ROUTER.to_owned(), CONTROLLER.to_owned()]).await;

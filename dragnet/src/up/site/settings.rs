@@ -8,14 +8,15 @@ use crate::up::layout::Settings;
 
 /// The maximum number of cells. The reserved port ranges have room for this many.
 pub(crate) const MAX_CELLS: u16 = 8;
-/// Offset of the first cell's port from the router's. Clients try the 2 ports after the router's by default, and must
-/// not find a cell there.
+/// Offset of the first cell's port from the router's port. By default, clients also try the 2 ports after the router's
+/// port, so no cell may listen on those.
 const PORT_OFFSET: u16 = 50;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CellCounts {
     total: u16,
-    /// The number of cells that exist. They never bootstrap again, even if their data is missing.
+    /// The number of cells that have been bootstrapped. These cells never bootstrap again, even if their data is
+    /// missing.
     bootstrapped: u16,
 }
 

@@ -37,13 +37,14 @@ pub struct AlertDestinationSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another AlertDestination for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
-    /// Site that sends the alerts, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+    /// Site that sends the alerts, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site_ref: Option<SiteRef>,
     /// Format of the alerts. `json`, `ocsf` and `ecs` are sent as webhooks, and are signed according to the Standard
     /// Webhooks specification.
     pub format: AlertFormat,
-    /// URL of the receiver. Everyone who can view this resource can read it, so use `urlFrom` if it contains a secret.
+    /// URL of the receiver. If the URL contains a secret, use `urlFrom` instead: this field is visible to everyone who
+    /// can view the resource.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 2048))]
     #[x_kube(validation = (schemas::IS_PLAIN_URL, "url must be http://host/path or https://host/path; use urlFrom for a URL with a query"))]
@@ -67,8 +68,8 @@ pub struct AlertDestinationSpec {
     /// Includes the matched bytes in alerts.
     #[serde(default)]
     pub include_matches: bool,
-    /// Maximum number of alerts that each rule may send per hour, or 0 for no limit. Further alerts are not sent, and a
-    /// later notice reports their number. Default: 10 for Slack, and otherwise 0.
+    /// Maximum number of alerts that each rule may send per hour, or 0 for no limit. Alerts over the limit are not
+    /// sent, and a later notice reports how many were suppressed. Default: 10 for Slack, and otherwise 0.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self >= 0", "maxPerRulePerHour must not be negative; 0 means no limit"))]
     pub max_per_rule_per_hour: Option<i32>,
@@ -112,7 +113,8 @@ pub enum Severity {
 /// A key of a Secret in this namespace.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SecretKey {
-    /// Name of the Secret. The operator needs permission to read it; see the chart's value `rbac.userSecrets`.
+    /// Name of the Secret. The operator needs permission to read the Secret; see the Helm chart's value
+    /// `rbac.userSecrets`.
     #[serde(default = "default_secret")]
     #[schemars(length(min = 1, max = 253))]
     pub name: String,
@@ -125,19 +127,19 @@ pub struct SecretKey {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct AlertFilter {
-    /// Names of rulesets, any of which may match.
+    /// Names of rulesets. A finding must come from one of these rulesets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub rulesets: Vec<String>,
-    /// Names of corpora, any of which may match.
+    /// Names of corpora. A finding must come from one of these corpora.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub corpora: Vec<String>,
-    /// Glob patterns of rule names, such as `ransom_*`, any of which may match.
+    /// Glob patterns of rule names, such as `ransom_*`. A finding's rule must match one of the patterns.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "set"))]
     pub rules: Vec<String>,
-    /// Rule tags, any of which may match.
+    /// Rule tags. A finding's rule must have at least one of these tags.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 128)), extend("x-kubernetes-list-type" = "set"))]
     pub tags: Vec<String>,
@@ -165,7 +167,7 @@ pub struct AlertDestinationStatus {
     /// Numbers of alerts: `due = delivered + pending + heldBack + failed`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub receipt: Option<AlertReceipt>,
-    /// Result of the last test that the annotation `dragnet.dev/test` requested.
+    /// Result of the last test alert. Set the annotation `dragnet.dev/test` to send a test alert.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub test: Option<AlertTest>,
     /// Last value of the `dragnet.dev/replay` annotation that the operator acted on. A replay queues alerts for all
@@ -191,7 +193,8 @@ pub struct AlertReceipt {
     pub held_back: i64,
     /// Number of alerts that were rejected permanently or lost.
     pub failed: i64,
-    /// Number of scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
+    /// Number of scan results that the orchestrator leader has not checked for alerts yet. Alerts from these results
+    /// are not included in `due` and `pending`.
     #[serde(default)]
     pub uncounted_results: i64,
 }

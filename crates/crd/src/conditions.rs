@@ -1,7 +1,8 @@
-//! Status conditions: the types that each kind has, what `True` means, and all reasons.
+//! Defines the status conditions of each resource kind, their meanings and their `reason` values.
 //!
 //! Every kind has `Ready`, `Progressing`, `Degraded` and `Paused` from its first reconcile, so that
-//! `kubectl wait --for=condition=Ready` always has a condition to wait for. Messages name the field and the remedy.
+//! `kubectl wait --for=condition=Ready` always has a condition to wait for. A condition's message names the field at
+//! fault and the remedy.
 
 use std::fmt;
 
@@ -176,7 +177,8 @@ pub mod reason {
     pub const STORAGE_REFUSED: &str = "StorageRefused";
     /// Object storage does not respond, or returns errors.
     pub const STORAGE_UNREACHABLE: &str = "StorageUnreachable";
-    /// The operator cannot create an object, because an object that does not belong to this resource has the same name.
+    /// The operator cannot create an object because the name is taken. The existing object does not belong to this
+    /// resource.
     pub const NAME_TAKEN: &str = "NameTaken";
     /// The API server rejected a write by the operator.
     pub const API_REFUSED: &str = "ApiRefused";
@@ -232,7 +234,8 @@ pub mod reason {
     pub const VERSION_NOT_FOUND: &str = "VersionNotFound";
     /// No version exists yet.
     pub const NO_VERSION: &str = "NoVersion";
-    /// An Orchestrator's configuration prevents it from being a cell of the Site. The message names the field.
+    /// An Orchestrator cannot join the Site as a cell because of a setting in the Orchestrator's spec. The message
+    /// names the field.
     pub const CELL_UNSUITABLE: &str = "CellUnsuitable";
     /// A cell has not joined the site yet, or does not respond.
     pub const CELL_UNREACHABLE: &str = "CellUnreachable";
@@ -256,8 +259,8 @@ pub mod reason {
     pub const SCANNING: &str = "Scanning";
     /// `spec.expires` has passed.
     pub const EXPIRED: &str = "Expired";
-    /// The operator lacks permission to read a Secret. The chart's value `rbac.userSecrets` lists the Secrets that it
-    /// can read.
+    /// The operator lacks permission to read a Secret. The Helm chart's value `rbac.userSecrets` lists the Secrets that
+    /// the operator may read.
     pub const SECRET_FORBIDDEN: &str = "SecretForbidden";
     /// The Orchestrator cannot accept a destination or feed yet, for example during an upgrade or without a keyring.
     pub const ORCHESTRATOR_NOT_READY: &str = "OrchestratorNotReady";
@@ -267,10 +270,10 @@ pub mod reason {
     pub const DELIVERY_FAILING: &str = "DeliveryFailing";
     /// The first revision of a feed is being fetched.
     pub const FETCHING: &str = "Fetching";
-    /// The last poll of a feed failed. It is retried.
+    /// The last poll of a feed failed. The poll is retried.
     pub const FEED_FAILING: &str = "FeedFailing";
-    /// The newest revision of a feed removes too many rules or matches known-good files. It is not applied until a user
-    /// accepts it.
+    /// The newest revision of a feed removes too many rules or matches known-good files. The revision is not applied
+    /// until a user accepts it.
     pub const UPDATE_HELD: &str = "UpdateHeld";
     /// The newest revision of a feed cannot be used, for example because it does not compile.
     pub const UPDATE_REJECTED: &str = "UpdateRejected";

@@ -33,7 +33,7 @@ pub struct CorpusSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another Corpus for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
-    /// Site that manages this corpus, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+    /// Site that manages this corpus, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site_ref: Option<SiteRef>,
     /// Location of the files: `s3://bucket/prefix`, `gs://bucket/prefix` or
@@ -46,7 +46,7 @@ pub struct CorpusSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
     pub include: Vec<String>,
-    /// Glob patterns of the files to skip, relative to the URL. They take precedence over `include`.
+    /// Glob patterns of the files to skip, relative to the URL. These patterns take precedence over `include`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 256)))]
     pub exclude: Vec<String>,
@@ -77,9 +77,9 @@ pub struct CorpusSpec {
     /// Whether small segments are merged in the background.
     #[serde(default = "default_enabled")]
     pub compaction: bool,
-    /// BatchDatasets in which files are looked up. They must be in this namespace, or in the Site's namespace if
-    /// `siteRef` is set. If several datasets contain a file, rules see the values from the dataset that is listed
-    /// first.
+    /// Names of the BatchDatasets in which scanned files are looked up. The datasets must be in this namespace, or in
+    /// the Site's namespace if `siteRef` is set. If several datasets contain a file, rules see the values from the
+    /// first such dataset in this list.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,

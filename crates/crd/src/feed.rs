@@ -18,9 +18,9 @@ pub struct Feed {
     #[schemars(length(max = 1024))]
     #[x_kube(validation = (schemas::IS_PLAIN_URL, "feed.url must be https://host/path, without credentials or a query; put credentials in feed.credentialsSecret"))]
     pub url: Option<String>,
-    /// Secret with the keys `url`, `password` (or a token) and optionally `username`. The credentials are used only if
-    /// the feed's URL is at or below that `url`. The operator needs permission to read the Secret; see the chart's
-    /// value `rbac.userSecrets`.
+    /// Secret with the feed's credentials. Its keys are `url`, `password` (which may hold a token) and optionally
+    /// `username`. The credentials are used only if the feed's URL is at or below the Secret's `url`. The operator
+    /// needs permission to read the Secret; see the Helm chart's value `rbac.userSecrets`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials_secret: Option<LocalRef>,
     /// CA certificates of the server in PEM format. Not needed for a publicly trusted CA.
@@ -71,7 +71,7 @@ pub struct GitSource {
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FeedStatus {
-    /// Whether the feed is approved. Until then, its source is not contacted.
+    /// Whether the feed is approved. The source of an unapproved feed is not contacted.
     #[serde(default)]
     pub approved: bool,
     /// Whether `spec.allowedFeeds` of the Orchestrator or Site allows the feed's URL. Removing the URL from that list
@@ -81,7 +81,8 @@ pub struct FeedStatus {
     /// Last applied revision: a commit ID for a git repository, or the SHA-256 of the file for a URL.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<String>,
-    /// Newer revision that was held or rejected. The condition `Degraded` gives the reason.
+    /// Newer revision of the feed that was rejected or is waiting for a user to accept it. The condition `Degraded`
+    /// gives the reason.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub blocked_revision: Option<String>,
 }

@@ -68,17 +68,17 @@ pub struct OrchestratorSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("duration(self) >= duration('1h') && duration(self) <= duration('87600h')", "forgetAfter must be between 1h and 87600h, which is ten years"))]
     pub forget_after: Option<Span>,
-    /// Client authentication mode: `strict` requires a client certificate (mTLS), `open` gives every client full access
-    /// without TLS, and `both` accepts certificates but also gives clients without one full access. A change is applied
-    /// as a rolling update. Default: the chart's `access` value (`strict`) for a new cluster, and `open` for a cluster
-    /// created before this field existed.
+    /// Client authentication mode. `strict` requires a client certificate (mTLS). `open` gives every client full access
+    /// without TLS. `both` accepts certificates, but also gives full access to clients without a certificate. A change
+    /// is applied as a rolling update. Default: the Helm chart's `access` value (`strict`) for a new cluster, and
+    /// `open` for a cluster created before this field existed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
     /// A server for the web UI and the HTTP API, in front of this cluster. `{}` enables it with the defaults. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
     /// URL prefixes of trusted rule feeds, such as `https://github.com/acme`. A YaraRuleset's feed is approved
-    /// automatically if its URL is at or below one of them. Other feeds need `dragnet feeds approve`.
+    /// automatically if the feed's URL is at or below one of these prefixes. Other feeds need `dragnet feeds approve`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query"))]
@@ -105,7 +105,7 @@ pub enum Access {
     /// No authentication and no TLS.
     #[default]
     Open,
-    /// Clients with a certificate are limited to their role. Clients without one have full access.
+    /// Clients with a certificate are limited to their role. Clients without a certificate have full access.
     Both,
     /// Clients must present a certificate.
     Strict,
@@ -161,8 +161,8 @@ pub struct Backup {
     #[schemars(length(max = 1024))]
     #[x_kube(validation = (schemas::IS_BUCKET, "backup.url must be s3://bucket/prefix, gs://bucket/prefix or az://container@account.blob.core.windows.net/prefix; pods share no files, so file:// cannot work"))]
     pub url: String,
-    /// Separate credentials for the backups, so that they survive the loss or compromise of the main storage. Default:
-    /// the credentials of `storage`.
+    /// Separate credentials for the backup location, so that the backups survive the loss or compromise of the main
+    /// storage. Default: the credentials of `storage`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub credentials: Option<ObjectCredentials>,
     /// Time between backups.
@@ -212,8 +212,8 @@ pub struct OrchestratorStatus {
     /// Generation of the spec that this status describes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// ID of the Raft cluster. It is recorded before bootstrap, so that the cluster is bootstrapped only once. The
-    /// cluster exists once `founded` is true.
+    /// ID of the Raft cluster. The operator records the ID before bootstrapping, so that a retry cannot create a second
+    /// cluster. The cluster exists once `founded` is true.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub cluster_id: Option<String>,
     /// Whether the cluster has been bootstrapped. After that, only an explicit recovery creates another cluster.
@@ -227,8 +227,8 @@ pub struct OrchestratorStatus {
     /// removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoveryStatus>,
-    /// Recovery request that was completed, recorded so that it runs only once. This field is cleared when the
-    /// `dragnet.dev/recover-from` annotation is removed.
+    /// Last completed recovery request. The operator records the request so as not to run the same recovery twice. This
+    /// field is cleared when the `dragnet.dev/recover-from` annotation is removed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recovered_from: Option<String>,
     /// Name of the leader's pod.
@@ -293,8 +293,9 @@ pub struct AccessStatus {
     /// Mode with which members are currently started. It is temporarily `both` during a change between `open` and
     /// `strict`.
     pub members: Access,
-    /// Signer name for users' CertificateSigningRequests. If absent, users read a certificate from the Secret
-    /// `dragnet-viewer`, `dragnet-analyst`, `dragnet-curator` or `dragnet-admin`, as far as RBAC permits.
+    /// Signer name that users put in a CertificateSigningRequest to obtain a client certificate. If this field is
+    /// absent, users instead read a certificate from the Secret `dragnet-viewer`, `dragnet-analyst`, `dragnet-curator`
+    /// or `dragnet-admin`. RBAC controls who may read each Secret.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signer: Option<String>,
 }
@@ -356,12 +357,12 @@ pub struct RollStatus {
     pub template: String,
     /// Number of pods that have been updated.
     pub updated: i32,
-    /// Whether the update was caused by an operator upgrade and waits until the updates of other clusters have
-    /// finished.
+    /// Whether this rolling update is queued behind the updates of other clusters. Only updates caused by an operator
+    /// upgrade are queued.
     #[serde(default)]
     pub staged: bool,
-    /// Whether the update is exempt from the `upgradesAtATime` limit, because a change to this resource's spec caused
-    /// the update, or because members were already missing.
+    /// Whether this rolling update is exempt from `upgradesAtATime`, the limit on concurrent updates. An update is
+    /// exempt if a change to this resource's spec caused it, or if members were already missing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub aside: bool,
 }
@@ -383,7 +384,7 @@ pub struct BackupStatus {
     /// Number of stored backups of this cluster.
     #[serde(default)]
     pub kept: i32,
-    /// Error of the last attempt, if it failed.
+    /// Error of the last backup attempt, if that attempt failed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error: Option<String>,
     /// Last value of the `dragnet.dev/backup` annotation for which a backup was written.

@@ -70,16 +70,16 @@ pub struct ScanWorkerSpec {
     /// Credentials for reading the files of corpora. Default: those of the Orchestrator's `storage`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<ObjectCredentials>,
-    /// Secret with a `passwords` key that lists passwords for encrypted archives, one per line. `infected` is always
-    /// tried. Running pods pick up changes. Use the same Secret for all pools of an Orchestrator.
+    /// Secret with a `passwords` key that lists passwords for encrypted archives, one per line. The password `infected`
+    /// is always tried. Running pods pick up changes. Use the same Secret for all ScanWorkers of an Orchestrator.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive_passwords_secret: Option<LocalRef>,
     /// BatchDatasets in this namespace in which files can be looked up.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 63)), extend("x-kubernetes-list-type" = "set"))]
     pub datasets: Vec<String>,
-    /// Dark reads, which test a candidate BatchDataset as a replacement for an entry of `datasets`. A changed
-    /// percentage takes effect in about a minute, without restarting pods.
+    /// Dark reads, which test a replacement for an entry of `datasets` by also sending a percentage of its lookups to
+    /// another BatchDataset. A changed percentage takes effect in about a minute, without restarting pods.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["dataset"]))]
     pub dark_reads: Vec<DarkRead>,
@@ -99,23 +99,25 @@ pub struct ScanWorkerSpec {
     pub paused: bool,
 }
 
-/// A candidate source for a dataset, and the share of lookups that use it.
+/// A possible replacement for a dataset, and the percentage of lookups that are sent to the replacement.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("self.candidate != self.dataset", "a candidate in darkReads must differ from its dataset"))]
 pub struct DarkRead {
-    /// The current source: a BatchDataset that is listed in `datasets`. Corpora keep using this name.
+    /// Name of the BatchDataset that is currently in use. It must be listed in `datasets`. Corpora keep using this
+    /// name.
     #[schemars(length(min = 1, max = 63))]
     pub dataset: String,
-    /// The candidate source: another BatchDataset in this namespace.
+    /// Name of the BatchDataset to test as a replacement for `dataset`. It must be in this namespace.
     #[schemars(length(min = 1, max = 63))]
     pub candidate: String,
-    /// Percentage of looked-up keys that are read from both sources. The two values are compared in the background.
+    /// Percentage of looked-up keys that are read from both `dataset` and `candidate`. The two values are compared in
+    /// the background.
     #[serde(default)]
     #[schemars(range(min = 0, max = 100))]
     pub compare: f64,
-    /// Percentage of keys that are served by the candidate instead of the current source. Rules see the candidate's
-    /// values for these keys, and findings store them.
+    /// Percentage of keys that are served by `candidate` instead of `dataset`. For these keys, rules and findings use
+    /// the values from `candidate`.
     #[serde(default)]
     #[schemars(range(min = 0, max = 100))]
     pub live: f64,
@@ -126,8 +128,9 @@ pub struct DarkRead {
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("self.minReplicas <= self.maxReplicas", "autoscaling.minReplicas must not be above autoscaling.maxReplicas"))]
 pub struct Autoscaling {
-    /// Minimum number of pods. With 0, the pool scales to zero when no work is pending. Each corpus listing that
-    /// becomes due starts a pod again, so set the `listingInterval` of corpora well above `stabilization`.
+    /// Minimum number of pods. With 0, the pool scales to zero when no work is pending. A pod starts again whenever a
+    /// corpus is due to be listed. To let the pool stay at zero, set each corpus's `listingInterval` well above
+    /// `stabilization`.
     #[serde(default)]
     #[x_kube(validation = ("self >= 0 && self <= 10000", "autoscaling.minReplicas must be between 0 and 10000"))]
     pub min_replicas: i32,
@@ -143,8 +146,7 @@ pub struct Autoscaling {
     #[serde(default = "default_stabilization")]
     #[x_kube(validation = ("duration(self) <= duration('24h')", "autoscaling.stabilization must be at most 24h"))]
     pub stabilization: Span,
-    /// Maximum number of pods added in one step. Default: the current number of pods, which doubles the pool, and at
-    /// least 4.
+    /// Maximum number of pods added in one scaling step. Default: the current number of pods or 4, whichever is larger.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self >= 1 && self <= 10000", "autoscaling.maxStepUp must be between 1 and 10000"))]
     pub max_step_up: Option<i32>,
@@ -197,7 +199,7 @@ pub struct ScanWorkerStatus {
     /// Approximate number of segments that wait for a worker.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backlog_segments: Option<i64>,
-    /// Number of pods that the backlog calls for, within the limits. Absent without `autoscaling`.
+    /// Number of pods needed for the backlog, limited by `minReplicas` and `maxReplicas`. Absent without `autoscaling`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub recommended_replicas: Option<i32>,
     #[serde(default)]

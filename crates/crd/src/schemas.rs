@@ -34,8 +34,8 @@ pub(crate) fn conditions(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Returns the schema of a quantity. It has no pattern, because a pattern error would replace the readable message of
-/// the field's own CEL rule.
+/// Returns the schema of a Kubernetes quantity. Each field validates its quantity with a CEL rule that has a readable
+/// message. The schema has no `pattern`, because users would then see the pattern error instead of that message.
 pub(crate) fn quantity(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "string", "maxLength": 32 })
 }
@@ -57,8 +57,8 @@ pub(crate) fn quantities(_: &mut SchemaGenerator) -> Schema {
     })
 }
 
-/// Returns the schema of a Kubernetes object that is passed through unchanged. The API server validates it as part of
-/// the pod.
+/// Returns the schema of a Kubernetes object that is copied into pods unchanged. The API server validates the object as
+/// part of the pod.
 pub(crate) fn passthrough(_: &mut SchemaGenerator) -> Schema {
     json_schema!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true })
 }

@@ -25,8 +25,8 @@ use crate::{PodOverrides, Resources, Span, StorageLocation, Web, schemas};
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = ("!has(self.tenants) || self.tenants.all(t, !has(t.pin) || self.cells.exists(c, c.name == t.pin))", "a tenant's pin must be the name of one of spec.cells"))]
 pub struct SiteSpec {
-    /// Object storage in which the site records each tenant's cell and the progress of moves between cells. It must be
-    /// outside the storage of every cell.
+    /// Object storage in which the site records each tenant's cell and the progress of moves between cells. This
+    /// location must be outside the storage of every cell.
     #[x_kube(validation = ("self.url == oldSelf.url", "storage.url cannot change: the site would lose the placement of its tenants"))]
     pub storage: StorageLocation,
     /// The cells: Orchestrators in this namespace with `access: strict`, each with its own storage URL and
@@ -34,7 +34,8 @@ pub struct SiteSpec {
     #[schemars(length(max = 64), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["name"]))]
     #[x_kube(validation = ("self.exists(c, !has(c.spare) || !c.spare)", "cells must list at least one cell that is not a spare"))]
     pub cells: Vec<SiteCell>,
-    /// Namespaces whose Corpora, YaraRulesets and AlertDestinations may name this Site in `siteRef`. Each is one tenant.
+    /// Namespaces whose Corpora, YaraRulesets and AlertDestinations may name this Site in `siteRef`. Each namespace is
+    /// one tenant.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 500), extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["namespace"]))]
     pub tenants: Vec<SiteTenant>,
@@ -59,7 +60,7 @@ pub struct SiteSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub web: Option<Web>,
     /// URL prefixes of trusted rule feeds, such as `https://github.com/acme`. Any tenant's feed is approved
-    /// automatically if its URL is at or below one of them. Other feeds need `dragnet feeds approve`.
+    /// automatically if the feed's URL is at or below one of these prefixes. Other feeds need `dragnet feeds approve`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedFeeds must be URLs such as https://github.com/acme, without credentials or a query"))]
@@ -70,7 +71,7 @@ pub struct SiteSpec {
     #[schemars(length(max = 64), inner(length(min = 1, max = 1024)))]
     #[x_kube(validation = (schemas::ARE_PLAIN_URLS, "allowedQueues must be URLs such as https://sqs.REGION.amazonaws.com/ACCOUNT, without credentials or a query"))]
     pub allowed_queues: Vec<String>,
-    /// Suspends reconciliation. Pods keep running, and moves continue.
+    /// Suspends reconciliation. Pods keep running, and tenant moves between cells continue.
     #[serde(default)]
     pub paused: bool,
 }
@@ -103,8 +104,9 @@ pub struct SiteTenant {
     #[schemars(length(max = 63))]
     #[x_kube(validation = ("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')", "namespace must be the name of a namespace: a-z, 0-9 and dashes"))]
     pub namespace: String,
-    /// URL prefixes that the tenant's corpora may use, such as `s3://samples/red`. Required, because a cell's workers
-    /// can read the files of every tenant in the cell.
+    /// URL prefixes that the tenant's corpora may use, such as `s3://samples/red`. This field is required. A cell's
+    /// workers can read the files of every tenant in the cell, so an unrestricted tenant could scan another tenant's
+    /// files.
     #[schemars(length(min = 1, max = 16), inner(length(min = 1, max = 1024)))]
     pub allowed_prefixes: Vec<String>,
     /// Cell to pin the tenant to. The tenant moves there if necessary, and stays there. Default: the site chooses a
@@ -208,7 +210,8 @@ pub struct SiteTenantStatus {
     /// Cell to which the tenant is pinned.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pinned_to: Option<String>,
-    /// Whether the pin comes from the spec. Such a pin is removed when the spec no longer has it.
+    /// Whether `pinnedTo` comes from this tenant's `pin` in the spec. If so, removing `pin` from the spec unpins the
+    /// tenant.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pinned_by_spec: bool,
     /// The tenant's move to another cell, if one is in progress.

@@ -22,7 +22,8 @@ pub struct Web {
     #[schemars(length(max = 300))]
     #[x_kube(validation = ("self.matches('^https?://[-a-zA-Z0-9.]+(:[0-9]{1,5})?/?$')", "web.publicUrl must be https://host or https://host:port, without a path"))]
     pub public_url: Option<String>,
-    /// An Ingress for the server. It also opens the server's port to all sources in the NetworkPolicy. Default: none.
+    /// An Ingress for the web server. Setting this field also opens the server's port to all sources in the
+    /// NetworkPolicy. Default: none.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ingress: Option<WebIngress>,
     /// Login through an OpenID Connect provider. Default: only login links and API tokens.
@@ -72,8 +73,8 @@ pub struct Oidc {
     #[schemars(length(max = 1024))]
     #[x_kube(validation = ("self.startsWith('https://')", "web.oidc.issuer must begin with https://"))]
     pub issuer: String,
-    /// ID of the client that is registered with the provider. Its redirect URL is the public URL followed by
-    /// `/api/v1/auth/oidc/callback`.
+    /// ID of the client that is registered with the provider. The client's redirect URL is the web server's public URL
+    /// followed by `/api/v1/auth/oidc/callback`.
     #[schemars(length(min = 1, max = 512))]
     pub client_id: String,
     /// Secret whose key `client-secret` holds the client's secret. Default: the client is public.

@@ -39,7 +39,7 @@ pub struct YaraRulesetSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self == oldSelf", "orchestratorRef cannot change: create another YaraRuleset for another Orchestrator"))]
     pub orchestrator_ref: Option<OrchestratorRef>,
-    /// Site that manages this ruleset, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+    /// Site that manages this ruleset, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site_ref: Option<SiteRef>,
     /// Rule files. Required unless `feed` is set.
@@ -170,7 +170,7 @@ pub struct YaraRulesetStatus {
     /// Site that manages this ruleset, as `NAMESPACE/NAME`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
-    /// Active version.
+    /// Number of the ruleset's active version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub version: Option<i64>,
     /// Digest of the active version's rules.
@@ -276,7 +276,8 @@ pub struct ArchiveTotals {
     pub members: i64,
     /// Total size of the unpacked data, in bytes.
     pub expanded_bytes: i64,
-    /// Number of archives that were not fully scanned. Those without a finding also count as `excepted`.
+    /// Number of archives that were not fully scanned. If such an archive has no finding, it is also counted in
+    /// `excepted`.
     pub incomplete: i64,
     /// Number of incomplete archives for each reason, such as `encrypted`. One archive may count under several reasons.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

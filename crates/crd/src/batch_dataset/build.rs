@@ -94,9 +94,9 @@ pub struct Build {
     #[serde(default = "default_build_deadline")]
     #[x_kube(validation = ("duration(self) >= duration('10s') && duration(self) <= duration('168h')", "build.deadline must be between 10s and 168h"))]
     pub deadline: Span,
-    /// Number of newest versions to keep in object storage after a build. The announced, pinned, served and previous
-    /// versions are also kept, as is every version that this resource names. Default: keep all. Do not set this field
-    /// if other resources serve the same versions.
+    /// Number of newest dataset versions to keep in object storage after a build. Default: keep all. An older version
+    /// is also kept if it is announced, pinned, served, the previous version, or named in this resource. Do not set
+    /// this field if other resources serve the same versions.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = ("self >= 2 && self <= 1000", "build.keep must be between 2 and 1000"))]
     pub keep: Option<i32>,

@@ -37,8 +37,8 @@ pub struct BatchDatasetSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
-    /// Object storage location of the versions. The operator builds versions from the input in `source`, or you build
-    /// them elsewhere with `dragnet dataset build`.
+    /// Object storage location of the dataset's versions. The operator builds versions from the input in `source`.
+    /// Alternatively, build them yourself with `dragnet dataset build`.
     #[x_kube(validation = ("self.url == oldSelf.url", "versions.url cannot change: create another BatchDataset for a different location"))]
     pub versions: StorageLocation,
     /// Input files to build versions from. Omit it if versions are built elsewhere.
@@ -63,7 +63,8 @@ pub struct BatchDatasetSpec {
     #[serde(default = "two")]
     #[x_kube(validation = ("self >= 0 && self <= 16", "replicas must be between 0 and 16"))]
     pub replicas: i32,
-    /// Version to serve: `latest`, or a version name, which pins that version and overrides a pin in storage.
+    /// Dataset version to serve: `latest` or a version name. A name pins the servers to that version, even if a
+    /// different version is pinned in object storage.
     #[serde(default = "latest")]
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = ("self == 'latest' || self.matches('^[0-9]{6,10}-[0-9a-f]{8}$')", "version must be latest, or the name of a version such as 000007-1f0c22ab, as shown in the status and by dragnet dataset list"))]
@@ -142,12 +143,12 @@ pub struct Rollout {
     #[serde(default = "default_canary_percent")]
     #[x_kube(validation = ("self >= 1 && self <= 100", "rollout.canaryPercent must be between 1 and 100"))]
     pub canary_percent: i32,
-    /// Time for which the canaries serve the version before the other servers switch.
+    /// Time for which the canary servers serve the new version before the other servers switch.
     #[serde(default = "default_rollout_wait")]
     #[x_kube(validation = ("duration(self) <= duration('168h')", "rollout.wait must be at most 168h"))]
     pub wait: Span,
-    /// Time that servers may take to download and open the version before the rollout stops. The deadline is suspended
-    /// while a server does not respond or its pod is terminating.
+    /// Time limit for the servers to download and open the new version. The rollout stops if the limit is exceeded. The
+    /// limit is suspended while a server does not respond or its pod is terminating.
     #[serde(default = "default_rollout_deadline")]
     #[x_kube(validation = ("duration(self) >= duration('5s') && duration(self) <= duration('168h')", "rollout.deadline must be between 5s and 168h"))]
     pub deadline: Span,

@@ -105,7 +105,7 @@ pub struct ServerStatus {
     pub error: Option<String>,
 }
 
-/// A version that is excluded from automatic selection.
+/// A dataset version whose rollout failed. The operator does not select it again automatically.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BadVersion {
@@ -129,12 +129,12 @@ pub struct RolloutStatus {
     /// State of each server before the rollout, by pod name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub before: BTreeMap<String, Baseline>,
-    /// Servers that have the new version but are not ready, as a map from pod name to the time at which the server
-    /// became unready. The rollout fails if a server stays unready for too long.
+    /// Servers that have the new version but are not ready. Maps each pod name to the time at which the server became
+    /// unready. The rollout fails if a server stays unready for too long.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub unready: BTreeMap<String, String>,
-    /// Servers that do not respond or whose pods are terminating. The rollout waits for them, and the deadline restarts
-    /// when they return.
+    /// Servers that do not respond or whose pods are terminating. The rollout waits for these servers.
+    /// `rollout.deadline` starts again when they return.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 1024))]
     pub absent: Vec<String>,
@@ -144,7 +144,7 @@ pub struct RolloutStatus {
 #[derive(KubeSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Baseline {
-    /// Whether the server was ready. Failures of a server that was already unready do not count against the version.
+    /// Whether the server was ready before the rollout. If it was not, its failures are not blamed on the new version.
     #[serde(default)]
     pub ready: bool,
     #[serde(default)]
@@ -198,8 +198,8 @@ pub struct BuildStatus {
     /// version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unchanged: bool,
-    /// Rolled-back version that was built from the same source files. If this field is set, the build was skipped to
-    /// avoid publishing the same bad data again.
+    /// Name of an earlier version that was built from the same source files and then rolled back. If this field is set,
+    /// the build was skipped to avoid publishing the same bad data again.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rolled_back: Option<String>,
     /// Version that the build produced.

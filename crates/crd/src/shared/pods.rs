@@ -53,8 +53,8 @@ pub struct PodOverrides {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     pub image_pull_secrets: Vec<LocalRef>,
-    /// Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
-    /// creates.
+    /// Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
+    /// creates a ServiceAccount.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub service_account_name: Option<String>,

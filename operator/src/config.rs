@@ -28,7 +28,7 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_IMAGE", value_name = "IMAGE")]
     pub image: Option<String>,
 
-    /// Pull policy for that image [default: the Kubernetes default]
+    /// Pull policy for the default image [default: the Kubernetes default]
     #[arg(long, env = "DRAGNET_IMAGE_PULL_POLICY", value_name = "POLICY")]
     pub image_pull_policy: Option<String>,
 
@@ -230,9 +230,9 @@ pub struct Settings {
     /// Location of the CA for member, worker and user certificates.
     pub ca: CaLocation,
     pub max_concurrent_upgrades: usize,
-    /// Path of the bearer token that metrics endpoints require, including those of managed pods.
+    /// Path of the bearer token that is required to read the metrics of the operator and of its managed pods.
     pub metrics_token: Option<PathBuf>,
-    /// Whether metrics require TLS, including those of managed pods.
+    /// Whether the metrics endpoints of the operator and of its managed pods require TLS.
     pub metrics_tls: bool,
     /// Whether the admission webhook is enabled.
     pub webhook: bool,
@@ -242,8 +242,8 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// Returns the wildcard listen address for pods. This is `0.0.0.0` in an IPv4-only cluster, because an image
-    /// without dual-stack support fails to listen on `[::]` if the node lacks IPv6.
+    /// Returns the wildcard address on which pods listen. In an IPv4-only cluster, the address is `0.0.0.0`. An image
+    /// without dual-stack support would fail to listen on `[::]` on a node without IPv6.
     pub(crate) fn wildcard_address(&self) -> &'static str {
         if self.ipv4_only { "0.0.0.0" } else { "[::]" }
     }

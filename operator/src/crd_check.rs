@@ -83,7 +83,8 @@ async fn outdated(client: &Client) -> Option<String> {
     })
 }
 
-/// Returns, for each kind, the first status field that the OpenAPI document `served` lacks.
+/// Returns, for each resource kind, the first status field that the API server does not know. `served` is the API
+/// server's OpenAPI document.
 fn unknown_fields(served: &Value) -> Vec<String> {
     let schemas = || served["components"]["schemas"].as_object().into_iter().flatten();
     let unknown = crd::crds().into_iter().filter_map(|definition| {
@@ -99,8 +100,8 @@ fn unknown_fields(served: &Value) -> Vec<String> {
     unknown.collect()
 }
 
-/// Returns the path of the first field in the schema `ours` that the schema `served` does not fully support: either the
-/// field or one of its enum values is missing. `path` is the location of both schemas.
+/// Compares the operator's schema (`ours`) with the API server's (`served`). Returns the path of the first field that
+/// is missing from `served` or lacks an enum value there. `path` is the field path that both schemas describe.
 fn first_unknown_field(path: &str, ours: &Value, served: &Value) -> Option<String> {
     if served["x-kubernetes-preserve-unknown-fields"] == true {
         return None;

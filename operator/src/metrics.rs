@@ -18,10 +18,12 @@ use prometheus_client::{
 };
 use tokio::time::Instant;
 
-/// Histogram buckets, from a no-op reconcile to one that waits for a member.
+/// Histogram buckets for reconcile durations, in seconds. They range from a no-op reconcile to one that waits for an
+/// orchestrator member.
 const DURATION_BUCKETS: [f64; 11] = [0.001, 0.003, 0.01, 0.03, 0.1, 0.3, 1.0, 3.0, 10.0, 30.0, 60.0];
-/// Time without an update after which a condition's series is removed. This is over twice the resync interval, so a
-/// series expires only if its resource was deleted without a watch event.
+/// Time after which a condition's metric series is removed if it is not updated. This is over twice the resync
+/// interval, so the series of existing resources never expire. Expiry cleans up after resources that were deleted
+/// without a watch event.
 const CONDITION_TTL: Duration = Duration::from_secs(1300);
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]

@@ -165,8 +165,8 @@ async fn inaccessible_namespaces(client: &Client, namespaces: &[String]) -> Vec<
     inaccessible
 }
 
-/// Returns when one of the namespaces becomes accessible. The operator then restarts, because caches are created at
-/// start-up.
+/// Waits until one of the namespaces becomes accessible. The operator must then restart to watch that namespace,
+/// because watch caches are created only at start-up.
 async fn wait_for_access(client: &Client, inaccessible: &[String]) {
     if inaccessible.is_empty() {
         return future::pending().await;

@@ -22,8 +22,8 @@ use crate::{
 /// Interval for polling the cluster and the Secrets. The operator cannot watch Secrets, because it lacks permission to
 /// list them.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(15);
-/// Interval at which an unchanged request is sent again. This restores the cluster's copy of a secret if a user changed
-/// it with the CLI, or if its encryption key was lost.
+/// Interval at which a destination or feed is sent to the orchestrator again, even if unchanged. Resending restores a
+/// secret that a user changed with the CLI, or whose encryption key was lost.
 const RESEND_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The reason why a destination or feed does not work as its spec says.
@@ -60,7 +60,7 @@ impl Problem {
 
 /// A Secret that a spec refers to.
 pub(super) struct UserSecret {
-    /// Path of the reference, such as `spec.urlFrom`.
+    /// Path of the spec field that refers to the Secret, such as `spec.urlFrom`.
     pub(super) field: &'static str,
     pub(super) name: String,
     pub(super) data: BTreeMap<String, ByteString>,
@@ -101,10 +101,10 @@ impl UserSecret {
     }
 }
 
-/// The last request sent for each resource, and the settings that the cluster reported afterwards.
+/// The last request sent for each resource, and the settings that the orchestrator reported afterwards.
 ///
-/// These records are used to detect changes on either side. A request cannot be compared directly with the cluster's
-/// copy, because the cluster fills in defaults and never returns secrets.
+/// These records reveal changes to the spec or to the orchestrator's copy. A request cannot be compared directly with
+/// that copy, because the orchestrator fills in defaults and never returns secrets.
 pub(crate) struct SentRequests<Request, Settings>(Mutex<BTreeMap<Key, (Request, Settings, Instant)>>);
 
 impl<Request: PartialEq, Settings: PartialEq> SentRequests<Request, Settings> {
@@ -112,8 +112,8 @@ impl<Request: PartialEq, Settings: PartialEq> SentRequests<Request, Settings> {
         Self(Mutex::default())
     }
 
-    /// Returns whether sending `request` can be skipped: it equals the last request, that request is recent, and the
-    /// cluster's `settings` have not changed since.
+    /// Returns whether `request` is already in effect and need not be sent. This is the case if the same request was
+    /// sent recently and the orchestrator's `settings` have not changed since.
     pub(super) fn is_applied(&self, key: &Key, request: &Request, settings: &Settings) -> bool {
         let sent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         sent.get(key)

@@ -24,9 +24,10 @@ use types::Name;
 use super::{LIFETIME, workload_certs::CA_BUNDLE};
 use crate::runtime::{Error, apply::FIELD_MANAGER, labels};
 
-/// Cache lifetime of the CA, which a user may have replaced.
+/// Time for which the CA is cached. The CA is then read again, because a user may have replaced it.
 const CACHE_TTL: Duration = Duration::from_secs(300);
-/// Delay before a new CA signs. Users cache the trusted CAs for 8 hours, and Secrets reach pods within minutes.
+/// Delay before a new CA starts signing certificates, so that all peers trust it first. Users cache the trusted CAs for
+/// 8 hours, and Secrets reach pods within minutes.
 const TRUST_PROPAGATION_DELAY: SignedDuration = SignedDuration::from_hours(9);
 
 /// Annotation that triggers a CA rotation whenever its value changes.
@@ -94,8 +95,8 @@ pub(super) async fn get_cached(
     }
 }
 
-/// Reads the CA, creating it or advancing its rotation if needed. If several operators write the Secret at once, all of
-/// them use the version that was written first.
+/// Reads the CA from its Secret. Creates the CA if it is missing, and performs the next rotation step if one is due. If
+/// several operators write the Secret at once, the first write wins and all operators use that CA.
 async fn fetch(client: &Client, location: &CaLocation) -> Result<Authority, Error> {
     let CaLocation { namespace, secret: name, issued } = location;
     let secrets: Api<Secret> = Api::namespaced(client.clone(), namespace);
@@ -134,12 +135,12 @@ async fn fetch(client: &Client, location: &CaLocation) -> Result<Authority, Erro
     parse(&secret, &format!("Secret {namespace}/{name}"))
 }
 
-/// The CA that should sign.
+/// The CA that should sign certificates.
 enum DesiredCa {
     /// A CA that the operator creates.
     Own,
     Issued(CaPem),
-    /// The current CA, because cert-manager's is missing or unreadable.
+    /// Keep the current CA, because cert-manager's CA is missing or unreadable.
     Current,
 }
 
@@ -161,8 +162,8 @@ fn not_issued(namespace: &str, secret: &str) -> String {
     )
 }
 
-/// Extracts cert-manager's CA. The rest of the chain is dropped, because its issuers must not be trusted for Dragnet
-/// identities.
+/// Extracts the CA from cert-manager's Secret. Drops the rest of the certificate chain, because parent CAs must not be
+/// trusted to issue Dragnet identities.
 fn parse_issued(name: &str, secret: &Secret) -> Result<CaPem, Error> {
     let empty = BTreeMap::new();
     let data = secret.data.as_ref().unwrap_or(&empty);

@@ -1,7 +1,8 @@
 //! Creates the keyring with which orchestrators encrypt the secrets of alert destinations and rule feeds.
 //!
-//! All Orchestrators of a namespace share one Secret, so a tenant can move between the cells of a Site. The Secret has
-//! no owner, because retained volumes and backups need its keys after their Orchestrator is deleted.
+//! All Orchestrators of a namespace share one keyring Secret, so a tenant's secrets stay readable after a move between
+//! the cells of a Site. The Secret has no owner reference and outlives the Orchestrators. Retained volumes and backups
+//! still need the keys.
 
 use std::{
     collections::BTreeMap,
@@ -26,19 +27,19 @@ use crate::runtime::{Error, apply::FIELD_MANAGER, pods};
 
 /// Name of the Secret in every namespace. The operator's Role grants access to it by name.
 const SECRET: &str = "dragnet-keyring";
-/// The key that encrypts. Every other `*.key` in the Secret only decrypts.
+/// Name of the Secret entry with the current encryption key. All other `*.key` entries are used only for decryption.
 const CURRENT_KEY: &str = "current.key";
 const DIR: &str = "/etc/dragnet/keyring";
-/// Interval for checking that the key still exists.
+/// Interval for checking that the keyring still has a current encryption key.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
 
-/// Time of the last check for each Orchestrator, by UID.
+/// Time at which each Orchestrator's keyring was last checked, by Orchestrator UID.
 pub(super) type LastChecks = Mutex<BTreeMap<String, Instant>>;
 
-/// Gives an orchestrator's container the keyring, and returns the volume that its pod needs.
+/// Mounts the keyring in an orchestrator's container, and returns the volume to add to the pod.
 ///
-/// The directory is passed in an environment variable, which an older image ignores. The volume is optional, because
-/// scanning works without it.
+/// The mount path is passed in an environment variable, which an older image ignores. The volume is optional, because
+/// scanning works without a keyring.
 pub(crate) fn mount(container: &mut Container) -> Volume {
     container.env.get_or_insert_default().push(pods::variable("DRAGNET_KEYRING", DIR));
     container.volume_mounts.get_or_insert_default().push(pods::mount("keyring", DIR));

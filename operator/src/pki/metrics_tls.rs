@@ -16,8 +16,8 @@ const RENEW_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// Retry delay if the CA cannot be read from the API server.
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 
-/// Writes a temporary untrusted certificate, because health checks share the metrics port and must work before the real
-/// certificate is issued.
+/// Writes a temporary, untrusted TLS certificate for the metrics port. Health checks use the same port, and must work
+/// before the real certificate is issued.
 pub(crate) fn write_placeholder(args: &MetricsAuthArgs) -> Result<(), Error> {
     let Some(dir) = &args.metrics_tls else { return Ok(()) };
     write(&Authority::new("placeholder".parse().expect("the constant is a valid name"), Timestamp::now())?, dir)

@@ -40,13 +40,13 @@ pub use ca::CaLocation;
 pub use workload_certs::METRICS_NAME;
 pub(crate) use workload_certs::{EntryGroup, SECRET, SecretEntry, Subject, files, secure_metrics, volume};
 
-/// Lifetime of a certificate. Without an operator, a cluster keeps working for at least this lifetime minus the renewal
-/// age [`RENEW_AFTER`].
+/// Lifetime of a certificate. If the operator is down, a cluster keeps working for at least this lifetime minus
+/// [`RENEW_AFTER`], the age at which certificates are renewed.
 const LIFETIME: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// Age at which a certificate is renewed.
 const RENEW_AFTER: SignedDuration = SignedDuration::from_hours(2 * 24);
 
-/// Issues certificates and caches the operator's own.
+/// Issues certificates, and caches the certificates that the operator itself uses.
 pub struct Pki {
     client: Client,
     metrics: Metrics,
@@ -85,8 +85,8 @@ impl Pki {
         Ok(if access == Access::Both { dialer.with_plaintext_fallback() } else { dialer })
     }
 
-    /// Returns the operator's credentials for a cluster or site. A renewal also updates credentials that were returned
-    /// earlier.
+    /// Returns the operator's mTLS credentials for a cluster or site. Callers can keep the returned value, because
+    /// renewals update it in place.
     fn own_credentials(
         &self,
         authority: &Authority,
@@ -129,19 +129,21 @@ impl Pki {
     }
 }
 
-/// Returns the trust domain of an Orchestrator. One CA signs for all clusters, so separate domains keep an identity
-/// from being valid in another cluster. The domain joins the Orchestrator's name and its namespace with a dot, which is
-/// unambiguous because neither contains a dot.
+/// Returns the trust domain of an Orchestrator, normally `NAME.NAMESPACE`. This is unambiguous because neither part
+/// contains a dot.
+///
+/// One CA signs the certificates of all clusters. Giving each cluster its own domain keeps its certificates from being
+/// accepted by other clusters.
 pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
     let readable = Name::new(format!("{orchestrator}.{namespace}"));
     let short = || Name::new(format!("{orchestrator}.{}.ns", digest_of(namespace)));
     readable.or_else(|_| short()).expect("an Orchestrator's name must have at most 39 characters")
 }
 
-/// Returns a program's identity in the cluster of an Orchestrator.
+/// Returns a program's certificate identity in the cluster of an Orchestrator.
 ///
-/// A worker's identity is not limited to a tenant. The namespace is one tenant, but the cluster's administrators may
-/// add others, such as `default`.
+/// A worker's identity is not limited to one tenant, because the cluster can have several. Besides the namespace's
+/// tenant, administrators may add others, such as `default`.
 pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
     let tenant = Some(Tenant(parse_name(namespace)?)).filter(|_| role != Role::Worker);
     Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: parse_name(name)? })

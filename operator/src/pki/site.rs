@@ -22,9 +22,10 @@ use crate::{
     runtime::{Error, orchestrators::GRPC_PORT, pods::digest_of},
 };
 
-/// Directory in the router's volume that holds the certificate which the router presents to clients.
+/// Directory in the router's volume that holds the router's server certificate.
 pub(crate) const IDENTITY_DIR: &str = "identity";
-/// Directory in the router's and the controller's volumes that has one certificate subdirectory per cell.
+/// Directory of the certificates for connecting to cells, with one subdirectory per cell. Both the router's and the
+/// site controller's volumes have this directory.
 pub(crate) const CELLS_DIR: &str = "cells";
 
 impl Pki {
@@ -47,7 +48,8 @@ impl Pki {
         Ok(())
     }
 
-    /// Returns a dialer for a Site's router, as an admin of `tenant`, or of all tenants if that is `None`.
+    /// Returns a dialer that connects to a Site's router as an admin of `tenant`. If `tenant` is `None`, connects as an
+    /// admin of all tenants.
     pub(crate) async fn site_dialer(&self, namespace: &str, site: &str, tenant: Option<&str>) -> Result<Dialer, Error> {
         let tenant = tenant.map(parse_name).transpose()?.map(Tenant);
         let authority = self.authority().await?;

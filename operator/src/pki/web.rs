@@ -32,12 +32,12 @@ impl Pki {
     }
 }
 
-/// Returns the prefix of the certificate's keys in the Secret.
+/// Returns the name prefix of the Secret entries that hold the web server's certificate.
 pub(crate) fn certificate_key<K: Resource<DynamicType = ()>>(owner: &K) -> String {
     format!("{}.{}.web", owner.name_any(), K::kind(&()).to_lowercase())
 }
 
-/// Returns the key under which the Secret holds the session key.
+/// Returns the name of the Secret entry that holds the web server's session key.
 pub(crate) fn session_key<K: Resource<DynamicType = ()>>(owner: &K) -> String {
     format!("{}.session", certificate_key(owner))
 }

@@ -34,12 +34,12 @@ use crate::{
 
 /// Name of the Secret in every namespace. The operator's Role grants access to it by name.
 pub(crate) const SECRET: &str = "dragnet-identities";
-/// Key of the metrics bearer token.
+/// Name of the Secret entry that holds the metrics bearer token.
 const METRICS_TOKEN: &str = "metrics.token";
 /// DNS name in the certificate of every metrics endpoint. The chart's PodMonitors expect it.
 pub const METRICS_NAME: &str = "metrics.dragnet";
 
-/// Key of the trusted CA certificates.
+/// Name of the Secret entry that holds the trusted CA certificates.
 pub(super) const CA_BUNDLE: &str = "ca.crt";
 
 /// Interval for checking whether the Secret was deleted or changed.
@@ -48,8 +48,8 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Minimum length of a token that the operator generated.
 const MIN_TOKEN_LEN: usize = 32;
 
-/// Cache of each owner's entries and the time at which they were last verified. The first part of the key identifies
-/// the Secret, and the second part identifies the owner and field manager.
+/// Cache of the Secret entries that belong to each resource, with the time at which they were last verified. The cache
+/// key has two parts: the first identifies the Secret, and the second identifies the resource and its field manager.
 pub(super) type VerifiedEntries = Mutex<BTreeMap<(String, String), (Instant, Vec<SecretEntry>)>>;
 
 /// A certificate or token in the Secret.
@@ -60,7 +60,7 @@ pub(crate) struct SecretEntry {
     pub(crate) subject: Subject,
 }
 
-/// The subject of an entry.
+/// The content of a Secret entry: either the subject of a certificate, or a token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     /// A certificate for a Dragnet program or user.
@@ -96,8 +96,10 @@ impl SecretEntry {
         format!("{}.key", self.key)
     }
 
-    /// Returns whether the stored entry is valid and not yet due for renewal. The certificate's issuer is checked even
-    /// if the stored CA bundle is current, because another owner may have updated the bundle.
+    /// Returns whether the stored entry is valid and not yet due for renewal.
+    ///
+    /// The certificate's issuer is checked even if the stored CA bundle is current. All resources share the bundle, so
+    /// another resource's reconcile may have updated it without reissuing this certificate.
     fn is_valid(&self, authority: &Authority, data: &BTreeMap<String, ByteString>, now: Timestamp) -> bool {
         if let Subject::Token(token) = &self.subject {
             return data.get(&self.key).is_some_and(|found| found.0 == *token);
@@ -115,8 +117,8 @@ impl SecretEntry {
     }
 }
 
-/// Returns a volume with each certificate in its own directory, as the programs expect. `dirs` maps keys to
-/// directories.
+/// Returns a volume with each certificate in its own directory, as Dragnet's programs expect. `dirs` maps each
+/// certificate's key prefix in the Secret to a directory.
 pub(crate) fn volume(name: &str, dirs: &[(&str, &str)]) -> Volume {
     let items = dirs.iter().flat_map(|(key, dir)| {
         let path = |file: &str| if dir.is_empty() { file.to_owned() } else { format!("{dir}/{file}") };
@@ -140,10 +142,11 @@ pub(crate) fn files(name: &str, items: impl IntoIterator<Item = (String, String)
     Volume { name: name.to_owned(), secret: Some(secret), ..Volume::default() }
 }
 
-/// Gives a container the same metrics authentication as the operator has, and returns the volume that its pod needs.
+/// Configures a container's metrics endpoint with the same authentication as the operator's. Returns the volume to add
+/// to the pod.
 ///
-/// The settings are passed as environment variables, so that an older image ignores them and serves metrics without
-/// authentication instead of failing.
+/// The settings are environment variables rather than flags, so that an older image does not fail. Such an image
+/// ignores the variables and serves metrics without authentication.
 pub(crate) fn secure_metrics<K: Resource<DynamicType = ()>>(
     settings: &Settings,
     container: &mut Container,
@@ -247,8 +250,8 @@ impl Pki {
         if entries.is_empty() { Ok(()) } else { self.ensure_in(SECRET, EntryGroup::Metrics, owner, &entries).await }
     }
 
-    /// Returns the token under `key` that the operator shares with the pods of `owner`, creating the token if it does
-    /// not exist.
+    /// Returns the token stored under `key` in the namespace's Secret, creating the token if needed. The operator
+    /// shares this token with the pods of `owner`.
     pub(crate) async fn ensure_token<K: Resource<DynamicType = ()>>(
         &self,
         group: EntryGroup,
@@ -390,7 +393,8 @@ pub(super) fn labels() -> BTreeMap<String, String> {
         .into()
 }
 
-/// Returns new entries, or `None` if the stored ones are valid. A change of the CAs reissues all certificates.
+/// Returns renewed Secret entries, or `None` if the stored entries are still valid. All certificates are reissued if
+/// the trusted CAs have changed.
 fn renew(
     authority: &Authority,
     entries: &[SecretEntry],

@@ -17,12 +17,12 @@ const HOST: &str = "kubernetes.io/hostname";
 const ZONE: &str = "topology.kubernetes.io/zone";
 const ARCHITECTURE: &str = "kubernetes.io/arch";
 
-/// Returns this program's architecture as a node label value. This is the only architecture that the image is known to
-/// support.
+/// Returns the operator's CPU architecture as a node label value. This is the only architecture that the operator's
+/// image is known to support.
 ///
-/// The value is recorded in the status of a new resource, so that operator replicas on different architectures agree. A
-/// resource with no recorded architecture is not restricted to one, because its image may be multi-arch and its volumes
-/// may be on any node.
+/// The value is recorded in the status of a new resource, so that all operator replicas use the same value. If a
+/// resource has no recorded value, its pods may run on any architecture. Such a resource may use a multi-arch image and
+/// have volumes on any node.
 pub(crate) fn own_architecture() -> String {
     match std::env::consts::ARCH {
         "x86_64" => "amd64",
@@ -68,11 +68,12 @@ pub(super) fn spread(overrides: &PodOverrides, component: Component, instance: &
     constraints
 }
 
-/// Returns the pods' affinity. It requires a node with one of the given architectures, unless that list is empty. It
-/// also prefers different zones, unless the resource sets its own spread constraints.
+/// Returns the pods' affinity. The affinity requires a node with one of the given architectures, unless that list is
+/// empty. It also prefers different zones, unless the resource sets its own spread constraints.
 ///
-/// Zones are not a second spread constraint, because the scheduler would then score only nodes that have both a host
-/// label and a zone label. In a cluster without zones, spreading across hosts would stop working too.
+/// Zone spreading uses affinity rather than a second topology spread constraint. With two constraints, the scheduler
+/// would score only nodes that have both a host label and a zone label. In a cluster without zones, that would disable
+/// spreading across hosts too.
 pub(super) fn affinity(
     overrides: &PodOverrides,
     architectures: &[String],

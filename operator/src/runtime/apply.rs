@@ -35,13 +35,13 @@ type Key = (String, String, String);
 #[derive(Debug)]
 struct Entry {
     digest: [u8; 32],
-    /// A value that changes when the object is modified. It is based on the generation if the kind has one, so that
-    /// status updates are ignored, and otherwise on the resource version.
+    /// A value that changes when the object is modified. It is based on `metadata.generation`, so that status updates
+    /// are ignored. Kinds without a generation use the resource version instead.
     token: String,
 }
 
 impl ApplyCache {
-    /// Invalidates an object's entry if the watch shows that it was modified or deleted.
+    /// Invalidates an object's cache entry if a watch event shows that the object was modified or deleted.
     pub fn observe<K: Resource<DynamicType = ()>>(&self, meta: &ObjectMeta, deleted: bool) {
         let key = key_of::<K>(meta);
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
@@ -50,7 +50,8 @@ impl ApplyCache {
         }
     }
 
-    /// Invalidates all entries of a kind after a relist, which does not report deletions.
+    /// Invalidates the cache entries of all objects of kind `K`. This is needed after a watch relists, because a relist
+    /// does not report deletions.
     pub fn invalidate_kind<K: Resource<DynamicType = ()>>(&self) {
         let mut entries = self.entries.lock().unwrap_or_else(PoisonError::into_inner);
         entries.retain(|(kind, ..), _| *kind != K::kind(&()));
@@ -176,7 +177,7 @@ pub fn meta<K: Resource<DynamicType = ()>>(owner: &K, name: String, labels: BTre
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Ownership {
     Ours,
-    /// The operator created it, but the owner reference is missing.
+    /// The operator created the object, but the owner reference is missing.
     Orphaned,
     /// The object belongs to another resource or to a user. Holds a description of that owner.
     Foreign(String),

@@ -28,11 +28,13 @@ use tracing::warn;
 
 use super::{apply::ApplyCache, labels};
 
-/// Kind, namespace and name of a resource whose owned object changed. `None` means that a watch relisted. A relist does
-/// not report deletions, so any resource may be affected.
+/// Notification that an owned object changed. Holds the owner's kind, namespace and name.
+///
+/// `None` means that a watch relisted. A relist does not report deletions, so any resource may be affected.
 pub type ChangeNotice = Option<(crd::Kind, String, String)>;
 
-/// Capacity of the notification channel. A controller that falls further behind reconciles everything.
+/// Capacity of the change notification channel. If a controller lags by more notifications than this, it reconciles all
+/// its resources.
 const NOTIFICATION_CAPACITY: usize = 1024;
 /// Timeout for the initial cache sync, after which the process exits and is restarted.
 const INITIAL_SYNC_TIMEOUT: Duration = Duration::from_secs(120);
@@ -75,7 +77,8 @@ where
     }
 }
 
-/// The caches. They hold only objects with the operator's label, without managed fields.
+/// Watch caches of the Kubernetes objects that the operator creates. They hold only objects with the operator's label,
+/// and omit `managedFields`.
 #[derive(Clone, Debug)]
 pub struct Children {
     pub pods: ObjectCache<Pod>,
@@ -83,8 +86,8 @@ pub struct Children {
     pub deployments: ObjectCache<Deployment>,
     pub claims: ObjectCache<PersistentVolumeClaim>,
     pub jobs: ObjectCache<Job>,
-    /// Startup does not wait for this cache, because the operator may lack permission to watch Ingresses. Only web
-    /// servers with an Ingress need it.
+    /// Cache of the web servers' Ingresses. Startup does not wait for this cache, because the operator may lack
+    /// permission to watch Ingresses.
     pub ingresses: ObjectCache<Ingress>,
     changes: broadcast::Sender<ChangeNotice>,
 }

@@ -11,7 +11,7 @@ const MAX_MESSAGE_BYTES: usize = 4096;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ConditionUpdate {
     pub(crate) condition: ConditionType,
-    /// `None` means `Unknown`.
+    /// Whether the condition is true. `None` means `Unknown`.
     pub(crate) status: Option<bool>,
     pub(crate) reason: &'static str,
     pub(crate) message: String,
@@ -27,10 +27,10 @@ impl ConditionUpdate {
     }
 }
 
-/// Returns all conditions of `kind` in their defined order: the update if there is one, else the previous value, else
-/// `Unknown`.
+/// Merges updates into a resource's conditions, and returns all conditions of `kind` in their defined order. A
+/// condition without an update keeps its previous value, or is `Unknown` if it is new.
 ///
-/// A condition's transition time is set to `now` only if its status changed, so that repeating an update gives
+/// A condition's transition time is set to `now` only if its status changed. Repeating an update therefore gives
 /// identical conditions.
 pub(crate) fn merge(
     kind: Kind,

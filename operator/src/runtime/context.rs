@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{config::Settings, metrics::Metrics, pki::Pki};
 
-/// Shared by all controllers of this process.
+/// State shared by all controllers of this process.
 pub struct Context {
     pub client: Client,
     pub settings: Settings,
@@ -77,7 +77,8 @@ impl Context {
         )
     }
 
-    /// Publishes a Normal Event for an action. States belong in conditions, whose changes produce Events automatically.
+    /// Publishes a Normal Event about an action that the operator took. To report a state, set a condition instead:
+    /// condition changes produce Events automatically.
     pub async fn event<K: Resource<DynamicType = ()>>(&self, object: &K, reason: &str, note: impl Into<String>) {
         self.event_for(&object.object_ref(&()), reason, note).await;
     }

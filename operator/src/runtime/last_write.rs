@@ -11,8 +11,8 @@ use std::{
 use kube::api::ObjectMeta;
 use tokio::time::Instant;
 
-/// Time after a write at which the cache is trusted again, even if it does not show the write. A broken watch is
-/// reopened within half of this time.
+/// Maximum time to wait for the watch cache to show the operator's own write. After this time, the cache is used
+/// regardless. A broken watch is reopened within half of this time.
 const MAX_STALENESS: Duration = Duration::from_secs(60);
 
 /// Resource version and time of the last write, by UID.

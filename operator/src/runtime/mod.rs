@@ -81,7 +81,8 @@ impl Error {
         }
     }
 
-    /// Returns the API server's message if it rejected the write, which a user must fix.
+    /// Returns the API server's message if the error is a rejected write. A user must fix the cause of such a
+    /// rejection.
     pub fn rejection_message(&self) -> Option<&str> {
         self.rejection().map(|status| status.message.as_str())
     }

@@ -1,8 +1,8 @@
 //! Creates NetworkPolicies that restrict incoming traffic to managed pods. Egress is not restricted, because only the
 //! user knows where object storage is.
 //!
-//! Only new resources get a policy, so that existing clients keep working. After that, the operator updates a policy
-//! only if it still exists, so a user can opt out by deleting the policy.
+//! Policies are created only for new resources, so that the clients of existing resources keep working. The operator
+//! updates a policy but does not recreate it, so a user can opt out by deleting the policy.
 
 use std::{
     collections::BTreeMap,
@@ -92,7 +92,8 @@ where
     apply::delete_owned::<NetworkPolicy>(ctx, &policy.metadata).await
 }
 
-/// Drops the cache entries of a deleted resource's policies, which are not watched.
+/// Removes a deleted resource's NetworkPolicies from the cache. The operator does not watch NetworkPolicies, so no
+/// watch event would remove the entries.
 pub(super) fn evict(ctx: &Context, kind: Kind, (namespace, instance): &Key) {
     for component in Component::ALL.into_iter().filter(|component| component.kind() == kind) {
         let (namespace, name) = (namespace.clone(), name(instance, component));

@@ -61,8 +61,8 @@ impl Orchestrators {
         }
     }
 
-    /// Like [`Self::resolve`], but if there is no reference, returns the previously used Orchestrator, even if the
-    /// namespace now has several. `before` is the name of that Orchestrator.
+    /// Like [`Self::resolve`], but defaults to `before`, the name of the previously used Orchestrator. A resource
+    /// without a reference thus keeps its Orchestrator when more are added to the namespace.
     pub fn resolve_or_previous(
         &self,
         namespace: &str,
@@ -94,7 +94,7 @@ pub fn client_address(namespace: &str, name: &str) -> String {
     format!("{name}-orchestrator.{namespace}.svc:{GRPC_PORT}")
 }
 
-/// Returns the address of one member, which resolves even when it is not ready.
+/// Returns the address of one member. The DNS name resolves even when the member is not ready.
 pub fn member_address(namespace: &str, name: &str, ordinal: i32) -> String {
     format!("{name}-orchestrator-{ordinal}{}", member_domain(namespace, name))
 }
@@ -104,10 +104,11 @@ pub fn member_domain(namespace: &str, name: &str) -> String {
     format!(".{name}-orchestrator-peers.{namespace}.svc:{GRPC_PORT}")
 }
 
-/// Returns addresses that do not depend on the number of members, for programs that are configured once.
+/// Returns two addresses of an Orchestrator that stay valid when the number of members changes.
 ///
-/// The first address leads to any ready member. The second leads to any running member, because no member is ready
-/// during an election. Every member redirects to the leader, and both names are resolved again for each connection.
+/// The first address leads to any ready member. The second leads to any running member, and is needed because no member
+/// is ready during an election. Every member redirects to the leader, and both names are resolved again for each
+/// connection.
 pub fn stable_addresses(namespace: &str, name: &str) -> Vec<String> {
     vec![client_address(namespace, name), format!("{name}-orchestrator-peers.{namespace}.svc:{GRPC_PORT}")]
 }

@@ -202,8 +202,8 @@ const EXEC_FORMAT_ERROR: &str = "exec format error";
 
 /// Returns a hint about which field to check for a pod that does not start.
 ///
-/// `secrets` lists the spec's references to Secrets as (field path, Secret name). It omits
-/// `spec.storage.credentialsSecret`.
+/// `secrets` lists the spec's references to Secrets other than `spec.storage.credentialsSecret`, as (field path, Secret
+/// name) pairs.
 pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str)]) -> String {
     let lower = problem.to_lowercase();
     if problem.starts_with(NOT_CREATED) {
@@ -295,8 +295,8 @@ pub fn creation_error(deployment: &Deployment) -> Option<String> {
     failures.next().map(|condition| format!("{NOT_CREATED}{}", condition.message.as_deref().unwrap_or("no details")))
 }
 
-/// Tracks an expected pod that is missing, and since when. StatefulSets and Jobs report creation failures only in
-/// Events.
+/// The name of an expected pod that is missing, and the time at which it was first missed. The operator uses this to
+/// detect pod creation failures, which StatefulSets and Jobs report only in Events.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MissingPod(Option<(String, Timestamp)>);
 

@@ -54,8 +54,8 @@ pub enum Outcome {
 
 /// Runs the controller of `K` until `stop` is cancelled.
 ///
-/// Calls `reconcile` when a resource or one of its owned objects changes, when `triggers` names it, or when its requeue
-/// delay ends. One resource is never reconciled concurrently.
+/// Calls `reconcile` for a resource when the resource or an object that it owns changes, when `triggers` yields the
+/// resource, or when the requeue delay ends. Two reconciles of the same resource never overlap.
 pub async fn run<K, F, Fut>(
     ctx: Arc<Context>,
     kind: Kind,
@@ -211,7 +211,8 @@ where
     })
 }
 
-/// Returns a minimal version of an unparsable object, if it is being deleted and needs cleanup.
+/// Returns a stand-in for an unparsable object, with only the fields needed for cleanup. Returns `None` unless the
+/// object is being deleted and needs cleanup.
 async fn deletion_stub<K>(ctx: &Context, kind: Kind, invalid: &InvalidObject) -> Result<Option<K>, Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + DeserializeOwned,
@@ -263,7 +264,7 @@ where
     })
 }
 
-/// Yields received items, or `None` where the receiver lagged and lost some.
+/// Yields the items from a broadcast channel. Yields `None` whenever the receiver has lagged and lost items.
 fn received<T: Clone + Send + 'static>(receiver: tokio::sync::broadcast::Receiver<T>) -> BoxStream<'static, Option<T>> {
     stream::unfold(receiver, |mut receiver| async move {
         match receiver.recv().await {

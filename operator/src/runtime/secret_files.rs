@@ -1,6 +1,7 @@
 //! Mounts the keys of Secrets as files.
 //!
-//! The kubelet reads the Secrets, and updates the files when they change. It would not do so with `subPath`.
+//! The kubelet updates the files when a Secret changes. The mounts do not use `subPath`, which would disable these
+//! updates.
 
 use crd::LocalRef;
 use k8s_openapi::api::core::v1::{
@@ -9,7 +10,7 @@ use k8s_openapi::api::core::v1::{
 
 use super::pods;
 
-/// Mounts `sources` into one directory of the container, and returns its path.
+/// Mounts `sources` into one directory of the container, and returns the directory's path.
 pub(crate) fn mount(
     container: &mut Container,
     volumes: &mut Vec<Volume>,
@@ -24,8 +25,8 @@ pub(crate) fn mount(
 }
 
 /// Projects keys of a Secret to files. The projection is marked `optional`, so the pod starts even if the Secret or a
-/// key is missing. The container then fails with an error that names the missing file, whereas a pod that waits for a
-/// volume gives no useful error.
+/// key is missing. The container then fails with an error that names the missing file. Without `optional`, the pod
+/// would wait for the volume and give no useful error.
 pub(crate) fn project_keys(secret: &str, files: &[(&str, &str)]) -> VolumeProjection {
     let items =
         files.iter().map(|(key, path)| KeyToPath { key: (*key).to_owned(), path: (*path).to_owned(), mode: None });

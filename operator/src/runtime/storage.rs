@@ -57,9 +57,9 @@ pub(crate) fn configure(
     Some(Volume { name: name.to_owned(), projected, ..Volume::default() })
 }
 
-/// Projects keys of a Secret to files. The projection is marked `optional`, so that the volume mounts even if the
-/// Secret is missing. A pod that waits for a volume gives no useful error, whereas a program that fails on a missing
-/// file reports the cause.
+/// Projects keys of a Secret to files. The projection is marked `optional`, so the volume mounts even if the Secret is
+/// missing. The program then fails and reports the missing file. Without `optional`, the pod would wait for the volume
+/// and give no useful error.
 fn files(secret: &LocalRef, keys: &[&str]) -> VolumeProjection {
     let items = keys.iter().map(|key| KeyToPath { key: (*key).to_owned(), path: (*key).to_owned(), mode: None });
     let secret = SecretProjection { name: secret.name.clone(), items: Some(items.collect()), optional: Some(true) };

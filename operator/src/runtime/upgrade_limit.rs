@@ -1,10 +1,11 @@
-//! Limits how many pools and datasets restart at once after an operator upgrade.
+//! Limits how many worker pools and datasets restart at once after an operator upgrade.
 //!
-//! Annotations on each workload record the inputs of its pod template. If the template changes although neither the
-//! resource nor its dependencies (Orchestrator, datasets) changed, an operator upgrade caused it.
+//! Annotations on each Deployment or StatefulSet record the inputs of its pod template. The inputs come from the
+//! resource and its dependencies (Orchestrator, datasets). If the template changes while these inputs stay the same, an
+//! operator upgrade caused the change.
 //!
-//! Each such update occupies a slot, which expires after a timeout. The Orchestrator controller has its own, stricter
-//! limiter, whose slots never expire.
+//! Each such update takes one of a fixed number of slots, and loses the slot after a timeout. The Orchestrator
+//! controller has its own, stricter limiter, whose slots never expire.
 
 use std::{
     collections::BTreeMap,
@@ -21,16 +22,17 @@ use super::pods::{self, RESTART};
 /// Annotation with a digest of the template inputs that come from the resource itself. It distinguishes user changes
 /// from operator upgrades.
 pub(crate) const REQUESTED: &str = "dragnet.dev/requested";
-/// Generation of the resource for which the workload was applied.
+/// Annotation on a Deployment or StatefulSet that records the owning resource's generation at the last apply.
 pub(crate) const GENERATION: &str = "dragnet.dev/generation";
-/// Digest of the pod template. Orchestrator pods carry the digest of the template they were created from.
+/// Annotation with a digest of the pod template. On an orchestrator pod, it identifies the template from which the pod
+/// was created.
 pub(crate) const TEMPLATE: &str = "dragnet.dev/template";
 /// Annotation with a digest of the template inputs that come from other resources. The annotation
 /// [`DEPENDENCY_GENERATIONS`] holds a digest of the names and generations of those resources.
 const DEPENDENCY_INPUTS: &str = "dragnet.dev/surroundings";
 const DEPENDENCY_GENERATIONS: &str = "dragnet.dev/surrounded-by";
 
-/// Maximum time for which one update blocks the next.
+/// Maximum time for which one rolling update can keep other updates waiting.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) type Annotations = BTreeMap<String, String>;

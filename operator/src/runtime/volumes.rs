@@ -1,6 +1,7 @@
 //! Expands the volumes of StatefulSets: first the claim template, then the existing PVCs.
 //!
-//! The template is immutable, so the StatefulSet is deleted without its pods and recreated.
+//! A claim template is immutable. To change it, the operator deletes and recreates the StatefulSet while the pods keep
+//! running.
 
 use std::{
     collections::BTreeMap,
@@ -30,8 +31,8 @@ const FIELD: &str = "spec.volume.size";
 
 /// Annotations that stop GitOps tools from pruning an object.
 ///
-/// Argo CD may prune any object that has its label and no owner, and objects have no owner while their StatefulSet is
-/// being recreated. Flux prunes only the objects that it created, so its annotation is just a precaution.
+/// Argo CD may prune any ownerless object that carries the Argo CD label. Objects are ownerless while their StatefulSet
+/// is being recreated. Flux prunes only the objects that it created, so the Flux annotation is just a precaution.
 const PROTECTION: [(&str, &str); 3] = [
     ("argocd.argoproj.io/sync-options", "Prune=false,Delete=false"),
     ("argocd.argoproj.io/compare-options", "IgnoreExtraneous"),
@@ -43,7 +44,8 @@ pub(crate) fn protection() -> BTreeMap<String, String> {
     PROTECTION.map(|(key, value)| (key.to_owned(), value.to_owned())).into()
 }
 
-/// Returns whether an object lacks a protection annotation. A value that a user has set is respected.
+/// Returns whether an object lacks any of the annotations that prevent pruning by GitOps tools. An annotation counts as
+/// present even if a user has changed its value.
 fn is_unprotected<K: Resource>(object: &K) -> bool {
     PROTECTION.iter().any(|(key, _)| !object.annotations().contains_key(*key))
 }
@@ -73,7 +75,7 @@ where
     Ok(())
 }
 
-/// Retry delay for a rejected expansion. The storage class or quota may change.
+/// Delay before retrying a rejected volume expansion. A retry can succeed if the storage class or quota has changed.
 const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// Rejected PVC expansions, by namespace and name.
@@ -135,13 +137,13 @@ pub(crate) fn needs_resize(wanted: u128, requested: u128, capacity: u128, templa
 
 const MIB: u128 = 1 << 20;
 
-/// Returns the bytes to request for a volume of `wanted` bytes. Kubernetes allows a request to be lowered only if the
-/// new request exceeds the volume's capacity, so the result may be rounded up to the next MiB.
+/// Returns the bytes to request for a volume of `wanted` bytes. When a PVC's request is lowered, Kubernetes requires it
+/// to stay above the volume's current capacity. The result may be rounded up to the next MiB to satisfy that rule.
 pub(crate) fn size_to_request(wanted: u128, requested: u128, capacity: u128) -> u128 {
     if wanted < requested { wanted.max((capacity / MIB + 1) * MIB) } else { wanted }
 }
 
-/// Returns whether the PVC has never been bound. Its request is then immutable, but it holds no data and can be
+/// Returns whether the PVC has never been bound to a volume. Such a PVC cannot be resized, but holds no data and can be
 /// recreated.
 pub(crate) fn is_unbound(claim: &PersistentVolumeClaim) -> bool {
     let has_volume =
@@ -196,8 +198,8 @@ where
 
 /// Sets the PVC's request to `size`, or slightly more if Kubernetes requires that.
 ///
-/// A rejection is cached for a while and returned as the same error. A PVC that was never bound is deleted instead, and
-/// the StatefulSet recreates it.
+/// If the API server rejects the resize, later calls return the cached error for a while. A PVC that was never bound is
+/// deleted rather than resized, and the StatefulSet recreates it.
 pub(crate) async fn resize<K>(ctx: &Context, owner: &K, claim: &str, size: &Quantity) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,

@@ -61,8 +61,8 @@ impl<K: Resource> Resource for Watched<K> {
     }
 }
 
-/// Returns the parts of an unparsable object that cleanup needs: its name and its Orchestrator or Site. Returns `None`
-/// if it is not being deleted or its kind needs no cleanup.
+/// Returns a stand-in for an unparsable object, with only the fields needed for cleanup: the name and the Orchestrator
+/// or Site. Returns `None` if the object is not being deleted or its kind needs no cleanup.
 pub(super) fn cleanup_stub<K: Resource<DynamicType = ()> + DeserializeOwned>(
     kind: Kind,
     stored: &DynamicObject,

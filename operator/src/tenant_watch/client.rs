@@ -1,4 +1,4 @@
-//! A client for one tenant of one Orchestrator or Site, with a cache of the last status it reported.
+//! A client for one tenant of an Orchestrator or Site. Caches the tenant's last reported status.
 
 use std::{
     collections::BTreeMap,
@@ -29,7 +29,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
 /// Request timeout after a recent failure, so that 1,000 rulesets do not each wait for the full timeout in turn.
 const SHORT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(10);
-/// Lifetime of the cached ruleset list. With it, 1,000 concurrent reconciles cause one request per second.
+/// Lifetime of the cached ruleset list. The cache reduces 1,000 concurrent reconciles to one request per second.
 const RULESET_CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// Maximum number of members in a cluster.
@@ -154,8 +154,9 @@ pub(crate) struct HuntStatus {
 #[derive(Debug)]
 pub(crate) struct TenantClient {
     key: TenantKey,
-    /// Identity of the intended cluster. It is sent with each call so that any other cluster rejects the call. A tenant
-    /// controls the DNS names that the operator connects to, and could point them at another tenant's Orchestrator.
+    /// Identity of the orchestrator cluster that calls are meant for. Each call carries this value, and any other
+    /// cluster rejects the call. Otherwise, a tenant could point its DNS names at another tenant's Orchestrator and
+    /// redirect the operator's calls there.
     ///
     /// `None` for a Site, because mTLS always verifies the router's identity.
     addressee: Option<AsciiMetadataValue>,

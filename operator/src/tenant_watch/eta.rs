@@ -4,10 +4,10 @@ use std::{collections::VecDeque, time::Duration};
 
 use tokio::time::Instant;
 
-/// Averaging window: long enough to smooth out a large file, and short enough to follow changes in the number of
-/// workers.
+/// Period over which a hunt's scan rate is averaged. It is long enough to smooth out a large file, and short enough to
+/// follow changes in the number of workers.
 const WINDOW: Duration = Duration::from_secs(120);
-/// Minimum observation time for an estimate.
+/// Minimum time for which a hunt must be observed before its remaining time is estimated.
 const MIN_OBSERVATION: Duration = Duration::from_secs(3);
 
 /// Recent progress samples.
@@ -17,7 +17,8 @@ pub(super) struct Speed {
 }
 
 impl Speed {
-    /// Records a sample. A decrease in `done` starts a new measurement.
+    /// Records that `done` files were finished at `now`. If that number has decreased, the speed measurement starts
+    /// over.
     pub(super) fn record(&mut self, now: Instant, done: u64) {
         if self.samples.back().is_some_and(|(_, before)| *before > done) {
             self.samples.clear();

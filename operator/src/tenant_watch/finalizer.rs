@@ -19,7 +19,8 @@ use crate::{
 
 /// Retry delay after a failed cleanup.
 const RETRY_DELAY: Duration = Duration::from_secs(15);
-/// Retry delay for an overloaded cluster. The request itself was already retried for several seconds.
+/// Delay before retrying a cleanup when the orchestrator is overloaded. The client has already retried the request for
+/// several seconds by then.
 const BUSY_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The reason why a deletion is blocked.
@@ -31,21 +32,22 @@ pub(crate) struct DeletionBlocked {
     pub(crate) retry_after: Duration,
 }
 
-/// Describes a cleanup request to a cluster.
+/// Describes a request to remove a deleted resource from its Orchestrator or Site.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Cleanup<'a> {
     /// Description of the failure, such as `the ruleset cannot be retired`.
     pub(crate) failure: &'a str,
     pub(crate) target: &'a Target,
     pub(crate) finalizer: &'a str,
-    /// Whether the cluster is known to have had the object.
+    /// Whether the resource is known to have been registered with the Orchestrator or Site.
     pub(crate) was_registered: bool,
 }
 
-/// Interprets the result of a cleanup request. Returns `None` if the finalizer can be removed.
+/// Interprets the result of removing a deleted resource from the orchestrator. Returns `None` if the finalizer can be
+/// removed.
 ///
-/// The cluster must confirm the cleanup or report that the object does not exist. Otherwise the cluster could keep
-/// scanning, and no Kubernetes resource would show that scan.
+/// The orchestrator must confirm the removal or report that the object does not exist. Otherwise, scanning could
+/// continue with no Kubernetes resource to show it.
 pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &Cleanup<'_>) -> Option<DeletionBlocked> {
     let Cleanup { failure, target, finalizer, was_registered } = *cleanup;
     let error = result.err()?;
@@ -68,8 +70,8 @@ pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &C
     Some(DeletionBlocked { reason, message, retry_after })
 }
 
-/// Warns that a resource is being deleted without cleanup because its Site is gone. Deleting a Site does not delete its
-/// cells, so the resource stays active there.
+/// Warns if a resource is being deleted without cleanup because its Site is gone. A Site's orchestrator clusters
+/// outlive the Site, so the resource stays active in its cluster.
 pub(crate) async fn warn_if_orphaned<K>(ctx: &Context, object: &K, site: Option<&str>, resolved: Option<&Resolved>)
 where
     K: Resource<DynamicType = ()>,

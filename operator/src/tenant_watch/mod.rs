@@ -38,8 +38,8 @@ pub(crate) struct ReconcileTriggers {
     pub(crate) corpora: mpsc::Receiver<ObjectRef<crd::Corpus>>,
 }
 
-/// Capacity of each trigger channel. A watcher waits while the channel is full, and loses nothing because triggers
-/// carry only names.
+/// Capacity of each channel of reconcile triggers. A watcher waits while the channel is full. Waiting loses no status
+/// updates, because a trigger holds only the resource's name.
 const TRIGGER_CAPACITY: usize = 64;
 /// Maximum number of new clients whose watch has not started yet.
 const MAX_PENDING_CLIENTS: usize = 256;
@@ -47,7 +47,7 @@ const MAX_PENDING_CLIENTS: usize = 256;
 /// All tenant clients that controllers have requested.
 pub(crate) struct TenantClients {
     clients: Mutex<BTreeMap<TenantKey, Arc<TenantClient>>>,
-    /// Corpora that resources declare, by tenant, whether or not the cluster has them yet.
+    /// Names of each tenant's Corpus resources, including those that the orchestrator does not know yet.
     declared: Mutex<BTreeMap<TenantKey, BTreeSet<String>>>,
     new_clients: mpsc::Sender<Arc<TenantClient>>,
 }
@@ -104,7 +104,8 @@ impl TenantClients {
         declared.retain(|_, names| !names.is_empty());
     }
 
-    /// Returns the declared corpora. A ruleset is not complete until it has also scanned these corpora.
+    /// Returns the names of the tenant's Corpus resources, including those that the orchestrator does not know yet. A
+    /// ruleset is not complete until it has also scanned these corpora.
     pub(crate) fn declared_corpora(&self, client: &TenantKey) -> BTreeSet<String> {
         let declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);
         declared.get(client).cloned().unwrap_or_default()

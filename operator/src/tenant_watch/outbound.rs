@@ -7,7 +7,7 @@ use tonic::Code;
 
 use super::{Error, TenantClient};
 
-/// Timeout of a test alert. It exceeds the leader's timeout for the receiver.
+/// Timeout for sending a test alert. It is longer than the time that the orchestrator waits for the alert's receiver.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl TenantClient {

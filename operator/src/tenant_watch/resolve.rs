@@ -32,30 +32,34 @@ pub(crate) struct Reference<'a> {
 /// The Orchestrator or Site that a resource refers to.
 pub(crate) struct Resolved {
     pub(crate) target: Target,
-    /// Whether the target is being deleted.
+    /// Whether the Orchestrator or Site is being deleted.
     pub(crate) is_terminating: bool,
     /// Whether the Orchestrator was restored from a backup, and so may hold another cluster's state.
     pub(crate) is_restored: bool,
     /// URL prefixes that the tenant's corpora may use. Only a Site sets this restriction.
     pub(crate) allowed_prefixes: Option<Vec<String>>,
-    /// URLs at or below which feeds are approved.
+    /// URL prefixes of the feeds that are approved automatically.
     pub(crate) allowed_feeds: Vec<String>,
     /// URL prefixes of the SQS queues that corpora may use.
     pub(crate) allowed_queues: Vec<String>,
-    /// URL of the target's web UI, if it has one.
+    /// URL of the Orchestrator's or Site's web UI, if there is one.
     pub(crate) web_url: Option<String>,
     pub(crate) client: Arc<TenantClient>,
 }
 
 impl Resolved {
-    /// Returns whether the target may have a copy of a resource whose `status.orchestrator` is `registered_with`. This
-    /// is true if the names match, if no Orchestrator is recorded, or if the target was restored from a backup.
+    /// Returns whether this Orchestrator or Site may have a copy of a resource. `registered_with` is the resource's
+    /// `status.orchestrator`.
+    ///
+    /// The result is true if `registered_with` is `None` or names this Orchestrator. It is also true for an
+    /// Orchestrator that was restored from a backup.
     pub(crate) fn may_hold(&self, registered_with: Option<&str>) -> bool {
         self.is_restored || registered_with.is_none_or(|name| self.target.orchestrator().as_deref() == Some(name))
     }
 }
 
-/// Resolves a reference. The outer error is transient, and the inner one belongs in the resource's conditions.
+/// Finds the Orchestrator or Site that a resource refers to. The outer error is transient. The caller should report the
+/// inner error in the resource's conditions.
 pub(crate) async fn resolve(
     ctx: &Context,
     clients: &TenantClients,
@@ -136,9 +140,11 @@ async fn resolve_site(
     }))
 }
 
-/// Checks that the Site serves the resource's namespace, and returns the tenant's allowed prefixes.
+/// Checks that the Site serves the resource's namespace, and returns the URL prefixes that the tenant's corpora may
+/// use.
 ///
-/// A missing Site and an unlisted namespace give the same message, which reveals nothing about other namespaces.
+/// A missing Site and an unlisted namespace give the same error, so that users cannot discover Sites in other
+/// namespaces.
 fn admit(reference: &Reference<'_>, key: &SiteKey, site: Option<&Watched<Site>>) -> Result<Vec<String>, Unresolved> {
     let namespace = reference.namespace;
     match site.and_then(|site| site.0.as_ref().ok()?.spec.tenant(namespace)) {

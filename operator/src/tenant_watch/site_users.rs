@@ -21,12 +21,13 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The UID and generation of a Site, which are `None` if it does not exist.
 type Version = (Option<String>, Option<i64>);
 
-/// The resources of one kind that refer to a Site, with the version of the Site that each last saw.
+/// The resources of one kind that refer to a Site. Each entry holds the Site's UID and generation as last seen for that
+/// resource.
 #[derive(Default)]
 pub(crate) struct SiteUsers(Mutex<BTreeMap<Key, (SiteKey, Version)>>);
 
 impl SiteUsers {
-    /// Records a resource's reference. A reconcile must call this before it reads the Site.
+    /// Records which Site a resource refers to. A reconcile must call this before it reads the Site.
     pub(crate) fn record(&self, ctx: &Context, resource: &Key, reference: Option<&SiteRef>) {
         let Some(site) = reference.map(|reference| SiteKey::new(reference, &resource.0)) else {
             return self.remove(resource);

@@ -20,7 +20,7 @@ use super::{
     eta::Speed,
 };
 
-/// Minimum time between updates on the watch.
+/// Minimum time between hunt status updates on the orchestrator's watch stream.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 /// Time after which a silent watch is reopened. Silence can mean either that nothing has changed or that the connection
 /// is dead.
@@ -29,8 +29,8 @@ pub(super) const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const CORPORA_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between batches of reconcile triggers.
 const TRIGGER_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of reconciles triggered per kind in one tick, to limit status writes. The oldest triggers go first.
-/// Hunts that start or end are exempt.
+/// Maximum number of reconciles triggered per resource kind in each `TRIGGER_INTERVAL`, to limit status writes. The
+/// oldest triggers go first. The limit does not apply to triggers for hunts that have just started or ended.
 const MAX_TRIGGERS_PER_TICK: usize = 20;
 /// Delay before reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);

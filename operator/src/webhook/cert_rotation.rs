@@ -1,8 +1,8 @@
 //! Rotates the webhook's certificate and keeps the API server's CA bundle up to date.
 //!
-//! Each renewal creates a new CA. The new CA is added to the bundle beside the old CA before the new certificate is
-//! served, and other replicas switch at their next check. The API server therefore trusts every certificate that is
-//! being served.
+//! Each renewal creates a new CA. The bundle is first updated to hold both the old and the new CA, and only then is the
+//! new certificate served. Other replicas switch to the new certificate at their next periodic check. The API server
+//! therefore trusts every certificate that is being served.
 
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 
@@ -22,13 +22,14 @@ use super::{
     certificate::{self, RENEW_BEFORE_EXPIRY, issue},
 };
 
-/// Check interval. Each check makes two API requests per replica.
+/// Interval for checking the webhook's certificate and CA bundle. Each check makes two API requests per replica.
 const CHECK_INTERVAL: Duration = Duration::from_secs(600);
 /// Retry delay after a failure.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// Time for the API servers to pick up a new CA bundle.
 const BUNDLE_PROPAGATION_DELAY: Duration = Duration::from_secs(10);
-/// Check interval for mounted files, which show cert-manager's renewals about a minute late anyway.
+/// Interval for rereading a mounted certificate. Checking more often would gain little, because cert-manager's renewals
+/// take about a minute to reach the mounted files.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 const MANAGER: &str = "dragnet-operator-webhook";
@@ -159,7 +160,7 @@ fn bundle(new: &str, before: Option<&[u8]>) -> Vec<u8> {
     bundle.into_bytes()
 }
 
-/// Writes the CA bundle into the webhook configuration. Returns whether it changed.
+/// Writes the CA bundle into the webhook configuration. Returns whether the stored bundle changed.
 async fn update_ca_bundle(client: &Client, names: &Names<'_>, authorities: &[u8]) -> Result<bool, Error> {
     let configurations: Api<ValidatingWebhookConfiguration> = Api::all(client.clone());
     let name = names.configuration;

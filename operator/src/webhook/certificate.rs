@@ -13,12 +13,13 @@ use types::Name;
 
 use super::Error;
 
-/// Lifetime of a certificate, which limits the use of a stolen key.
+/// Lifetime of the webhook's certificate. A stolen key is usable for at most this long.
 pub(super) const LIFETIME: SignedDuration = SignedDuration::from_hours(90 * 24);
 /// Time before expiry at which to renew. It leaves a month to fix a failing renewal.
 pub(super) const RENEW_BEFORE_EXPIRY: SignedDuration = SignedDuration::from_hours(30 * 24);
 
-/// A certificate with its single-use CA. The CA's key is discarded, so it cannot sign another certificate.
+/// A certificate and the single-use CA that signed it. The CA's private key is discarded, so the CA cannot sign another
+/// certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Issued {
     pub authority: String,
@@ -42,7 +43,8 @@ pub fn issue(names: &[String], now: Timestamp) -> Result<Issued, Error> {
     Ok(Issued { authority: ca_bundle, certificate, key, expires_at: now + LIFETIME })
 }
 
-/// Builds the TLS server configuration. `location` describes the source of the files in errors.
+/// Builds the TLS server configuration. `location` says where the certificate and key came from, and is used in error
+/// messages.
 pub(super) fn server_config(certificate: &[u8], key: &[u8], location: &str) -> Result<Arc<ServerConfig>, Error> {
     let missing = |what| Error::Pem { location: location.to_owned(), what };
     let chain: Vec<_> =

@@ -1,8 +1,10 @@
 //! Decides whether to admit a YaraRuleset.
 //!
-//! Only rules that certainly do not compile are rejected, with line and column. If the compiler does not respond, the
-//! rules are admitted with a warning. Rules in ConfigMaps are left to the controller. The webhook reads nothing but the
-//! request, because any client that reaches the port can send a request about any namespace.
+//! Rules are rejected, with line and column, only if they certainly do not compile. If the compiler does not respond,
+//! the rules are admitted with a warning.
+//!
+//! The webhook reads nothing but the request, so rules in ConfigMaps are left to the controller. Reading other objects
+//! would be unsafe, because any client that reaches the port can send a request about any namespace.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,11 +20,12 @@ use crate::controllers::ruleset::{
     CompileOptions, Compiler, Gathered, Rejection, gather_inline, status::format_problem,
 };
 
-/// Maximum number of running or queued checks. More would time out anyway, and each holds memory.
+/// Maximum number of rule compilations that are running or queued. Further requests would only use memory and then time
+/// out.
 const MAX_CONCURRENT_CHECKS: usize = 8;
-/// Maximum number of errors in a rejection, all of which `kubectl` prints.
+/// Maximum number of compile errors in a rejection message. `kubectl` prints the whole message.
 const MAX_ERRORS: usize = 10;
-/// Limits on warnings, as the API recommends.
+/// Limits on the warnings in an admission response, as the Kubernetes API recommends.
 const MAX_WARNINGS: usize = 5;
 const MAX_WARNING_CHARS: usize = 250;
 

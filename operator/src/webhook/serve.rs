@@ -24,12 +24,13 @@ use tracing::debug;
 
 use super::{Error, Reviewer};
 
-/// Maximum number of connections. API servers keep a few open, plus one per concurrent request.
+/// Maximum number of connections to the webhook. API servers keep a few connections open, plus one per concurrent
+/// request.
 ///
-/// Callers are not authenticated, so any pod can connect. At the limit, the connection that has waited longest without
-/// a complete request is closed, so that no client can block the API server.
+/// Callers are not authenticated, so any pod can connect. At the limit, the webhook closes the connection that has
+/// waited longest without sending a complete request. No client can therefore lock out the API server.
 const MAX_CONNECTIONS: usize = 256;
-/// Maximum size of a body that does not count towards [`BODY_BUDGET_BYTES`].
+/// Size limit for a small request body. Small bodies do not count towards [`BODY_BUDGET_BYTES`].
 const SMALL_BODY_BYTES: u32 = 64 << 10;
 /// Memory budget shared by all large bodies that are being read. It fits 12 bodies of the maximum size, or 48 bodies of
 /// 1 MiB.
@@ -57,7 +58,8 @@ struct Parameters {
 }
 
 impl Parameters {
-    /// Returns a timeout below the API server's, so that the API server receives a response before it gives up.
+    /// Returns the time limit for handling the request. The limit is shorter than the API server's timeout, so that the
+    /// response arrives in time.
     fn time_limit(&self) -> Duration {
         let seconds = self.timeout.as_deref().and_then(|timeout| timeout.strip_suffix('s')?.parse().ok());
         Duration::from_secs(seconds.unwrap_or(DEFAULT_TIMEOUT).min(MAX_TIMEOUT)) * 4 / 5
@@ -126,10 +128,10 @@ async fn validate(
     respond(&reviewer, parameters.time_limit().saturating_sub(started.elapsed()), body).await
 }
 
-/// Reads a body with a timeout. `steps` yields once per [`STEP`].
+/// Reads a request body with a timeout. `steps` yields once per [`STEP`].
 ///
-/// A large body must first reserve its size from the semaphore `budget`. If the body then arrives slowly while other
-/// requests wait for the budget, it is rejected, so that slow senders cannot block other clients.
+/// For a large body, memory is first reserved from the semaphore `budget`. The request is rejected if its body arrives
+/// slowly while other requests wait for memory. Slow senders therefore cannot block other clients.
 async fn read(
     body: Body,
     budget: &Semaphore,

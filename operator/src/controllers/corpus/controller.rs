@@ -37,8 +37,8 @@ const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
 /// Requeue delay while waiting for a missing dependency that the operator does not watch.
 const MISSING_REQUEUE_DELAY: Duration = Duration::from_secs(15);
 
-/// The last request sent for each corpus. The cluster does not report every field of a request, so without this record
-/// the same request would be sent repeatedly.
+/// The last request sent to the orchestrator for each corpus, kept to avoid resending it. Comparing with the
+/// orchestrator's copy of the corpus is not enough, because the orchestrator does not report every field.
 type SentRequests = Arc<Mutex<BTreeMap<(String, String), v1::PutCorpusRequest>>>;
 
 pub(crate) async fn run(
@@ -184,8 +184,8 @@ impl Failure {
     }
 }
 
-/// Sends the corpus to the cluster if the cluster's copy is missing or differs from the spec, and returns the cluster's
-/// copy.
+/// Creates or updates the corpus in the orchestrator if the corpus is missing there or differs from the spec. Returns
+/// the orchestrator's copy.
 async fn sync(
     corpus: &Corpus,
     key: &(String, String),
@@ -225,7 +225,8 @@ async fn sync(
     Ok(client.corpora().await.map_err(failed)?.remove(&key.1))
 }
 
-/// Returns the datasets in the spec that do not exist. A site's workers use the datasets of the Site's namespace.
+/// Returns the names in `spec.datasets` for which no BatchDataset exists. If the corpus belongs to a Site, looks in the
+/// Site's namespace, because the Site's workers use the datasets there.
 fn missing_datasets(corpus: &Corpus, namespace: &str, ctx: &Context) -> Vec<String> {
     let site = corpus.spec.site_ref.as_ref().map(|site| SiteKey::new(site, namespace));
     let namespace = site.as_ref().map_or(namespace, |site| &site.namespace);

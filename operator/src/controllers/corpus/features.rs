@@ -5,7 +5,8 @@ use protocol::v1;
 
 use crate::controllers::ruleset::is_below;
 
-/// Copies these settings from `spec` to `request`. Events and the index are explicitly disabled if the spec omits them.
+/// Copies the settings for file discovery, compaction and the content index from `spec` to `request`. If the spec omits
+/// change events or the index, the request explicitly disables that feature.
 pub(super) fn apply(spec: &CorpusSpec, request: &mut v1::PutCorpusRequest) {
     let kind = match spec.events.as_ref().map(|events| events.source) {
         None => v1::EventSourceKind::Unspecified,
@@ -22,10 +23,10 @@ fn queue_of(spec: &CorpusSpec) -> Option<&str> {
     spec.events.as_ref()?.queue_url.as_deref()
 }
 
-/// Returns whether the cluster's copy of a corpus has the requested settings.
+/// Returns whether the orchestrator's copy of a corpus has the requested settings.
 ///
-/// `existing` is `None` if the Orchestrator is too old to support them. Events and the index then count as disabled,
-/// and adaptive listing and compaction are not compared.
+/// `existing` is `None` if the Orchestrator is too old to support these settings. In that case, change events and the
+/// content index count as disabled. Adaptive listing and compaction are then not compared.
 pub(super) fn is_same(wanted: &v1::PutCorpusRequest, existing: Option<&v1::CorpusFeatures>) -> bool {
     let wanted = v1::CorpusFeatures {
         adaptive_listing: existing.is_some() && wanted.adaptive_listing.unwrap_or_default(),

@@ -56,8 +56,8 @@ fn archive_setting(archives: &Archives) -> Result<v1::ArchiveSetting, String> {
 
 /// Checks that a corpus URL is below one of the tenant's allowed prefixes. `None` allows every URL.
 ///
-/// The cell performs the same check, but its list may be outdated, because changes to the Site reach the operator
-/// first.
+/// The tenant's orchestrator cluster performs the same check, but may have an outdated list of prefixes. Changes to the
+/// Site reach the operator before they reach that cluster.
 pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> Result<(), String> {
     let Some(prefixes) = allowed_prefixes else { return Ok(()) };
     let normalized = location::normalize(url);
@@ -72,7 +72,8 @@ pub(crate) fn check_location(url: &str, allowed_prefixes: Option<&[String]>) -> 
     )))
 }
 
-/// Returns whether the cluster's copy matches the request in all fields that the cluster reports.
+/// Returns whether the orchestrator's copy of the corpus matches the request. Compares only the fields that the
+/// orchestrator reports.
 pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> bool {
     let v1::PutCorpusRequest { url, max_file_bytes, listing_interval_ms, datasets, include, exclude, archives, .. } =
         wanted;
@@ -111,7 +112,7 @@ pub(crate) struct StatusInputs<'a> {
 pub(crate) enum State<'a> {
     /// The cluster has the corpus.
     Present(&'a v1::Corpus),
-    /// The corpus was sent, but is not visible yet.
+    /// The corpus was sent to the orchestrator, which has not reported it back yet.
     Pending,
     /// The Orchestrator does not respond.
     Unreachable,
@@ -249,8 +250,8 @@ fn listed_condition(inputs: &StatusInputs<'_>) -> ConditionUpdate {
     }
 }
 
-/// Returns a hint about which field to check after a failed listing. Workers do the listing, so their credentials
-/// apply.
+/// Returns a hint about which field to check after listing a corpus has failed. Hints about credentials point to the
+/// ScanWorkers, because workers perform the listing.
 fn remedy(error: &str) -> &'static str {
     let contains_any = |codes: &[&str]| codes.iter().any(|code| error.contains(code));
     if contains_any(&["RequestTimeTooSkewed"]) {

@@ -50,8 +50,8 @@ pub(super) fn configure_server(
     (flags, volumes)
 }
 
-/// Mounts the credentials for `access` into a scan worker. Returns the `--kv` value `source`, extended with the options
-/// that use these credentials.
+/// Mounts a dataset's credentials into a scan worker's pod. `source` is the value of the worker's `--kv` flag for the
+/// dataset. Returns that value with the options for these credentials appended.
 pub(crate) fn configure_worker(
     container: &mut Container,
     volumes: &mut Vec<Volume>,

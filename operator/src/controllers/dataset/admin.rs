@@ -15,10 +15,12 @@ use super::{
 
 /// Timeout for status requests, which servers handle from memory.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for switch requests. A server responds when it has switched, or after 10 s.
+/// Timeout for a request to switch dataset versions. A server responds when it has switched, or after 10 s.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(15);
-/// Maximum response size in bytes, which is over twice what a real server sends. A BatchDataset can run any image, so
-/// without a limit one tenant could exhaust the memory of the operator, which all tenants share.
+/// Maximum size of a dataset server's response, in bytes. Normal responses are less than half this size.
+///
+/// A BatchDataset can run any image, so its servers are not trusted. Without a limit, one tenant could exhaust the
+/// memory of the shared operator.
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -76,8 +78,11 @@ impl AdminClient {
         Ok(to_server_report(&status, &String::from_utf8_lossy(&metrics.unwrap_or_default())))
     }
 
-    /// Sends the desired state to a server that the operator owns (see `ServerReport::is_owned`). Also succeeds if the
-    /// server already has a newer generation. The next reconcile detects that from the server's status.
+    /// Tells a server which dataset versions to serve and prepare. The server must accept assignments from the operator
+    /// (see `ServerReport::is_owned`).
+    ///
+    /// It is not an error if the server already has a newer generation of the desired state. The next reconcile detects
+    /// that case from the server's status.
     pub(crate) async fn send_desired(&self, host: &str, desired: &Desired) -> Result<(), Error> {
         let body = serde_json::to_string(desired).unwrap_or_default();
         match self.request(host, Method::PUT, &format!("/datasets/{}/desired", self.dataset), Some(body)).await {
@@ -86,7 +91,8 @@ impl AdminClient {
         }
     }
 
-    /// Asks a server from an older release to switch to a version. Also succeeds if the switch is still in progress.
+    /// Asks a server that runs an older Dragnet release to serve the given dataset version. May return `Ok` while the
+    /// switch is still in progress.
     pub(crate) async fn switch(&self, host: &str, version: VersionId) -> Result<(), Error> {
         let body = serde_json::to_string(&SwitchRequest { version: Some(version) }).unwrap_or_default();
         self.request(host, Method::POST, &format!("/datasets/{}/switch", self.dataset), Some(body)).await.map(drop)

@@ -47,7 +47,8 @@ use crate::{
     },
 };
 
-/// Retry delay after a rejected write. A name conflict or an exhausted quota may clear soon.
+/// Retry delay after the API server rejects a write. The cause, such as a name conflict or an exhausted quota, may
+/// clear soon.
 const REJECTION_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// Interval at which the admin token is reread while servers are not ready.
@@ -65,7 +66,7 @@ struct ControllerState {
 
 #[derive(Clone, Default)]
 struct DatasetState {
-    /// Distinguishes this resource from an earlier one with the same name.
+    /// UID of the BatchDataset, which distinguishes it from a deleted resource with the same name.
     uid: Option<String>,
     /// Admin tokens and the time at which they were read.
     token: Option<(Instant, Tokens)>,
@@ -73,7 +74,7 @@ struct DatasetState {
     is_loaded: bool,
     topology: Option<Topology>,
     assignment: Option<Assignment>,
-    /// Topology epoch that was sent to each pod, by UID.
+    /// Epoch of the last Redis Cluster topology sent to each pod, by pod UID.
     sent_epochs: BTreeMap<String, u64>,
     /// Tracks missing server pods and missing build pods.
     missing: (pods::MissingPod, pods::MissingPod),
@@ -152,8 +153,8 @@ async fn reconcile(
     outcome
 }
 
-/// Returns the conditions for an error, and whether the error is a rejected write, which is worth retrying soon. Only a
-/// rejected write affects the `Ready` condition.
+/// Returns the status conditions for an error, and whether the API server rejected a write. A rejected write is worth
+/// retrying soon. Other errors do not affect the `Ready` condition.
 fn failure_conditions(error: &Error) -> (Vec<ConditionUpdate>, bool) {
     let is_taken = matches!(error, Error::NameTaken { .. });
     let reason = if is_taken { reason::NAME_TAKEN } else { reason::API_REFUSED };
@@ -381,8 +382,8 @@ fn is_settled(set: &StatefulSet) -> bool {
     })
 }
 
-/// Returns the admin token, which is created if it does not exist yet. Also returns the legacy token, for servers that
-/// an older operator started.
+/// Returns the tokens for the dataset servers' admin API. Creates the current token if it does not exist yet. Includes
+/// the legacy token if any pod still mounts an older operator's token Secret.
 async fn admin_tokens(
     dataset: &BatchDataset,
     key: &(String, String),
@@ -410,9 +411,9 @@ fn mounts_secret(pod: &Pod, secret: &str) -> bool {
     secrets.any(|name| name == secret)
 }
 
-/// Reads the admin token from the Secret that an older operator created. The chart grants access to the Secrets that
-/// existed at upgrade time. If the token cannot be read, the servers that use it are unreachable until they are
-/// replaced.
+/// Reads the admin token from the Secret that an older operator created. The Helm chart lets the operator read such
+/// Secrets if they existed at upgrade time. Without this token, the operator cannot reach the old servers until their
+/// pods are replaced.
 async fn legacy_token(ctx: &Context, namespace: &str, secret: &str) -> Option<String> {
     let secrets: Api<Secret> = Api::namespaced(ctx.client.clone(), namespace);
     ctx.metrics.request("get");
@@ -425,7 +426,8 @@ async fn legacy_token(ctx: &Context, namespace: &str, secret: &str) -> Option<St
     }
 }
 
-/// Restores the topology and the assignment from the ConfigMap, once per resource.
+/// Restores the cached Redis Cluster topology and the servers' assigned versions from the ConfigMap. Does so only once
+/// per BatchDataset.
 async fn load_config_map(
     (namespace, name): &(String, String),
     ctx: &Context,

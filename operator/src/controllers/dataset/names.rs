@@ -79,15 +79,16 @@ pub(crate) fn build_input(dataset: &BatchDataset, source: &DatasetSource) -> Str
     Digest::of(described.to_string().as_bytes()).to_string()[..10].to_owned()
 }
 
-/// Returns the ID of a build. An older operator recorded no ID, and named builds by their input.
+/// Returns the ID of a build. Falls back to the digest of the build's input, which older operators used instead of an
+/// ID.
 pub(crate) fn build_id(build: &BuildStatus) -> &str {
     if build.id.is_empty() { &build.input } else { &build.id }
 }
 
 /// Returns the ID for the dataset's next build.
 ///
-/// The ID is new even if the spec is reverted to an earlier source, because that source's files may have changed in the
-/// meantime.
+/// Reverting the spec to an earlier source still gives a new ID. That source's files may have changed, so the earlier
+/// build cannot be reused.
 pub(crate) fn next_build_id(dataset: &BatchDataset, input: &str) -> String {
     let since = match dataset.status.as_ref().and_then(|status| status.build.as_ref()) {
         Some(build) => build_id(build).to_owned(),

@@ -37,7 +37,7 @@ pub(crate) async fn observe_servers(
     found.into_iter().zip(&addresses).map(server).collect()
 }
 
-/// Returns a pod's IP address, which is usable before its DNS name has propagated.
+/// Returns a pod's IP address. Unlike the pod's DNS name, the address works without a propagation delay.
 pub(crate) fn address(pod: &Pod) -> Option<String> {
     let ip = pod.status.as_ref()?.pod_ip.as_ref()?;
     Some(if ip.contains(':') { format!("[{ip}]") } else { ip.clone() })
@@ -61,7 +61,8 @@ fn restarts(pod: &Pod) -> i32 {
     containers(pod).map(|container| container.restart_count).sum()
 }
 
-/// Counts restarts that were probably caused by a node reboot, for which the termination reason is `Unknown`.
+/// Counts the pod's containers whose last restart was probably caused by a node reboot. Kubernetes reports the
+/// termination reason `Unknown` for such a restart.
 fn node_reboots(pod: &Pod) -> i32 {
     let last = |container: &ContainerStatus| container.last_state.as_ref()?.terminated.as_ref()?.reason.clone();
     containers(pod).map(|container| i32::from(last(container).as_deref() == Some("Unknown"))).sum()

@@ -29,17 +29,17 @@ pub(crate) struct Server {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ServerReport {
     pub(crate) serving: Option<String>,
-    /// Version that is open and warmed up, so that a switch is immediate.
+    /// Dataset version that the server has opened and warmed up, and can switch to immediately.
     pub(crate) prepared: Option<String>,
-    /// Whether the server is owned, meaning that it serves only the version that the operator assigns. Servers from
-    /// older releases are not owned: they use the version announced in object storage until they receive a switch
+    /// Whether the server serves only the dataset version that the operator assigns. This is false for servers from
+    /// older Dragnet releases. Those servers use the version announced in object storage until they receive a switch
     /// request.
     pub(crate) is_owned: bool,
-    /// Desired state that an owned server has accepted.
+    /// The version assignment that the server has accepted from the operator. Applies only if `is_owned` is true.
     pub(crate) desired: Option<Desired>,
     /// Whether the server is verifying or opening a version that is on its disk.
     pub(crate) is_opening: bool,
-    /// Version in the last switch request. Applies only to servers that are not owned.
+    /// Dataset version that the server was last asked to switch to. Applies only if `is_owned` is false.
     pub(crate) requested: Option<String>,
     /// Description of the server's current activity.
     pub(crate) state: String,
@@ -48,11 +48,12 @@ pub(crate) struct ServerReport {
     pub(crate) bytes: Option<i64>,
     /// Time at which the served version was built.
     pub(crate) built_at: Option<Timestamp>,
-    /// Epoch of the announcement. It restarts under a new `lineage` if the announcement is recreated, so compare epochs
-    /// only if their lineages are equal.
+    /// Revision number of the announcement, the record in object storage that names the current dataset version. A
+    /// recreated announcement gets a new `lineage` and restarts its numbering, so compare epochs only within one
+    /// lineage.
     pub(crate) epoch: u64,
     pub(crate) lineage: Option<String>,
-    /// Time at which the server last read the announcement.
+    /// Time at which the server last read the announced dataset version from object storage.
     pub(crate) read_at_ms: Option<u64>,
     /// Version that is announced in object storage.
     pub(crate) announced: Option<String>,
@@ -79,9 +80,9 @@ pub(crate) struct VersionError {
     pub(crate) text: String,
 }
 
-/// Returns the report of the server that has seen the most recent announcement. Reports can differ because servers poll
-/// object storage at different times. The most recent announcement may name an older version, for example after a
-/// rollback.
+/// Returns the report of the server with the most recent view of the dataset version announced in object storage.
+/// Reports can differ because servers poll at different times. The most recent announcement may name an older version,
+/// for example after a rollback.
 pub(crate) fn latest_announcement(servers: &[Server]) -> Option<&ServerReport> {
     let reports =
         servers.iter().filter_map(|server| server.report.as_ref()).filter(|report| report.selected().is_some());
@@ -90,8 +91,8 @@ pub(crate) fn latest_announcement(servers: &[Server]) -> Option<&ServerReport> {
 }
 
 impl ServerReport {
-    /// Returns the version that object storage selects: the pinned one, or else the announced one unless it is marked
-    /// bad.
+    /// Returns the dataset version that is pinned in object storage. Without a pin, returns the announced version
+    /// unless that version is marked bad.
     pub(crate) fn selected(&self) -> Option<&str> {
         self.pinned.as_deref().or(self.announced.as_deref().filter(|version| !self.bad.contains(*version)))
     }

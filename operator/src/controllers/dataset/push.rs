@@ -1,7 +1,7 @@
-//! Sends each server the version that it should serve, through the admin HTTP API.
+//! Tells each server which dataset version to serve, through the admin HTTP API.
 //!
-//! Current servers also read their desired state from the mounted ConfigMap, but the kubelet can take a minute to
-//! update it. Servers from older releases support only HTTP switch requests.
+//! Servers also read this information from a mounted ConfigMap, but the kubelet can take a minute to update the mount.
+//! Servers from older Dragnet releases support only HTTP switch requests.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -47,8 +47,9 @@ pub(super) async fn push_versions(
     join_all(requests).await.into_iter().flatten().collect()
 }
 
-/// Returns the request that a server needs, if any: the desired state for an owned server, or a switch request for an
-/// older one. This is decided per server, because both kinds run side by side during a rolling update.
+/// Returns the request to send to a server, if any. A server that accepts assignments gets its desired state, and a
+/// server from an older release gets a switch request. Both kinds of server can run side by side during a rolling
+/// update.
 fn request_for(server: &Server, decision: &Decision, assignment: Option<&Assignment>) -> Option<Request> {
     let report = server.report.as_ref()?;
     if report.is_owned {

@@ -72,7 +72,8 @@ pub(crate) fn topology(
     Some(Topology { epoch: if is_same { last } else { last + 1 }, nodes })
 }
 
-/// Returns a shard's inclusive slot range, which starts at `shard * 16384 / shards` as in the dataset format.
+/// Returns a shard's inclusive range of Redis hash slots. The range starts at `shard * 16384 / shards`, to match the
+/// dataset format.
 fn slots(shard: u16, shards: u16) -> (u16, u16) {
     let start = |shard: u16| {
         let slot = u32::from(shard) * HASH_SLOTS / u32::from(shards);

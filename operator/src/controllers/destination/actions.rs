@@ -1,4 +1,5 @@
-//! Handles the annotations that request a test alert or a replay. Each new value is one request.
+//! Handles the annotations that request a test alert or a replay of alerts for all current findings. Each change of an
+//! annotation's value is one request.
 
 use crd::{AlertDestination, AlertDestinationStatus, AlertTest};
 use kube::ResourceExt as _;
@@ -9,7 +10,8 @@ use crate::{controllers::ruleset::status::truncate, runtime::Context, tenant_wat
 const TEST: &str = "dragnet.dev/test";
 const REPLAY: &str = "dragnet.dev/replay";
 
-/// Carries out the new requests, and records them in `status`. A call that fails is repeated by the next reconcile.
+/// Sends a test alert or starts a replay if the corresponding annotation has changed, and records this in `status`. The
+/// next reconcile retries a failed call.
 pub(super) async fn run(
     resource: &AlertDestination,
     client: &TenantClient,

@@ -23,8 +23,8 @@ use crate::{
     },
 };
 
-/// Finalizer that ensures that a deleted destination is removed from the Orchestrator, which would otherwise keep
-/// sending alerts to it.
+/// Finalizer that removes a deleted destination from the Orchestrator. Otherwise, the Orchestrator would keep sending
+/// alerts to the destination.
 const FINALIZER: &str = "dragnet.dev/stop-alerts";
 /// Requeue delay while waiting for the Orchestrator.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(5);
@@ -91,7 +91,8 @@ async fn reconcile(
     Ok(Outcome::After(if status::is_transient(&synced) { PENDING_REQUEUE_DELAY } else { POLL_INTERVAL }))
 }
 
-/// Applies the spec unless it is already in effect. Stores the cluster's copy in `existing`, even after a failure.
+/// Applies the spec unless it is already in effect. Stores the orchestrator's copy of the destination in `existing`,
+/// even if applying the spec fails.
 async fn sync(
     resource: &AlertDestination,
     key: &Key,

@@ -19,13 +19,13 @@ use crate::{
 /// The result of applying a spec.
 #[derive(Debug, Default)]
 pub(super) struct Synced {
-    /// The cluster's copy, if it has one and responds.
+    /// The orchestrator's copy of the destination, or `None` if the orchestrator has no copy or does not respond.
     pub(super) destination: Option<v1::Destination>,
     /// The reason why the spec is not in effect.
     pub(super) problem: Option<Problem>,
 }
 
-/// Records the cluster's copy in `status`.
+/// Records the destination's alert counts, URL origin, and Orchestrator or Site in `status`.
 pub(super) fn record(status: &mut AlertDestinationStatus, destination: &v1::Destination, target: &Target) {
     let v1::DestinationReceipt { due, delivered, pending, held_back, failed, uncounted_results } =
         destination.receipt.unwrap_or_default();
@@ -65,7 +65,7 @@ pub(super) fn condition_updates(synced: &Synced, name: &str, is_paused: bool) ->
     vec![ready, progressing, degraded, paused]
 }
 
-/// Returns whether the spec waits for a cluster that is starting, overloaded or being upgraded.
+/// Returns whether the spec cannot be applied yet because the cluster is starting, overloaded or being upgraded.
 pub(super) fn is_transient(synced: &Synced) -> bool {
     let transient =
         [reason::ORCHESTRATOR_UNREACHABLE, reason::ORCHESTRATOR_BUSY, reason::ORCHESTRATOR_NOT_READY, reason::UNKNOWN];

@@ -24,23 +24,23 @@ use crate::{
     },
 };
 
-/// Annotation with the mode of a pod or template. Its absence means `open`.
+/// Annotation with the authentication mode of a pod or pod template. A missing annotation means `open`.
 pub(crate) const ACCESS: &str = "dragnet.dev/access";
 
-/// Observed state that the decision depends on.
+/// Observed state that determines the next stage in a change of authentication mode.
 #[derive(Clone, Debug, Default)]
 struct StageInputs {
-    /// `spec.access`.
+    /// Authentication mode that `spec.access` requests.
     requested: Option<Access>,
-    /// Target mode in the previous reconcile.
+    /// Target authentication mode in the previous reconcile.
     before: Option<Access>,
-    /// Mode of the members' template, or `None` if there is no StatefulSet.
+    /// Authentication mode of the members' pod template, or `None` if there is no StatefulSet.
     set: Option<Access>,
-    /// Mode of each member pod.
+    /// Authentication mode of each member pod.
     pods: Vec<Access>,
     /// Whether a cluster exists or has existed.
     cluster_exists: bool,
-    /// Default mode of a new cluster.
+    /// Default authentication mode of a new cluster.
     default: Access,
     paused: bool,
     pools: Vec<Pool>,
@@ -56,33 +56,33 @@ pub(crate) struct Pool {
     pub(crate) has_uncertified: bool,
 }
 
-/// The current stage on the way to the target mode.
+/// The current stage in a change of authentication mode.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Stage {
     pub(crate) access: AccessStatus,
     /// Whether workers should have certificates.
     pub(crate) certified_workers: bool,
-    /// ScanWorker that the next stage waits for.
+    /// Name of a ScanWorker whose pods must be replaced before the change of authentication mode can continue.
     pub(crate) awaited: Option<String>,
-    /// Whether all members are in the target mode.
+    /// Whether all members are in the target authentication mode.
     pub(crate) reached: bool,
 }
 
-/// Returns the mode in which the operator connects to the members. This is the mode of the existing pod template, or
-/// the initial mode if there is no template yet.
+/// Returns the authentication mode in which the operator connects to the members. This is the mode of the existing pod
+/// template, or the initial mode if there is no template yet.
 pub(crate) fn member_mode(ctx: &Context, orchestrator: &Orchestrator) -> Access {
     let namespace = orchestrator.namespace().unwrap_or_default();
     let set = ctx.children.stateful_sets.get(&namespace, &objects::set_name(orchestrator));
     set.map_or_else(|| stage(ctx, orchestrator).access.members, |set| set_mode(&set))
 }
 
-/// Returns the mode of a pod.
+/// Returns the authentication mode of a pod.
 pub(crate) fn pod_mode(meta: &ObjectMeta) -> Access {
     let value = meta.annotations.as_ref().and_then(|all| all.get(ACCESS));
     value.and_then(|value| value.parse().ok()).unwrap_or_default()
 }
 
-/// Returns the mode of a pod template.
+/// Returns the authentication mode of a pod template.
 pub(crate) fn template_mode(template: &PodTemplateSpec) -> Access {
     template.metadata.as_ref().map(pod_mode).unwrap_or_default()
 }
@@ -91,7 +91,8 @@ pub(super) fn set_mode(set: &StatefulSet) -> Access {
     set.spec.as_ref().map(|spec| template_mode(&spec.template)).unwrap_or_default()
 }
 
-/// Computes the current stage from the caches alone, so that all controllers get the same result.
+/// Computes the current stage in a change of authentication mode. Reads only the operator's caches, so that all
+/// controllers get the same result.
 pub(crate) fn stage(ctx: &Context, orchestrator: &Orchestrator) -> Stage {
     let (name, namespace) = (orchestrator.name_any(), orchestrator.namespace().unwrap_or_default());
     let set = ctx.children.stateful_sets.get(&namespace, &objects::set_name(orchestrator));
@@ -188,7 +189,7 @@ mod tests {
             members && self.certified_workers.iter().all(|tls| pods.iter().all(|to| accepts(*tls, !*tls, *to)))
         }
 
-        /// Applies one change of at most one pod. Returns `false` if there is none.
+        /// Advances the model by one change, which affects at most one pod. Returns `false` if nothing needs to change.
         fn step(&mut self, stage: &Stage, workers_first: bool) -> bool {
             if self.template != stage.access.members {
                 self.template = stage.access.members;

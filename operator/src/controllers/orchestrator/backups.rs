@@ -41,7 +41,7 @@ pub(crate) struct RunningBackups(Mutex<BTreeMap<(String, String), BackupState>>)
 
 #[derive(Default)]
 struct BackupState {
-    /// Distinguishes this resource from an earlier one with the same name.
+    /// UID of the Orchestrator, which distinguishes it from a deleted resource with the same name.
     uid: Option<String>,
     /// The task that waits for the leader to write the backup. If the task is dropped, the leader still completes the
     /// backup.
@@ -60,8 +60,8 @@ struct LogPosition {
 }
 
 impl BackupState {
-    /// Records the end of a backup. After a failure, log growth is still measured from the old position, so a backup
-    /// that was due because of log growth remains due.
+    /// Records the end of a backup. A failed backup does not reset the measurement of Raft log growth. If log growth
+    /// triggered the failed backup, a backup is therefore still due.
     fn finish(&mut self, is_written: bool, now: Timestamp) {
         self.failed_at = (!is_written).then_some(now);
         let started = self.started_at.take();
@@ -144,14 +144,15 @@ fn failed(spec: &Backup, before: Option<BackupStatus>, error: &Error) -> BackupS
     BackupStatus { error: Some(message), ..before.unwrap_or_default() }
 }
 
-/// Returns the log position from which to measure growth. The position is reset when the leader changes or restarts.
+/// Returns the Raft log position from which log growth is measured to trigger the next backup. The position is reset
+/// when the leader changes or restarts.
 fn growth_baseline(baseline: Option<LogPosition>, leader: &MemberReport) -> LogPosition {
     let now = LogPosition { node_id: leader.node_id, log_bytes: leader.log_bytes };
     baseline.filter(|baseline| baseline.node_id == now.node_id && baseline.log_bytes <= now.log_bytes).unwrap_or(now)
 }
 
-/// Returns whether a backup is due. A backup that is `forced`, by log growth or on request, is due regardless of the
-/// age of the last backup.
+/// Returns whether a backup is due. `forced` means that log growth or a user's request calls for a backup, regardless
+/// of the last backup's age.
 fn is_due(
     before: Option<&BackupStatus>,
     interval: SignedDuration,
@@ -195,8 +196,9 @@ async fn write(
     Ok(BackupStatus { asked: trigger, ..summary(&leader.list_backups(&spec.url).await?, &cluster_id, started_at) })
 }
 
-/// Returns the time of the newest backup if that backup is less than one interval old but is missing from the status.
-/// This happens when the operator stops before recording a backup. The time is on the leader's clock.
+/// Looks for a recent backup that is missing from the status, and returns its time on the leader's clock. Considers
+/// only the newest backup, and only if it is less than one backup interval old. A backup goes unrecorded if the
+/// operator stops before writing the status.
 fn unrecorded_backup(
     before: Option<&BackupStatus>,
     stored: &[StoredBackup],
@@ -226,7 +228,7 @@ fn summary(stored: &[StoredBackup], cluster_id: &str, until: Timestamp) -> Backu
     }
 }
 
-/// Returns `url` if it is a directory, or else the directory of the backup.
+/// Returns the backup directory for `url`, which may name either that directory or a backup in it.
 pub(crate) fn directory(url: &str) -> &str {
     match url.rsplit_once('/') {
         Some((dir, name)) if name.ends_with(SUFFIX) => dir,

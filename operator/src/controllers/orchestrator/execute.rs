@@ -260,9 +260,10 @@ pub(crate) async fn step(
     Ok((None, true))
 }
 
-/// Resolves the recovery request `from` to the URL of a backup, through any of the pods in `ordinals`.
+/// Returns the URL of the backup to restore. `from` is the value of the recovery annotation. Asks the pods in
+/// `ordinals` to list the backups.
 ///
-/// The error includes a remedy if no pod can list backups or none matches.
+/// If no pod can list backups or no backup matches, the error includes a remedy.
 async fn find_backup(
     ordinals: &[i32],
     member_client: impl Fn(i32) -> Result<MemberClient, Error>,
@@ -294,7 +295,7 @@ async fn find_backup(
     Err(remedy(last.message()))
 }
 
-/// Restores the backup that `url` refers to on the pod `first`, and returns its full URL.
+/// Makes the pod `first` restore the backup that `url` refers to. Returns the backup's full URL.
 async fn restore(
     first: &mut MemberClient,
     orchestrator: &Orchestrator,
@@ -327,8 +328,8 @@ fn credentials_hint(orchestrator: &Orchestrator) -> &'static str {
     }
 }
 
-/// Confirms with the API server that the cluster is not bootstrapped yet. The cache may be stale, and bootstrap and
-/// deletion are irreversible.
+/// Confirms with the API server that the cluster is not bootstrapped yet. Bootstrapping and deleting a cluster are
+/// irreversible, so neither may rely on a possibly stale cache.
 async fn ensure_not_bootstrapped(ctx: &Context, orchestrator: &Orchestrator, cluster_id: &str) -> Result<(), Error> {
     let (name, namespace) = (orchestrator.name_any(), orchestrator.namespace().unwrap_or_default());
     let api: Api<Orchestrator> = Api::namespaced(ctx.client.clone(), &namespace);

@@ -30,8 +30,8 @@ pub(crate) struct Load {
     pub(crate) sessions: Vec<Session>,
     /// Number of pending segments that are not leased.
     pub(crate) waiting: u64,
-    /// Number of corpus listings that are due. They are counted separately, because a listing also needs a worker, and
-    /// its files are not in the backlog until they are listed.
+    /// Number of corpus listings that are due. A listing needs a worker too, but `waiting` does not reflect it: files
+    /// enter the backlog only after they are listed.
     pub(crate) listings: u64,
     /// Number of leased segments and running listings.
     pub(crate) working: u64,
@@ -46,7 +46,8 @@ pub(crate) struct Session {
     pub(crate) files_per_second: f64,
 }
 
-/// Returns the pod name of a worker. The name of a worker with a certificate is prefixed with its tenant.
+/// Extracts the pod name from a worker's name. If the worker has a certificate, its name has a tenant prefix, which is
+/// removed.
 fn pod_name(worker: &str) -> &str {
     worker.rsplit('/').next().unwrap_or(worker)
 }
@@ -55,7 +56,7 @@ fn pod_name(worker: &str) -> &str {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct StoredBackup {
     pub(crate) url: String,
-    /// ID of the cluster that wrote it. Several clusters may share a directory.
+    /// ID of the cluster that wrote the backup. Several clusters may share a backup directory.
     pub(crate) cluster_id: String,
     pub(crate) index: u64,
     pub(crate) taken_at_ms: u64,
@@ -78,8 +79,8 @@ impl MemberClient {
 
     /// Fetches the status of the member that advertises `address`.
     ///
-    /// Fails if another member responds: Kubernetes may keep listing a pod on a failed node for minutes, even after the
-    /// pod's IP address has been reassigned.
+    /// Fails if a different member responds. This can happen after a node failure: Kubernetes may list the node's pods
+    /// for minutes after their IP addresses have been reassigned.
     pub(crate) async fn status(&mut self, address: &str, brief: bool) -> Result<MemberReport, Status> {
         let response = self
             .client

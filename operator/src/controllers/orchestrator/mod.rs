@@ -50,13 +50,13 @@ pub(crate) use status::round_down;
 const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Poll interval while a change is in progress.
 const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Requeue delay after a step, since another step is likely to follow.
+/// Requeue delay after executing one step of a plan. The delay is short, because another step is likely to follow.
 const NEXT_STEP_DELAY: Duration = Duration::from_millis(500);
 
 /// Minimum interval between backlog requests.
 const BACKLOG_CACHE_TTL: jiff::SignedDuration = jiff::SignedDuration::from_secs(10);
 
-/// The backlog per class, and when the leader reported it.
+/// The number of pending segments per priority class, and the time at which the leader reported these numbers.
 type CachedBacklog = (Timestamp, Vec<(String, u64)>);
 
 /// State cached between reconciles.
@@ -196,7 +196,7 @@ fn track_missing_pods(state: &ControllerState, key: &(String, String), observed:
     observed.problem = observed.problem.take().or(problem);
 }
 
-/// Records since when the cluster has shown no sign of a quorum.
+/// Records the time at which the cluster stopped showing signs of a quorum.
 fn track_quorum(state: &ControllerState, key: &(String, String), observed: &mut observed::Observed) {
     let mut no_quorum = state.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner);
     if observed.shows_quorum() || !observed.is_bootstrapped() {
@@ -206,7 +206,7 @@ fn track_quorum(state: &ControllerState, key: &(String, String), observed: &mut 
     }
 }
 
-/// Adds the leader's backlog, refreshing it if the cached one is stale.
+/// Adds the number of pending segments to the observed state. Asks the leader only if the cached numbers are stale.
 async fn add_backlog(
     ctx: &Context,
     state: &ControllerState,
@@ -238,8 +238,8 @@ async fn add_backlog(
 
 type StepResult = (Option<crd::OrchestratorStatus>, bool);
 
-/// Applies the Kubernetes objects and then executes the step. The objects come first because the step may need the pods
-/// that they create.
+/// Applies the Kubernetes objects and then executes the plan's step. The objects come first, because the step may need
+/// the StatefulSet's new pods.
 async fn execute_plan(
     ctx: &Context,
     dialer: &Dialer,
@@ -261,15 +261,17 @@ async fn execute_plan(
     }
 }
 
-/// Returns whether the step must be postponed because the objects could not be applied. This is the case if the objects
-/// belong to another owner, or if the step deletes a pod that would be recreated from the old template.
+/// Returns whether the planned step must be postponed after a failure to apply the Kubernetes objects.
+///
+/// Every step waits if the objects belong to another owner. Deleting a pod also waits, because the pod would be
+/// recreated from the old template. A rejected volume resize postpones nothing.
 fn must_wait(step: &Step, error: &Error) -> bool {
     let is_pointless = matches!(step, Step::DeletePod { .. }) && !volumes::is_resize_rejection(error);
     is_pointless || matches!(error, Error::NameTaken { .. })
 }
 
-/// Returns the step for a paused Orchestrator: a step that would change something becomes a wait. A step that reports a
-/// problem is kept.
+/// Adjusts the planned step for a paused Orchestrator. A step that would change something becomes `Step::Wait`. A step
+/// that reports a problem is kept.
 fn paused(step: Step) -> Step {
     match step {
         step @ (Step::Nothing | Step::Stuck { .. } | Step::Wait { .. }) => step,

@@ -229,8 +229,8 @@ pub(super) fn backup_credentials(orchestrator: &Orchestrator) -> Option<&ObjectC
     orchestrator.spec.backup.as_ref()?.credentials.as_ref()
 }
 
-/// Configures separate backup credentials. At least one variable is always set, because members fall back to the
-/// storage credentials if no backup variable is set.
+/// Passes separate backup credentials to the container in environment variables. Always sets at least one backup
+/// variable. Otherwise, members would fall back to the main storage credentials.
 fn configure_backup_storage(container: &mut Container, credentials: &ObjectCredentials) -> Option<Volume> {
     let volume = storage::configure(container, credentials, "backup-storage", BACKUP_ENV_PREFIX);
     if credentials.allow_http != Some(true) {

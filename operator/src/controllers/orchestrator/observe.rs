@@ -90,8 +90,8 @@ pub(crate) async fn observe(
     }
 }
 
-/// Returns whether the StatefulSet that owns the pod is gone, in which case the pod is about to be deleted. Returns
-/// `false` for a pod without an owner, because the current StatefulSet adopts such a pod.
+/// Returns whether the StatefulSet that owns the pod is gone. Kubernetes is about to delete such a pod. Returns `false`
+/// for a pod without an owner, which the current StatefulSet will adopt.
 fn has_stale_owner(pod: &KubePod, set: Option<&StatefulSet>) -> bool {
     let owner = pod.owner_references().iter().find(|owner| owner.controller == Some(true));
     owner.is_some_and(|owner| set.and_then(|set| set.metadata.uid.as_ref()) != Some(&owner.uid))

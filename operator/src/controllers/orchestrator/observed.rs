@@ -42,7 +42,7 @@ pub(crate) struct Observed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Set {
     pub(crate) replicas: i32,
-    /// Authentication mode of its pod template.
+    /// Authentication mode of the StatefulSet's pod template.
     pub(crate) access: Access,
     /// Digest of the pod template with which the StatefulSet was applied. `requested` is the digest of that template's
     /// inputs.
@@ -65,7 +65,7 @@ pub(crate) struct Pod {
     pub(crate) template: String,
     /// Readiness as the kubelet reports it.
     pub(crate) ready: bool,
-    /// Whether it is being deleted.
+    /// Whether the pod is being deleted.
     pub(crate) terminating: bool,
     pub(crate) created: Option<Timestamp>,
     /// Status that the member reports, or `None` if it does not respond.
@@ -75,12 +75,12 @@ pub(crate) struct Pod {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Claim {
     pub(crate) requested: u128,
-    /// Capacity of its volume, in bytes.
+    /// Capacity of the PVC's volume, in bytes.
     pub(crate) capacity: u128,
     pub(crate) recovery: Option<String>,
-    /// Whether it is bound to a volume.
+    /// Whether the PVC is bound to a volume.
     pub(crate) bound: bool,
-    /// Whether it has never been bound.
+    /// Whether the PVC has never been bound to a volume.
     pub(crate) unbound: bool,
     pub(crate) terminating: bool,
 }
@@ -90,18 +90,18 @@ pub(crate) struct Claim {
 pub(crate) struct MemberReport {
     pub(crate) node_id: u64,
     pub(crate) cluster_id: String,
-    /// Whether it is in contact with a leader and has caught up.
+    /// Whether the member is in contact with a leader and has caught up.
     pub(crate) ready: bool,
     pub(crate) leader_id: u64,
     pub(crate) term: u64,
     pub(crate) members: Vec<Member>,
     pub(crate) version: String,
-    /// Bytes appended to its log since the process started.
+    /// Bytes appended to the member's Raft log since its process started.
     pub(crate) log_bytes: u64,
     /// The member's object storage error. Empty if storage is healthy, and `None` if the member does not report storage
     /// health.
     pub(crate) storage_error: Option<String>,
-    /// Pending segments per class. Only the leader's value is used.
+    /// Number of pending segments per priority class. Only the leader's value is used.
     pub(crate) backlog: Vec<(String, u64)>,
 }
 

@@ -31,7 +31,7 @@ use crate::runtime::{
 /// becomes a voter.
 const MAX_PROMOTION_LAG: u64 = 1000;
 
-/// One change that is safe to repeat.
+/// One change to an orchestrator cluster. Every step is safe to repeat.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// The cluster matches the spec.
@@ -127,7 +127,7 @@ pub(crate) enum SetPlan {
         replicas: i32,
         recovery: Option<String>,
     },
-    /// Change only the number of replicas, while the new template from an operator upgrade is queued.
+    /// Change only the number of replicas. Used while a pod template change from an operator upgrade is queued.
     Scale {
         replicas: i32,
     },
@@ -149,7 +149,7 @@ pub(crate) struct Plan {
 pub(crate) struct RollProgress {
     pub(crate) updated: i32,
     pub(crate) staged: bool,
-    /// Whether the update is exempt from the upgrade limit.
+    /// Whether this rolling update is exempt from the limit on how many clusters are updated at once.
     pub(crate) exempt: bool,
     /// Clusters that are updated first, if this update is queued.
     pub(crate) waiting_for: Vec<String>,
@@ -179,7 +179,7 @@ fn is_staged(observed: &Observed) -> bool {
     set.template != observed.template && !user_requested && !observed.may_upgrade
 }
 
-/// Returns the recovery request, unless it was already carried out.
+/// Returns the value of the `dragnet.dev/recover-from` annotation, unless that recovery was already carried out.
 fn recovery_request(observed: &Observed) -> Option<&String> {
     let wanted = observed.resource.annotations().get(RECOVER_FROM)?;
     let done = observed.resource.status.as_ref().and_then(|status| status.recovered_from.as_ref());
@@ -192,8 +192,8 @@ fn recovering(observed: &Observed) -> Option<&str> {
     status.recovery.as_ref().filter(|_| !status.founded).and(status.cluster_id.as_deref())
 }
 
-/// Returns the ID for a new cluster. The ID depends on `lost`, the ID of the lost cluster, so every recovery gets a
-/// different ID even if the same request is repeated.
+/// Returns the ID for a new cluster. In a recovery, `lost` is the ID of the lost cluster, and the new ID depends on it.
+/// Repeating the same recovery request therefore gives a different ID.
 fn new_cluster_id(observed: &Observed, lost: Option<&str>) -> String {
     let uid = observed.resource.uid().unwrap_or_default();
     let seed = lost.map_or_else(|| uid.clone(), |lost| format!("{uid} {lost}"));
@@ -331,8 +331,9 @@ fn bootstrap(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
     }
 }
 
-/// Handles an unresponsive pod before bootstrap. Replaces the pod if its template is outdated, for example because a
-/// user corrected the image or a Secret. The StatefulSet does not replace pods by itself. The pod's volume is kept.
+/// Returns the step for a pod that does not respond before bootstrap. If the pod's template is outdated, the pod is
+/// replaced and keeps its volume. This applies a user's fix, such as a corrected image or Secret, since the StatefulSet
+/// does not replace pods by itself.
 fn replace_or_wait_for(observed: &Observed, ordinal: i32, staged: bool) -> Step {
     if !staged && let Some(step) = replace_broken(observed) {
         return step;
@@ -355,7 +356,8 @@ fn without_leader(observed: &Observed, staged: bool) -> Step {
     }
 }
 
-/// Starts the irreversible recovery, only if the lost quorum has been reported for long enough and the backup exists.
+/// Starts a recovery from a backup. Recovery is irreversible, so it has two preconditions: the status has reported a
+/// lost quorum for long enough, and the backup exists.
 fn start_recovery(observed: &Observed, from: &str, confirmed: bool, lost: String) -> Step {
     if !may_recover(observed, confirmed) {
         let message =
@@ -452,7 +454,8 @@ fn replace_broken(observed: &Observed) -> Option<Step> {
     Some(Step::DeletePod { ordinal: *ordinal, uid: pod.uid.clone() })
 }
 
-/// Adds pods to the cluster one at a time: remove the member of a lost volume, join, add as a learner, promote.
+/// Returns the next step in adding a pod to the Raft cluster. Pods are added one at a time. If the pod lost its volume,
+/// its old member is removed first. The pod then joins, becomes a learner, and is promoted to voter.
 fn member_step(observed: &Observed, leader: &MemberReport) -> Option<Step> {
     let (name, namespace) = (observed.resource.name_any(), observed.resource.namespace().unwrap_or_default());
     let wanted = observed.resource.spec.replicas;
@@ -576,7 +579,7 @@ fn rolling_update(observed: &Observed, leader_ordinal: i32, leader: &MemberRepor
     }
 }
 
-/// Returns the step when all pods are up to date: wait until each is a member that has caught up.
+/// Returns the step to take once all pods are up to date. Waits until every pod has joined the cluster and caught up.
 fn settled(observed: &Observed, leader: &MemberReport, healthy: &BTreeSet<i32>) -> Step {
     let missing = (0..observed.resource.spec.replicas).find(|ordinal| !healthy.contains(ordinal));
     let Some(ordinal) = missing else { return Step::Nothing };

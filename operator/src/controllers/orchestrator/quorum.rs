@@ -14,9 +14,11 @@ use super::{
 };
 use crate::runtime::{conditions, pods::problem_reason};
 
-/// Grace period without a leader. An election or a pod restart takes seconds.
+/// Time for which a cluster may lack a leader before a problem is reported. An election or a pod restart takes only
+/// seconds.
 const ELECTION_GRACE: SignedDuration = SignedDuration::from_secs(60);
-/// Grace period for a starting pod, which may read a large log. It matches the startup probe.
+/// Grace period for a starting pod, which may have to read a large Raft log. The period equals the time that the
+/// startup probe allows.
 const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(300);
 /// Time for which a lost quorum must have been reported before a requested recovery starts. This time exceeds the 40 s
 /// that Kubernetes takes to mark the pods of a lost node unready.
@@ -25,7 +27,8 @@ const RECOVERY_DELAY: SignedDuration = SignedDuration::from_secs(60);
 /// State of a cluster without a visible leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Quorum {
-    /// Undecided: an election, a restart, or a leader that the operator cannot reach.
+    /// It is not clear yet whether the quorum is lost. An election or restart may be in progress, or the operator may
+    /// be unable to reach the leader.
     Undecided { reason: &'static str, message: String },
     /// A majority responds but elects no leader.
     Leaderless { message: String },
@@ -33,7 +36,7 @@ pub(crate) enum Quorum {
     Lost { confirmed: bool, message: String },
 }
 
-/// Classifies the cluster. The result depends only on the argument.
+/// Determines whether a cluster without a visible leader has lost its quorum. The result depends only on the argument.
 pub(crate) fn quorum(observed: &Observed) -> Quorum {
     let Voters { count, alive, lost: gone, unresponsive } = voters(observed);
     let majority = count / 2 + 1;
@@ -96,7 +99,7 @@ struct Voters {
     alive: usize,
     /// Number of voters that lost their data: the pod reports an empty volume or a new member ID.
     lost: usize,
-    /// Ordinals of the voters that are neither alive nor lost.
+    /// Pod ordinals of the voters that are counted in neither `alive` nor `lost`.
     unresponsive: Vec<i32>,
 }
 

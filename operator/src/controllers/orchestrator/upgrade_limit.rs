@@ -1,11 +1,11 @@
 //! Limits how many clusters restart at once after an operator upgrade.
 //!
-//! A cluster that was healthy when its update started keeps its slot until it is healthy again, so that a broken
-//! template does not reach other clusters. A cluster does not count towards the limit if it already lacked members, or
-//! if a user caused its update.
+//! A healthy cluster takes one of a fixed number of slots to start its update. It holds the slot until it is healthy
+//! again, which keeps a broken pod template from reaching other clusters. A cluster needs no slot if it already lacked
+//! members, or if a user caused its update.
 //!
-//! Pools and datasets use the simpler [`crate::runtime::upgrade_limit`], whose slots expire and are not recorded in a
-//! status.
+//! Worker pools and datasets use the simpler [`crate::runtime::upgrade_limit`], whose slots expire and are not recorded
+//! in a status.
 
 use std::{
     collections::BTreeMap,
@@ -26,8 +26,8 @@ type Key = (String, String);
 /// Time for which an unhealthy cluster waits before it is updated anyway. The new template may fix the cluster.
 const UNHEALTHY_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
-/// Returns whether an update is complete: every pod is up to date and healthy. Until then, the cluster keeps its slot,
-/// so a template whose pods fail does not reach other clusters.
+/// Returns whether a rolling update is complete: every pod is up to date and healthy. Until then, the cluster counts
+/// towards the limit on concurrent updates. This keeps a broken pod template from reaching other clusters.
 pub(crate) fn is_update_complete(plan: &Plan) -> bool {
     plan.roll.is_none() && plan.step == Step::Nothing
 }
@@ -38,20 +38,22 @@ fn only_annotation_remains(plan: &Plan, observed: &Observed) -> bool {
     is_left && plan.roll.is_none() && is_fully_healthy(observed)
 }
 
-/// Tracks running updates in memory. After a restart, updates that had already started continue first.
+/// Limits the number of concurrent cluster updates. The state is kept in memory. After an operator restart, updates
+/// that had already started continue first.
 #[derive(Debug, Default)]
 pub(crate) struct UpgradeLimiter(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// Clusters that are being updated, and whether each counts towards the limit.
+    /// Clusters that are being updated, and whether each counts towards the limit on concurrent updates.
     updating: BTreeMap<Key, bool>,
-    /// Queued clusters that are unhealthy, and since when.
+    /// Unhealthy clusters that are waiting to be updated, with the time since which each has been unhealthy.
     unhealthy: BTreeMap<Key, Timestamp>,
 }
 
 impl UpgradeLimiter {
-    /// Computes the plan for `key`, acquiring or releasing its slot. `limit` is the number of slots.
+    /// Computes the plan for the cluster `key`, and records the start or end of its rolling update. `limit` is the
+    /// maximum number of concurrent updates.
     pub(crate) fn plan(&self, key: &Key, observed: &mut Observed, limit: usize) -> Plan {
         let mut planned = plan(observed);
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -79,7 +81,8 @@ impl UpgradeLimiter {
         planned
     }
 
-    /// Releases the slots of deleted clusters, which are never reconciled again.
+    /// Stops tracking the updates of deleted clusters. A deleted cluster is never reconciled again, so its update would
+    /// otherwise count as running forever.
     pub(crate) fn retain(&self, exists: impl Fn(&Key) -> bool) {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         state.updating.retain(|key, _| exists(key));
@@ -120,13 +123,13 @@ impl State {
         has_slot
     }
 
-    /// Returns the clusters that count towards the limit.
+    /// Returns the clusters that count towards the limit on concurrent updates.
     fn slot_holders(&self) -> Vec<String> {
         let awaited = self.updating.iter().filter(|(_, counts)| **counts);
         awaited.map(|((namespace, name), _)| format!("{namespace}/{name}")).collect()
     }
 
-    /// Releases the slot of `key`.
+    /// Stops counting the cluster `key` towards the limit on concurrent updates.
     fn release(&mut self, key: &Key) {
         self.updating.remove(key);
         self.unhealthy.remove(key);

@@ -105,8 +105,8 @@ impl CompileCache {
         names
     }
 
-    /// Invalidates the cached results of all rulesets that refer to a ConfigMap. This is needed after the ConfigMap
-    /// watch relists, because a relist does not report deletions. Returns the affected rulesets.
+    /// Invalidates the cached results of all rulesets that use any ConfigMap, and returns those rulesets. Call this
+    /// after the ConfigMap watch relists, because a relist does not report deleted ConfigMaps.
     pub(crate) fn invalidate_all(&self) -> BTreeSet<Name> {
         let maps: Vec<Name> = locked(&self.readers).keys().cloned().collect();
         let readers =

@@ -17,17 +17,18 @@ use tokio::{
 #[derive(Debug)]
 pub(super) struct CompileQueue {
     max_wait: Duration,
-    /// The slot of each namespace that is compiling. Unused slots are removed the next time a slot is requested.
+    /// The compile lock of each namespace that is compiling rules. Unused locks are removed the next time any lock is
+    /// requested.
     slots: Mutex<BTreeMap<String, Arc<Slot>>>,
 }
 
-/// Guard of a namespace's slot.
+/// Guard that holds a namespace's exclusive right to compile rules.
 pub(crate) type SlotGuard = OwnedMutexGuard<()>;
 
 #[derive(Debug)]
 struct Slot {
     lock: Arc<AsyncMutex<()>>,
-    /// Time at which the slot was last acquired.
+    /// Time at which this namespace's compile lock was last acquired.
     acquired_at: Mutex<Instant>,
 }
 
@@ -36,8 +37,8 @@ impl CompileQueue {
         Self { max_wait, slots: Mutex::default() }
     }
 
-    /// Acquires the namespace's slot, waiting for at most the duration `max_wait`. Does not wait if the current holder
-    /// has already held the slot for that long. Returns `None` if the caller should requeue.
+    /// Acquires the namespace's compile lock, waiting for at most `max_wait`. Does not wait if the current holder has
+    /// already held the lock for that long. Returns `None` if the lock is still busy; the caller should then requeue.
     pub(super) async fn acquire(&self, namespace: &str) -> Option<SlotGuard> {
         let slot = self.slot(namespace);
         let acquired_at = || slot.acquired_at.lock().unwrap_or_else(PoisonError::into_inner);

@@ -1,10 +1,10 @@
-//! Compiles and splits rules in sandboxed child processes.
+//! Compiles rules and splits them into units, in sandboxed child processes.
 //!
-//! libyara is written in C, and any user who can create a YaraRuleset controls its input. A crash, an endless loop or
-//! excessive memory use must end only the child.
+//! libyara is written in C, and any user who can create a YaraRuleset controls libyara's input. A crash, an endless
+//! loop or excessive memory use must end only the child.
 //!
 //! Kubernetes kills a whole container that runs out of memory, so each child gets only a share of the container's
-//! memory limit. If a child dies, the task is retried once in a child that gets all the shares.
+//! memory limit. If a child dies, the task is retried once with the memory of all children combined.
 //!
 //! A child is sandboxed like a scanner and cannot open files, such as the operator's token. If the sandbox is
 //! unavailable, no rules are compiled.
@@ -33,22 +33,25 @@ use super::{
     options::CompileOptions,
 };
 
-/// Subcommand that runs the child, followed by the [`Task`] and the memory limit in MiB.
+/// Operator subcommand that runs the compiler child process. Its arguments are the [`Task`] and the memory limit in
+/// MiB.
 pub const CHILD_ARGUMENT: &str = "check-rules";
-/// Timeout of a child. 10,000 rules take seconds.
+/// Timeout of a compiler child process. Compiling 10,000 rules takes only seconds.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(120);
-/// Maximum number of concurrent children. Each uses up to two cores, and several hundred MB for very large rulesets.
+/// Maximum number of concurrent compiler processes. Each uses up to two cores, and several hundred MB for very large
+/// rulesets.
 const MAX_CHILDREN: u32 = 2;
 /// Part of the container's memory that is reserved for the operator itself.
 const RESERVED_MIB: u64 = 128;
-/// Maximum size of a child's output: the gRPC message limit minus 64 KiB for other fields. The largest valid rulesets
-/// are smaller.
+/// Maximum size of a compiler process's output: the gRPC message limit minus 64 KiB for the message's other fields.
+/// Even the largest valid rulesets fit.
 const MAX_OUTPUT_BYTES: usize = protocol::MAX_MESSAGE_BYTES - (64 << 10);
-/// Time for which a reconcile waits for its namespace's compile slot before it yields to other namespaces.
+/// Maximum time that a reconcile waits for another compilation in the same namespace. The reconcile is then requeued,
+/// so that it does not hold up other namespaces.
 const SLOT_WAIT: Duration = Duration::from_secs(3);
-/// Exit code of a child that rejected the rules. It writes the reason to stdout.
+/// Exit code of a compiler process that rejected the rules. The process writes the reason to stdout.
 const EXIT_REJECTED: u8 = 3;
-/// Exit code of a child that could not be sandboxed. It writes the reason to stdout.
+/// Exit code of a compiler process that could not be sandboxed. The process writes the reason to stdout.
 const EXIT_NO_SANDBOX: u8 = 4;
 
 /// The work of a child process.
@@ -75,7 +78,7 @@ pub(crate) struct CompileReport {
     pub(crate) digest: Option<Digest>,
 }
 
-/// The input of a child.
+/// The input of a compiler child process.
 #[derive(Debug, Serialize, Deserialize)]
 struct Request<S> {
     sources: S,
@@ -127,8 +130,8 @@ fn memory_hint(memory_mib: Option<u64>) -> String {
     memory_mib.map(send).unwrap_or_default()
 }
 
-/// A child's output. The value keeps holding the child's semaphore permits, so the number of outputs in memory is
-/// limited too.
+/// The output of a compiler child process. It holds the process's semaphore permits until it is dropped, so the
+/// concurrency limit also bounds the number of outputs in memory.
 #[derive(Debug)]
 pub(crate) struct Output<'a> {
     pub(crate) bytes: Vec<u8>,
@@ -141,7 +144,7 @@ pub struct Compiler {
     program: PathBuf,
     permits: Semaphore,
     queue: CompileQueue,
-    /// Memory limit for all children together. `None` means unlimited.
+    /// Memory limit for all compiler processes together. `None` means unlimited.
     memory_mib: Option<u64>,
 }
 
@@ -158,8 +161,8 @@ impl Compiler {
         }
     }
 
-    /// Acquires the namespace's compile slot. Returns `None` if other rules of the namespace hold it for too long, in
-    /// which case the caller should requeue.
+    /// Acquires the lock that limits a namespace to one compilation at a time. Returns `None` if another compilation
+    /// holds the lock for too long. The caller should then requeue.
     pub(crate) async fn acquire_slot(&self, namespace: &str) -> Option<SlotGuard> {
         self.queue.acquire(namespace).await
     }
@@ -200,7 +203,8 @@ impl Compiler {
         }
     }
 
-    /// Runs one child. The timeout excludes the wait for permits, because that wait is caused by other rulesets.
+    /// Runs one compiler child process. Time spent waiting for other rulesets' compilations does not count towards the
+    /// timeout.
     async fn run_limited(
         &self,
         permits: u32,

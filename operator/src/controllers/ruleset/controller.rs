@@ -40,7 +40,7 @@ use crate::{
     },
 };
 
-/// Finalizer that ensures that a deleted ruleset is retired. Otherwise, the Orchestrator would keep scanning with it.
+/// Finalizer that retires a deleted ruleset. Otherwise, the Orchestrator would keep scanning with the ruleset.
 const FINALIZER: &str = "dragnet.dev/retire";
 /// Requeue delay while waiting for the first status of a pushed ruleset.
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(2);
@@ -237,7 +237,8 @@ async fn apply_pause_or_expiry(
     Ok(Outcome::After(SLOT_BUSY_REQUEUE_DELAY))
 }
 
-/// Compiles the rules unless the result is cached. Returns `None` if the namespace's compile slot is busy.
+/// Compiles the rules unless the result is cached. Returns `None` if another ruleset of the namespace is still being
+/// compiled.
 async fn check(
     ruleset: &YaraRuleset,
     key: &(String, String),
@@ -314,7 +315,7 @@ struct Synced {
 enum Failure {
     Cluster(tenant_watch::Error),
     Rejected(Rejection),
-    /// The namespace's compile slot is busy.
+    /// Another ruleset of the namespace is being compiled.
     SlotBusy,
     Runtime(Error),
 }

@@ -1,4 +1,4 @@
-//! Pure decision on the next step for a ruleset, from its spec and the cluster's copy.
+//! Pure decision on the next step for a ruleset. Compares the spec with the orchestrator's copy of the ruleset.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -62,10 +62,10 @@ impl Desired {
     }
 }
 
-/// Returns the next step towards `desired`. `existing` is the cluster's copy.
+/// Returns the next step towards `desired`. `existing` is the orchestrator's copy of the ruleset.
 ///
-/// A paused ruleset is not pushed, because a push activates it; changes are pushed when it resumes. Rules that do not
-/// compile are never pushed. The previous version stays active and can still be paused.
+/// A push activates a ruleset, so changes to a paused ruleset are pushed only when it resumes. Rules that do not
+/// compile are never pushed. In that case, the previous ruleset version stays active and can still be paused.
 pub(crate) fn plan(desired: &Desired, existing: Option<&v1::Ruleset>) -> Plan {
     let Desired { digest, intent, expires_in, .. } = desired;
     let state = existing.map(v1::Ruleset::state);
@@ -108,7 +108,7 @@ fn is_same(existing: &v1::Ruleset, desired: &Desired) -> bool {
         && existing_priority == *priority
 }
 
-/// Returns the active version.
+/// Returns the active version of the ruleset.
 pub(crate) fn current(existing: &v1::Ruleset) -> Option<&v1::RulesetVersion> {
     existing.versions.last()
 }

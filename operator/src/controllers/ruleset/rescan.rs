@@ -14,13 +14,13 @@ use crate::{
 
 pub(crate) const ANSWERS_SINCE: &str = "dragnet.dev/answers-since";
 
-/// The annotation's current request.
+/// The rescan that a YaraRuleset's annotation currently requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RescanRequest {
     NotDue,
     /// Rescan results that are older than this time, in milliseconds since the Unix epoch.
     Since(u64),
-    /// The requested time is this far in the future.
+    /// The time in the annotation is still in the future. The value is the remaining wait.
     Later(Duration),
     Invalid,
 }

@@ -26,7 +26,8 @@ pub(crate) fn config_maps(sources: &[RuleSource]) -> BTreeSet<&str> {
     sources.iter().filter_map(|source| source.config_map.as_ref()).map(|map| map.name.as_str()).collect()
 }
 
-/// Collects all sources. `maps` holds those ConfigMaps from [`config_maps`] that exist.
+/// Collects the rule files of all sources. `maps` holds the ConfigMaps named by [`config_maps`], except those that do
+/// not exist.
 pub(crate) fn gather(sources: &[RuleSource], maps: &BTreeMap<String, ConfigMap>) -> Result<Gathered, Rejection> {
     gather_some(sources.iter().enumerate(), maps)
 }

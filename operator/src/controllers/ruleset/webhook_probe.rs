@@ -21,7 +21,7 @@ use tracing::{debug, warn};
 
 use crate::runtime::Context;
 
-/// Interval between checks.
+/// Interval between checks that the API server calls the admission webhook.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Prefix of the API server's message for a denial by the webhook.
@@ -47,7 +47,8 @@ impl WebhookProbe {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).is_called == Some(false)
     }
 
-    /// Runs the check on this resource if one is due. Returns whether the result changed.
+    /// Checks whether the API server calls the webhook, by sending a dry-run patch for `ruleset`. Does nothing if no
+    /// check is due. Returns whether the result differs from the previous check.
     pub(crate) async fn probe(&self, ruleset: &YaraRuleset, ctx: &Context) -> bool {
         {
             let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -88,8 +88,8 @@ pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
     runtime::run(ctx, Kind::ScanWorker, stop, futures::stream::pending().boxed(), reconcile, on_delete).await;
 }
 
-/// Returns the scaling history of the resource with this UID, discarding that of an earlier resource with the same
-/// name.
+/// Returns the scaling history of the ScanWorker with this UID. Discards any history left by a deleted ScanWorker with
+/// the same name.
 pub(super) fn history_of<'a>(
     histories: &'a mut BTreeMap<Key, (Option<String>, History)>,
     key: &Key,
@@ -317,7 +317,7 @@ async fn fetch_load(ctx: &Context, orchestrator: &Orchestrator, worker: &ScanWor
     })
 }
 
-/// Issues the credentials that the pods need for the members and for metrics.
+/// Issues the credentials that worker pods need to connect to the orchestrator and to serve metrics.
 async fn issue_credentials(ctx: &Context, worker: &ScanWorker, orchestrator: &Orchestrator) -> Result<(), Error> {
     ctx.pki.ensure_metrics(&ctx.settings, worker).await?;
     if access::stage(ctx, orchestrator).certified_workers {
@@ -377,7 +377,7 @@ fn dependencies(
     }
 }
 
-/// Formats a dataset as a `--kv` value.
+/// Formats a dataset as a value for the scan worker's `--kv` flag.
 fn source(namespace: &str, dataset: &crd::BatchDataset) -> String {
     let name = dataset.name_any();
     let mut options = Vec::new();
@@ -391,7 +391,7 @@ fn source(namespace: &str, dataset: &crd::BatchDataset) -> String {
     format!("{name}=redis://{name}-kv.{namespace}.svc:6379{options}")
 }
 
-/// Returns whether the status shows that a manually set size is being kept.
+/// Returns whether the status shows that autoscaling is keeping a manually set number of pods.
 fn is_manually_scaled(worker: &ScanWorker) -> bool {
     let conditions = worker.status.as_ref().map_or(&[][..], |status| &status.conditions);
     runtime::conditions::find(conditions, crd::ConditionType::ScalingActive)

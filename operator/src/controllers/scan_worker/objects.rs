@@ -45,7 +45,7 @@ pub(crate) struct Dependencies {
     pub(crate) certified: bool,
     /// Datasets, as `--kv` values.
     pub(crate) datasets: Vec<String>,
-    /// Authentication settings of the datasets that have them.
+    /// Authentication settings by dataset name. Datasets without such settings are omitted.
     pub(crate) access: BTreeMap<String, DatasetAccess>,
     pub(crate) candidates: Vec<Candidate>,
     /// The resources that these inputs come from, with their generations.

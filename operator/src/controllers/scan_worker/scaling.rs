@@ -1,8 +1,8 @@
-//! Pure autoscaling decision from the backlog and a history of recommendations.
+//! Decides how many pods a worker pool needs, from the backlog and from earlier recommendations. Performs no I/O.
 //!
 //! The pool scales up immediately. It scales down only if fewer pods would have been enough throughout the
-//! stabilization window, so that a gap between two corpora does not empty the pool. Steps are limited in both
-//! directions.
+//! stabilization window. A short idle period between two corpora therefore does not empty the pool. The number of pods
+//! added or removed at once is limited.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -13,13 +13,15 @@ use crd::{Autoscaling, ScanWorkerSpec};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 
-/// Recent recommendations, oldest first, and the time of the last manual change. Times are on any monotonic clock.
+/// Recently recommended pool sizes, oldest first, and the time of the last manual resize. Times may come from any
+/// monotonic clock.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
     recommended: VecDeque<(Duration, i32)>,
-    /// Size that the operator last wrote. If the current size differs, a user has set it.
+    /// Number of pods that the operator last set. If the current number differs, a user has scaled the pool.
     written: Option<i32>,
-    /// Size that the operator last tried to write, if that request failed. The API server may have applied it anyway.
+    /// Number of pods that the operator last tried to set, if that request failed. The API server may have applied the
+    /// change anyway.
     attempted: Option<i32>,
     manual: Option<Duration>,
     started_at: Option<Duration>,
@@ -27,26 +29,26 @@ pub(crate) struct History {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Recommendation {
-    /// Size that the backlog calls for, within the limits.
+    /// Number of pods needed for the backlog, limited by `minReplicas` and `maxReplicas`.
     pub(crate) wanted: i32,
-    /// Size to set now.
+    /// Number of pods to set now.
     pub(crate) replicas: i32,
     /// Whether the backlog calls for more than `maxReplicas` or fewer than `minReplicas`.
     pub(crate) limited: bool,
-    /// Whether a manually set size is being kept.
+    /// Whether a manually set number of pods is being kept.
     pub(crate) manual: bool,
 }
 
 impl History {
-    /// Records that an earlier operator process was keeping a manually set size. That size is then kept for another
-    /// full stabilization window. Has no effect after the first recommendation.
+    /// Restores a manual scaling override after an operator restart. The manually set number of pods is then kept for
+    /// another full stabilization window. Has no effect once a pool size has been recommended.
     pub(crate) fn restore_manual(&mut self, manual: bool, now: Duration) {
         if manual && self.started_at.is_none() {
             self.manual = Some(now);
         }
     }
 
-    /// Records that writing the last recommendation failed, and that the pool still had the previous size, `before`.
+    /// Records a failure to scale the pool to the recommended size. `before` is the number of pods before the attempt.
     pub(crate) fn record_failed_write(&mut self, before: i32) {
         self.attempted = self.written.replace(before);
     }

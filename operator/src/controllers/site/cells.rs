@@ -5,7 +5,7 @@ use kube::ResourceExt as _;
 
 use crate::runtime::{Context, orchestrators::Unresolved};
 
-/// The first problem of each kind.
+/// Problems with a Site's cells. Holds only the first problem of each kind.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Problems {
     /// A mistake that could damage data, so the spec must not be applied.

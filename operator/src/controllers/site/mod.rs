@@ -1,7 +1,8 @@
-//! Reconciles a Site: the site file, the router and controller Deployments, the tenants' pins, and the status.
+//! Reconciles a Site: its configuration file, its router and controller Deployments, the pinning of tenants to cells,
+//! and its status.
 //!
-//! The cells are Orchestrators, which their own controller manages, and the site's controller pods carry out moves.
-//! Deleting a Site removes only stateless pods, so it needs no finalizer.
+//! Each cell is an Orchestrator resource and is managed by the Orchestrator controller. The site's own controller pods
+//! move tenants between cells. A Site needs no finalizer, because deleting it removes only stateless pods.
 
 mod cells;
 mod objects;
@@ -137,7 +138,8 @@ fn observe(ctx: &Context, site: &Site, program: Program) -> Workload {
     Workload { problem, ..Workload::new(deployment.as_deref(), &desired) }
 }
 
-/// Reads the placement from the router, after applying the spec's pins if `may_change` is set.
+/// Asks the router which cell each tenant is in. If `may_change` is set, first pins tenants to cells as the spec
+/// requires.
 async fn sync_placement(
     ctx: &Context,
     site: &Site,

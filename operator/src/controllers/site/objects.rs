@@ -73,7 +73,7 @@ impl Program {
     }
 }
 
-/// Returns the names of the cells, sorted so that reordering the spec replaces no pods.
+/// Returns the names of the cells. The names are sorted, so that reordering `spec.cells` does not restart pods.
 pub(super) fn cell_names(site: &Site) -> Vec<String> {
     let mut names: Vec<_> = site.spec.cells.iter().map(|cell| cell.name.clone()).collect();
     names.sort();

@@ -1,4 +1,4 @@
-//! Decides which pins to set and remove, so that the placement follows `spec.tenants[].pin`.
+//! Decides which tenants to pin to a cell or unpin, in order to match `spec.tenants[].pin`.
 //!
 //! A pin that an administrator set with `dragnet tenant pin` is left alone, unless the spec pins the same tenant.
 
@@ -7,10 +7,10 @@ use std::{collections::BTreeSet, fmt};
 use crd::Site;
 use protocol::v1;
 
-/// Maximum number of pins that one reconcile changes.
+/// Maximum number of tenants that one reconcile pins to a cell or unpins.
 const MAX_CHANGES: usize = 16;
 
-/// Sets a tenant's pin, or removes it if `cell` is `None`.
+/// A request to pin a tenant to a cell, or to unpin the tenant if `cell` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct PinChange {
     pub(super) tenant: String,
@@ -32,18 +32,19 @@ impl fmt::Display for PinChange {
     }
 }
 
-/// The state of the pins that come from the spec.
+/// Tracks which tenants are pinned to a cell by the Site's spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Pins {
     /// Tenants that the spec pins. If a pin is removed from the spec, the tenant stays in this set until the router has
     /// unpinned it.
     pub(super) by_spec: BTreeSet<String>,
-    /// The first error of this reconcile's changes.
+    /// The first error from pinning or unpinning a tenant in this reconcile.
     pub(super) error: Option<String>,
 }
 
 impl Pins {
-    /// Returns the pins of the spec, and those that the status records.
+    /// Collects the tenants that the spec pins to a cell, and the tenants that the status still records as pinned by
+    /// the spec.
     pub(super) fn of(site: &Site) -> Self {
         let recorded = site.status.iter().flat_map(|status| &status.tenants).filter(|tenant| tenant.pinned_by_spec);
         let specified = site.spec.tenants.iter().filter(|tenant| tenant.pin.is_some());

@@ -9,7 +9,8 @@ use serde_json::{Map, Value, json};
 
 use crate::runtime::orchestrators::{Unresolved, stable_addresses};
 
-/// Returns the file as JSON, which is also YAML. Fails if the programs would reject it.
+/// Returns the site's configuration file as JSON, which is also valid YAML. Fails if the router and the site controller
+/// would reject the file.
 pub(super) fn render(site: &Site) -> Result<String, Unresolved> {
     let (namespace, spec) = (site.namespace().unwrap_or_default(), &site.spec);
     spec.tenants.iter().try_for_each(check_prefixes)?;

@@ -17,8 +17,8 @@ use crate::runtime::{
     stateless::Workload,
 };
 
-/// Maximum number of tenants in a status. The spec's tenants always fit, because they are listed first and the spec has
-/// a lower limit.
+/// Maximum number of tenants in a Site's status. The tenants in `spec.tenants` always fit: they are listed first, and
+/// that field allows fewer entries.
 const MAX_TENANTS: usize = 1000;
 
 /// The results of one reconcile.

@@ -35,8 +35,8 @@ pub(crate) use objects::public_url;
 /// Returns the default web UI URL for the links in an Orchestrator's alerts. Prefers the Site's web server to the
 /// Orchestrator's own.
 ///
-/// Ignores a server that is reachable only through port forwarding. Changing the URL restarts the members, which is not
-/// worthwhile for such a server.
+/// Ignores a web server that is reachable only through port forwarding. Changing the URL restarts the orchestrator
+/// pods, and links to such a server are not worth a restart.
 pub(super) fn link_url<'a>(orchestrator: &'a Orchestrator, sites: impl Iterator<Item = &'a Site>) -> Option<String> {
     let name = orchestrator.name_any();
     let own_sites = sites.filter(|site| site.spec.cells.iter().any(|cell| cell.name == name));
@@ -44,7 +44,8 @@ pub(super) fn link_url<'a>(orchestrator: &'a Orchestrator, sites: impl Iterator<
     servers.find(|web| web.public_url.is_some() || web.ingress.is_some()).map(public_url)
 }
 
-/// The web server of a resource, whether or not the resource's spec asks for one.
+/// Describes the web server of an Orchestrator or Site. Also used when `spec.web` is not set, in order to remove the
+/// server.
 pub(super) struct Server<'a, K> {
     owner: &'a K,
     component: Component,

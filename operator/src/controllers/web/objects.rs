@@ -58,7 +58,8 @@ pub(super) fn more_clients(web: &Web) -> Vec<NetworkPolicyPeer> {
     if web.ingress.is_some() { vec![pods, block("0.0.0.0/0"), block("::/0")] } else { Vec::new() }
 }
 
-/// Returns the file for `--oidc-config`. Its paths are relative to the file, and JSON is a subset of YAML.
+/// Returns the contents of the web server's `--oidc-config` file as JSON, which is also valid YAML. Paths in the file
+/// are relative to its location.
 fn oidc_file(oidc: &Oidc) -> String {
     let mut file = json!({
         "issuer": oidc.issuer,
@@ -83,8 +84,8 @@ impl<K: Resource<DynamicType = ()>> Server<'_, K> {
         stateless::name(self.owner, self.component)
     }
 
-    /// Returns the ConfigMap with the OpenID Connect configuration. Without a provider it is empty rather than absent,
-    /// so that old pods that mount it can still restart during a rolling update.
+    /// Returns the ConfigMap with the OpenID Connect configuration. If no provider is configured, the ConfigMap is
+    /// empty but still exists. Old pods may still mount it during a rolling update, and could not restart without it.
     pub(super) fn config_map(&self, web: &Web) -> ConfigMap {
         let data = web.oidc.as_ref().map(|oidc| [(OIDC_FILE.to_owned(), oidc_file(oidc))].into());
         ConfigMap { metadata: stateless::meta(self.owner, self.component), data, ..ConfigMap::default() }

@@ -15,11 +15,12 @@ mod roles;
 pub(crate) use requests::run;
 pub(crate) use roles::{secrets, site_secrets};
 
-/// Signer name of the requests that this operator handles.
+/// Signer name of the CertificateSigningRequests that this operator handles.
 pub(crate) const SIGNER: &str = "dragnet.dev/people";
-/// Annotation on a request that names its Orchestrator as NAMESPACE/NAME.
+/// Annotation on a CertificateSigningRequest. It names the Orchestrator to log in to, as NAMESPACE/NAME.
 const ORCHESTRATOR: &str = "dragnet.dev/orchestrator";
-/// Annotation on a request that names a Site as NAMESPACE/NAME, instead of an Orchestrator.
+/// Annotation on a CertificateSigningRequest. It names the Site to log in to, as NAMESPACE/NAME. Used instead of the
+/// Orchestrator annotation.
 const SITE: &str = "dragnet.dev/site";
-/// Annotation on a request for a Site that names the user's namespace. Default: the Site's namespace.
+/// Annotation with the user's namespace, on a CertificateSigningRequest for a Site. Default: the Site's namespace.
 const TENANT: &str = "dragnet.dev/tenant";

@@ -23,12 +23,12 @@ use crate::runtime::{Context, Error, apply::FIELD_MANAGER};
 
 /// Lifetime of a user certificate. A user whose RBAC permissions are revoked keeps access for up to this long.
 const LIFETIME: SignedDuration = SignedDuration::from_hours(8);
-/// Maximum number of requests handled concurrently. Each needs up to 8 API calls.
+/// Maximum number of CertificateSigningRequests handled concurrently. Each needs up to 8 API calls.
 const MAX_CONCURRENT_REQUESTS: usize = 8;
-/// Timeout for handling one request. The waiting client then retries.
+/// Timeout for handling one CertificateSigningRequest. After a timeout, the waiting client retries.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Handles requests until `stop` is cancelled. Does nothing unless this operator is cluster-scoped.
+/// Handles CertificateSigningRequests until `stop` is cancelled. Does nothing unless this operator is cluster-scoped.
 pub(crate) async fn run(ctx: Arc<Context>, stop: CancellationToken) {
     if !ctx.settings.signs_user_certs() {
         return;

@@ -17,8 +17,8 @@ use crate::runtime::{Context, Error};
 /// The user's identity, or the reason for a denial.
 type Decision = Result<Identity, String>;
 
-/// Decides a request. Permissions are checked first, so that an unauthorized user cannot learn whether an Orchestrator
-/// or a Site exists.
+/// Returns the identity to grant for a certificate request, or the reason for a denial. Permissions are checked first,
+/// so that an unauthorized user cannot learn whether an Orchestrator or a Site exists.
 pub(super) async fn identity(ctx: &Context, request: &CertificateSigningRequest) -> Result<Decision, Error> {
     let target = |annotation| request.annotations().get(annotation).and_then(|target| target.split_once('/'));
     match (target(ORCHESTRATOR), target(SITE)) {
@@ -43,8 +43,8 @@ async fn in_cluster(
     roles::identity(namespace, name, role, user(spec)).map(Ok)
 }
 
-/// Decides a certificate request for a Site. `name` and `home` are the Site's name and namespace, and `namespace` is
-/// the user's namespace.
+/// Returns the identity to grant a user in a Site, or the reason for a denial. `name` and `home` are the Site's name
+/// and namespace. `namespace` is the user's namespace.
 async fn in_site(
     ctx: &Context,
     spec: &CertificateSigningRequestSpec,

@@ -57,7 +57,8 @@ pub(super) fn name(username: &str) -> Name {
     Name::new(format!("{prefix}-{}", digest_of(username))).expect("the name has only letters, digits and dashes")
 }
 
-/// Returns each role's Secret name and certificate, for a namespace-scoped operator.
+/// Returns each user role's Secret name and certificate. A namespace-scoped operator provides these Secrets because it
+/// cannot sign CertificateSigningRequests.
 pub(crate) fn secrets(orchestrator: &crd::Orchestrator) -> Result<Vec<(&'static str, SecretEntry)>, Error> {
     let (orchestrator_name, namespace) = (orchestrator.name_any(), orchestrator.namespace().unwrap_or_default());
     let entry = |role: Role| {

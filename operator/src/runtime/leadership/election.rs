@@ -1,23 +1,25 @@
-//! Pure leader election over a Kubernetes Lease.
+//! Leader election over a Kubernetes Lease, without I/O.
 //!
-//! Clocks of different machines are never compared. A replica records when it first saw the Lease in its current state,
-//! and considers the holder gone if the Lease stays unchanged for a whole term on its own clock. A holder counts its
-//! term from before it sent its last successful renewal, and stops acting before any other replica may start. Writes
-//! are a compare-and-swap on the resource version, so only one of two concurrent writers wins.
+//! Clocks of different machines are never compared. A standby replica measures on its own clock how long the Lease has
+//! been unchanged. After a full lease duration (the term), the standby considers the leader gone. The leader measures
+//! the term from just before sending its last successful renewal, and so stops acting before any standby may take over.
+//!
+//! Writes are a compare-and-swap on the resource version, so only one of two concurrent writers wins.
 
 use std::time::Duration;
 
-/// Timeouts, all derived from the term.
+/// Leader election timeouts, all derived from the lease duration (`term`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Timeouts {
-    /// Time without a renewal, on the observer's clock, after which the Lease has expired.
+    /// Lease duration. A replica considers the Lease expired after seeing no renewal for this long on its own clock.
     pub(crate) term: Duration,
-    /// Time without a renewal after which the holder stops acting. It is shorter than the term, to allow for clock
-    /// drift and shutdown.
+    /// Time without a successful renewal after which the leader stops acting. This is shorter than the lease duration,
+    /// to allow for clock drift and shutdown.
     pub(crate) renew_deadline: Duration,
-    /// Time between renewals. With a term of 30 s, an idle leader makes 6 requests per minute.
+    /// Time between Lease renewals. With a lease duration of 30 s, an idle leader makes 6 requests per minute.
     pub(crate) renew: Duration,
-    /// Timeout of one write. It allows two attempts between the time a renewal is due and the renewal deadline.
+    /// Timeout of one write to the Lease. It is short enough for a renewal to be attempted twice before
+    /// `renew_deadline`.
     pub(crate) write: Duration,
     /// Delay after a failed renewal.
     pub(crate) retry: Duration,
@@ -32,9 +34,9 @@ impl Timeouts {
 /// The observed Lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LeaseState {
-    /// Empty if the Lease has no holder.
+    /// Identity of the replica that holds the Lease, or empty if there is no holder.
     pub(crate) holder: String,
-    /// Changes with every write.
+    /// Resource version of the Lease, which changes with every write.
     pub(crate) version: String,
     pub(crate) transitions: i32,
 }
@@ -50,7 +52,7 @@ pub(crate) struct Election {
     renewed: Option<Duration>,
 }
 
-/// The next action.
+/// A replica's next action in the leader election.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     /// Create the Lease with this replica as its holder.

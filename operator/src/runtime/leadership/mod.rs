@@ -39,8 +39,8 @@ pub struct Leadership {
 }
 
 impl Leadership {
-    /// Creates the election state for a Lease of duration `term`. The identity is `pod` plus a unique suffix, because a
-    /// restarted container has the same pod name.
+    /// Creates the election state for a Lease of duration `term`. The replica's identity is `pod` plus a unique suffix.
+    /// The suffix distinguishes a restarted container from its predecessor in the same pod.
     pub fn new(client: Client, namespace: &str, name: &str, pod: &str, term: Duration) -> Self {
         let since_epoch = jiff::Timestamp::now().as_nanosecond();
         let identity = format!("{pod}_{:x}", since_epoch ^ (i128::from(std::process::id()) << 64));

@@ -54,9 +54,9 @@ struct Replica {
     /// Clock offset in milliseconds, and clock rate in thousandths.
     offset: u64,
     rate: u64,
-    /// True time until which the replica is suspended.
+    /// Time on the simulation's global clock until which the replica is suspended.
     asleep_until: u64,
-    /// True time at which the replica restarts after losing leadership.
+    /// Time on the simulation's global clock at which the replica restarts after losing leadership.
     restart_at: Option<u64>,
     pending_write: Option<PendingWrite>,
     response: Option<Response>,
@@ -69,7 +69,8 @@ struct PendingWrite {
     /// Identity of the sender, which may have exited since.
     holder: String,
     step: Step,
-    /// True times at which the server receives the write and at which the response arrives, unless it is lost.
+    /// Time on the simulation's global clock at which the server receives the write. The response arrives at
+    /// `responded_at`, unless `lost` is set.
     delivered: u64,
     responded_at: u64,
     lost: bool,

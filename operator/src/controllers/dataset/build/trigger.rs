@@ -1,6 +1,6 @@
-//! Decides when a new build starts: when `spec.source` changes, or when `spec.build.schedule` is due.
+//! Decides when a new dataset build starts: when `spec.source` changes, or when `spec.build.schedule` is due.
 //!
-//! Builds never overlap. Any number of missed scheduled times results in one build.
+//! Builds never overlap. If several scheduled builds were missed, only one build runs to catch up.
 
 use crd::{BatchDataset, BatchDatasetSpec, BuildStatus, DatasetSource, Phase};
 use jiff::Timestamp;
@@ -21,10 +21,10 @@ pub(crate) fn next_build_time(spec: &BatchDatasetSpec, build: &BuildStatus) -> O
     schedule_of(spec).ok()??.next_after(started)
 }
 
-/// Returns the build in the dataset's status, or the initial status of a new build if one should start.
+/// Returns the status of the current build. If a new build should start, returns that build's initial status instead.
 ///
-/// A new build's ID does not depend on `now`. If writing the status fails, the next reconcile therefore computes the
-/// same ID and finds the existing Job.
+/// A new build's ID does not depend on `now`. So if the status cannot be written, the next reconcile computes the same
+/// ID and reuses the Job that was already created.
 pub(super) fn current_build(dataset: &BatchDataset, source: &DatasetSource, now: Timestamp) -> BuildStatus {
     let input = names::build_input(dataset, source);
     let before = dataset.status.as_ref().and_then(|status| status.build.as_ref());
@@ -52,10 +52,10 @@ fn is_next_due(dataset: &BatchDataset, build: &BuildStatus, now: Timestamp) -> b
         && !is_rolling_out(dataset, now)
 }
 
-/// Returns whether a rollout is making progress, in which case scheduled builds wait.
+/// Returns whether a rollout is running and within its time limit. Scheduled builds wait for such a rollout.
 ///
-/// Each new version supersedes the running rollout, so frequent builds could otherwise keep every rollout from
-/// completing. A stuck rollout does not delay builds, because a new version may fix it.
+/// Each new dataset version supersedes the running rollout. If builds did not wait, frequent builds could keep every
+/// rollout from completing. A stuck rollout does not delay builds, because a new version may fix the problem.
 fn is_rolling_out(dataset: &BatchDataset, now: Timestamp) -> bool {
     let Some(rollout) = dataset.status.as_ref().and_then(|status| status.rollout.as_ref()) else { return false };
     let rules = &dataset.spec.rollout;

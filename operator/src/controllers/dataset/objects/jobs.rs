@@ -22,11 +22,11 @@ use crate::{
     runtime::{affinity, labels::Component, pods, storage},
 };
 
-/// Prefix of the variables with the storage settings for `--from`.
+/// Prefix of the environment variables that hold the storage settings for the builder's input (`--from`).
 const SOURCE_ENV_PREFIX: &str = "DRAGNET_SOURCE_";
 /// Exit code for a usage error, which a retry cannot fix.
 const EXIT_USAGE: i32 = 64;
-/// Finished Jobs are kept for one day for inspection.
+/// Time for which a finished Job is kept for inspection: one day.
 const FINISHED_JOB_TTL_SECONDS: i32 = 86_400;
 
 /// Returns the indexed Job that builds one shard per pod.
@@ -136,8 +136,9 @@ fn build_args(dataset: &BatchDataset, source: &DatasetSource, status: &BuildStat
     args
 }
 
-/// Returns whether the builder reads the source directly from object storage. This is required to select a partition or
-/// to detect changed files. All other builds read a local copy, because older builder images do not accept a URL.
+/// Returns whether the builder reads the source directly from object storage. Direct access is required to select a
+/// partition or to detect changed files. All other builds read a local copy, because older builder images do not accept
+/// a URL.
 fn reads_storage(dataset: &BatchDataset, source: &DatasetSource, status: &BuildStatus) -> bool {
     let is_scheduled = dataset.spec.build.as_ref().is_some_and(|build| build.schedule.is_some());
     source.partitioned || is_scheduled || status.if_changed
@@ -184,8 +185,8 @@ fn fetcher(
     (fetch, volume)
 }
 
-/// Returns the resource requirements of each build container. Every container needs them, because a namespace with a
-/// quota rejects a pod if any container lacks resource requirements.
+/// Returns the resource requirements of each build container. In a namespace with a resource quota, Kubernetes rejects
+/// a pod unless all its containers have resource requirements.
 fn requirements(build: &Build) -> ResourceRequirements {
     build.resources.with_defaults(&[("cpu", "100m".to_owned()), ("memory", "512Mi".to_owned())]).requirements()
 }

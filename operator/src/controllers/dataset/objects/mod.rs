@@ -42,7 +42,7 @@ use crate::{
 
 pub(crate) use jobs::{build_job, finish_job};
 
-/// Time for in-flight requests when a pod terminates.
+/// Time that a terminating pod has to finish in-flight requests.
 const GRACE_SECONDS: i64 = 30;
 
 /// Returns the desired number of servers.
@@ -54,11 +54,12 @@ fn object_meta(dataset: &BatchDataset, name: String, component: Component) -> Ob
     meta(dataset, name, labels(component, &dataset.name_any()))
 }
 
-/// Returns the StatefulSet of the servers.
+/// Returns the StatefulSet of the dataset servers.
 ///
-/// Two environment variables put a server's version under the operator's control. If an older operator created the
-/// StatefulSet without them, they are added only when the pod template changes for another reason. The existing image
-/// probably does not support them, and a restart would interrupt shards that have a single replica.
+/// The environment variables named by `DESIRED_FILE_ENV` and `SERVER_NAME_ENV` let the operator choose which dataset
+/// version each server serves. A StatefulSet from an older operator lacks these variables. Adding them would restart
+/// the pods and interrupt shards that have a single replica, and the old image probably does not support them anyway.
+/// The variables are therefore added only when the pod template changes for another reason.
 pub(crate) fn stateful_set(settings: &Settings, dataset: &BatchDataset, existing: Option<&StatefulSet>) -> StatefulSet {
     let unchanged = existing.and_then(|existing| {
         let unowned = render_stateful_set(settings, dataset, Vec::new());
@@ -255,8 +256,8 @@ pub(crate) fn disruption_budget(dataset: &BatchDataset) -> PodDisruptionBudget {
     }
 }
 
-/// Returns the ConfigMap with the topology and the desired versions. Pods always mount it, although a single shard has
-/// no topology and a new dataset has no version.
+/// Returns the ConfigMap with the Redis Cluster topology and the dataset versions to serve. Either part can be absent:
+/// a dataset with one shard has no topology, and a new dataset has no version. Pods mount the ConfigMap regardless.
 pub(crate) fn config_map(
     dataset: &BatchDataset,
     topology: Option<&Topology>,

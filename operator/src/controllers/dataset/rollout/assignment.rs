@@ -1,8 +1,8 @@
-//! Converts a rollout decision to an assignment, which specifies the version that each server must serve.
+//! Converts a rollout decision to an assignment, which specifies the dataset version that each server must serve.
 //!
 //! An assignment has a default version and overrides for individual pods. The default is always a version that has
-//! completed its rollout. Overrides are keyed by pod UID, so a new or replaced pod gets the default. It therefore never
-//! starts with an untested or rejected version, even while the operator is down.
+//! completed its rollout. Overrides are keyed by pod UID, so a new or replaced pod gets the default. A pod therefore
+//! never starts with an untested or rejected version, even while the operator is down.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,20 @@ use kv_admin::{Assignment, Selection};
 use super::Decision;
 use crate::controllers::dataset::observed::Server;
 
-/// Returns the assignment for a dataset that has none, as after an upgrade from an older operator. It must be stored
-/// before pods are replaced, so that they resume serving without waiting for the operator.
+/// Returns a dataset's first assignment of versions to servers, for example after an upgrade from an older operator.
+/// The caller must store the assignment before replacing pods. The new pods can then resume serving without waiting for
+/// the operator.
 pub(crate) fn initial_assignment(owner: &str, status: &BatchDatasetStatus, now: Timestamp) -> Option<Assignment> {
     let decision = Decision { serving: Some(status.serving_version.clone()?), ..Decision::default() };
     next_assignment(owner, &decision, &[], None, now)
 }
 
-/// Returns the assignment that carries out `decision`. If there is no version to assign, returns the previous
-/// assignment, `known`.
+/// Returns the assignment of dataset versions to servers that carries out `decision`. If there is no version to assign,
+/// returns the previous assignment, `known`.
 ///
-/// The generation increases if the assignment has changed. It also increases if a server has accepted a different state
-/// with the same or a higher generation, because that server would otherwise reject the assignment.
+/// The assignment's generation number increases whenever its content changes. The number also increases if a server
+/// holds a different assignment with the same or a higher generation. That server would otherwise reject the new
+/// assignment as stale.
 pub(crate) fn next_assignment(
     owner: &str,
     decision: &Decision,
@@ -50,7 +52,7 @@ pub(crate) fn next_assignment(
     Some(next)
 }
 
-/// Returns the default selection and the overrides by pod UID.
+/// Returns the dataset versions that servers should serve and prepare: a default, and overrides by pod UID.
 fn selections(decision: &Decision, servers: &[Server]) -> Option<(Selection, BTreeMap<String, Selection>)> {
     let serve = decision.serving.as_deref().or_else(|| first_version(decision, servers))?.parse().ok()?;
     let mut default = Selection { serve: Some(serve), ..Selection::default() };
@@ -70,8 +72,8 @@ fn selections(decision: &Decision, servers: &[Server]) -> Option<(Selection, BTr
 
 /// Returns the initial version for a dataset that serves nothing yet. This version needs no rollout.
 ///
-/// Returns `None` while a server is opening a version from its disk, as happens with volumes retained from a deleted
-/// resource. That version becomes the served version, and the target then replaces it in a normal rollout.
+/// Returns `None` while a server is opening a version from its disk. This happens with volumes retained from a deleted
+/// resource. The version on disk is then served first, and a normal rollout replaces it with `decision.target`.
 fn first_version<'a>(decision: &'a Decision, servers: &[Server]) -> Option<&'a str> {
     let is_resuming = servers.iter().any(|server| server.report.as_ref().is_some_and(|report| report.is_opening));
     decision.target.as_deref().filter(|_| !is_resuming)

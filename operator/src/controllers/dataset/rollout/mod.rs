@@ -46,14 +46,14 @@ const MAX_BAD_VERSIONS: usize = 20;
 /// Inputs of the decision.
 pub(crate) struct RolloutInputs<'a> {
     pub(crate) rules: &'a Rollout,
-    /// The parsed value of `rules.wait`.
+    /// Time for which the canaries serve the new version before the other servers switch. Parsed from `rules.wait`.
     pub(crate) wait: Duration,
     pub(crate) deadline: Duration,
     /// Version that the spec pins.
     pub(crate) pin: Option<&'a str>,
     /// Whether the spec changed since the status was written.
     pub(crate) spec_changed: bool,
-    /// While paused, no server switches and no deadline expires.
+    /// Whether the dataset is paused. While it is, no server switches versions and no deadline expires.
     pub(crate) paused: bool,
     /// Servers in pod order.
     pub(crate) servers: &'a [Server],
@@ -134,8 +134,10 @@ fn suspend(inputs: &RolloutInputs<'_>) -> Decision {
     }
 }
 
-/// Returns the version that most servers serve, preferring the older one in a tie. This version is used when the status
-/// records no version. Servers can serve different versions if the resource was recreated during a rollout.
+/// Returns the dataset version that most servers serve. In a tie, the older version wins.
+///
+/// This is the fallback when the status records no served version. Servers can disagree if the BatchDataset was
+/// recreated during a rollout.
 fn majority_version(servers: &[Server]) -> Option<String> {
     let mut counts = BTreeMap::<&str, usize>::new();
     for version in servers.iter().filter_map(Server::serving) {
@@ -170,8 +172,8 @@ fn start(inputs: &RolloutInputs<'_>, version: &str, from: &str) -> RolloutStatus
     }
 }
 
-/// Handles the steady state, in which no rollout is running. Switches a server to the current version if it serves a
-/// different version, or if it is starting and would load a different version.
+/// Returns the decision when no rollout is running. Servers with the wrong dataset version are switched to the current
+/// version. So are starting servers that are about to load the wrong version.
 fn steady_state(inputs: &RolloutInputs<'_>, decision: Decision) -> Decision {
     let Some(version) = decision.serving.clone() else { return decision };
     let is_bad = |version: &str| decision.bad.iter().any(|it| it.version == version);
@@ -279,9 +281,11 @@ fn roll_back(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus, decision: Deci
     Decision { switch, rollout, target: Some(from.clone()), requeue_after: Some(ACTIVE_POLL_INTERVAL), ..decision }
 }
 
-/// Selects the canaries: the last pods of each shard. A fault in any shard then shows while other pods still serve the
-/// old version. With one server per shard, this rule would select every pod, so the last pods of the whole dataset are
-/// selected instead.
+/// Selects the canaries, which switch to a new dataset version first.
+///
+/// The canaries are the last pods of each shard, so every shard is tested while its other pods still serve the old
+/// version. With one server per shard, that rule would select every pod. In that case, the canaries are the last pods
+/// of the whole dataset.
 fn canaries<'a>(inputs: &RolloutInputs<'a>) -> Vec<&'a Server> {
     let percent = usize::try_from(inputs.rules.canary_percent).unwrap_or(100);
     let last = |servers: &[&'a Server]| {
@@ -309,7 +313,8 @@ fn elapsed_since(inputs: &RolloutInputs<'_>, since: &str) -> Duration {
     Duration::try_from(elapsed).unwrap_or_default()
 }
 
-/// Returns whether this is a new server that would start serving the version because it is announced.
+/// Returns whether the server serves nothing yet and sees `version` as the announced version. Such a server would load
+/// `version` by default.
 fn would_start_with(server: &Server, version: &str) -> bool {
     let report = server.report.as_ref().filter(|report| report.serving.is_none());
     report.is_some_and(|report| report.announced.as_deref() == Some(version))
@@ -329,16 +334,18 @@ fn awaited<'a>(inputs: &RolloutInputs<'a>, rollout: &RolloutStatus) -> Vec<&'a S
     if rollout.phase == Phase::Preparing { canaries(inputs) } else { switch_targets(inputs, rollout) }
 }
 
-/// Returns the server's baseline, which is its state before the rollout. Returns `None` if the server was already
-/// unready then or is terminating now, because its failures cannot be attributed to the new version.
+/// Returns the server's baseline, which is its state before the rollout. Returns `None` if the server was unready
+/// before the rollout or is terminating now. The failures of such a server cannot be attributed to the new version.
 fn valid_baseline<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a Baseline> {
     rollout.before.get(&server.pod).filter(|before| before.ready && !server.terminating)
 }
 
-/// Records absent servers, and restarts the phase's deadline if a server has returned or recovered.
+/// Records which servers are unresponsive or terminating. Restarts the rollout phase's deadline if a server has
+/// returned or recovered.
 ///
-/// A server gets a new baseline if it was missing or unready at the start and is now ready with the old version, or if
-/// it restarted before it was asked to switch.
+/// Also refreshes a server's baseline (its recorded state before the switch) in two cases. In the first, the server was
+/// missing or unready at the start and is now ready with the old version. In the second, the server restarted before it
+/// was asked to switch.
 fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
     let is_absent = |server: &&&Server| server.report.is_none() || server.terminating;
     let absent: Vec<_> = awaited(inputs, rollout).iter().filter(is_absent).map(|server| server.pod.clone()).collect();
@@ -372,8 +379,8 @@ fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
     }
 }
 
-/// Returns the unready servers that serve the new version, each with the time at which it became unready. Ignores
-/// servers without a valid baseline.
+/// Returns the unready servers that serve the new version, with the time at which each became unready. Ignores servers
+/// that were unready before the rollout or are terminating.
 fn unready(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> BTreeMap<String, String> {
     let is_unready = |server: &&Server| {
         server.serves(&rollout.version) && !server.ready && valid_baseline(rollout, server).is_some()

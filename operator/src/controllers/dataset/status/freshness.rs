@@ -1,8 +1,8 @@
 //! Decides whether a dataset is stale, and names the likely cause.
 //!
-//! Staleness depends only on when the served version was built. This detects a stopped upstream job, failing builds,
-//! rejected versions and a forgotten pin. The time of the last successful build would not reveal a stopped upstream
-//! job, because builds of an unchanged source are skipped and count as successful.
+//! Staleness depends only on when the served version was built. This single check detects a stopped upstream job,
+//! failing builds, rejected versions and a forgotten version pin. Checking the time of the last successful build would
+//! miss a stopped upstream job: builds of an unchanged source are skipped, but still count as successful.
 
 use crd::{BatchDatasetSpec, BatchDatasetStatus, ConditionType::Fresh, reason};
 use jiff::Timestamp;
@@ -16,7 +16,7 @@ use crate::{
     runtime::conditions::ConditionUpdate,
 };
 
-/// Returns the build time of the served version, which is remembered while no server responds.
+/// Returns the time at which the served dataset version was built. If no server responds, returns the last known value.
 pub(super) fn built_time(inputs: &StatusInputs<'_>) -> Option<Timestamp> {
     let version = inputs.decision.serving.as_deref()?;
     let mut servers = inputs.servers.iter().filter(|server| server.serves(version));
@@ -63,8 +63,10 @@ pub(super) fn condition(inputs: &StatusInputs<'_>, status: &BatchDatasetStatus) 
     }
 }
 
-/// Returns a false `Fresh` condition if the last known version has become stale. Used when a reconcile fails, so that a
-/// persistent error, such as a quota that rejects every Job, does not leave the dataset looking fresh.
+/// Returns the condition `Fresh=False` if the last known dataset version has become stale.
+///
+/// This is called when a reconcile fails. Otherwise, the dataset would keep looking fresh during a persistent error,
+/// such as a quota that rejects every Job.
 pub(crate) fn stale_after_error(before: &BatchDatasetStatus, now: Timestamp) -> Option<ConditionUpdate> {
     let stale = before.stale_time.as_ref()?.parse().ok().filter(|stale: &Timestamp| *stale <= now)?;
     let message = format!("the served version has been stale since {stale:.0}; see the Degraded condition");

@@ -289,8 +289,8 @@ fn explain_problem(inputs: &StatusInputs<'_>, cause: &str) -> (&'static str, Str
     (pods::problem_reason(cause), format!("{cause}{remedy}"))
 }
 
-/// Returns a message suffix that names a server which delays the rollout because it is terminating, unresponsive or not
-/// ready. Returns an empty string if there is no such server.
+/// Returns a message suffix that names a server which delays the rollout, or an empty string if there is none. A server
+/// delays the rollout while it is terminating, unresponsive or not ready.
 fn blocking_server(inputs: &StatusInputs<'_>) -> String {
     let deleted = inputs.servers.iter().find_map(|server| match server {
         Server { terminating: true, pod, .. } => Some(format!("; waiting for {pod}, which is being replaced")),

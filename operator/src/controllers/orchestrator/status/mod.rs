@@ -69,7 +69,7 @@ pub(crate) fn status(
     }
 }
 
-/// Rounds down to two significant digits, so that the status is not rewritten for every segment.
+/// Rounds down to two significant digits, so that small changes in a count do not cause a status write.
 pub(crate) fn round_down(number: u64) -> i64 {
     let mut scale = 1;
     while number / scale >= 100 {

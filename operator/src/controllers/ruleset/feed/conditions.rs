@@ -14,7 +14,8 @@ use crate::{
 
 /// Adds the feed's state to a status that was computed from the ruleset and its hunts.
 ///
-/// A ruleset stays ready while any revision of its feed is active, even if later revisions fail or are held.
+/// A ruleset stays ready while any revision of its feed is active. Later revisions that fail or await a user's
+/// acceptance do not affect readiness.
 pub(in super::super) fn amend(
     synced: &Synced,
     name: &str,

@@ -1,7 +1,7 @@
-//! Reconciles `spec.feed` of a YaraRuleset. The cluster polls the feed and adds the versions.
+//! Reconciles `spec.feed` of a YaraRuleset. The orchestrator polls the feed and creates the ruleset versions.
 //!
-//! Analysts write YaraRulesets, while the operator calls the cluster as an administrator. It therefore approves a feed
-//! only if the Orchestrator's or Site's `spec.allowedFeeds` covers it.
+//! Analysts write YaraRulesets, but the operator calls the orchestrator as an administrator. To keep analysts from
+//! approving their own feeds, the operator approves only the URLs in the Orchestrator's or Site's `spec.allowedFeeds`.
 
 mod conditions;
 mod plan;
@@ -32,7 +32,7 @@ pub(crate) type SentFeeds = SentRequests<v1::PutFeedRequest, Visible>;
 pub(super) struct Synced {
     /// The value of `status.feed`. It is `Some` while the cluster may have the feed.
     pub(super) status: Option<FeedStatus>,
-    /// The cluster's copy, if it has one and responds.
+    /// The orchestrator's copy of the feed, or `None` if the orchestrator has no copy or does not respond.
     pub(super) feed: Option<v1::Feed>,
     /// The reason why the spec is not in effect.
     pub(super) problem: Option<Problem>,

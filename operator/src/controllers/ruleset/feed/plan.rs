@@ -6,12 +6,12 @@ use crate::controllers::ruleset::plan::Intent;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Does not create the feed yet. The ruleset is paused or expired, and the feed's first update would start
+    /// Postpones creating the feed, because the ruleset is paused or expired. A new feed's first update would start
     /// scanning.
     Wait,
     Put,
-    /// Deletes and recreates the feed, in order to reactivate a retired ruleset. Only the first update of a new feed
-    /// does that.
+    /// Deletes and recreates the feed, in order to reactivate a retired ruleset. A feed reactivates its ruleset only on
+    /// the feed's first update.
     Recreate,
 }
 

@@ -22,7 +22,7 @@ use crate::{
 
 /// Maximum number of listed problems, to keep the status readable and small.
 const MAX_PROBLEMS: usize = 20;
-/// Maximum length of one message, because libyara quotes its input.
+/// Maximum length of one compiler message in the status. Messages can be long, because libyara quotes the rule text.
 const MAX_MESSAGE_CHARS: usize = 500;
 /// Maximum number of corpora in the status, as the CRD schema requires. The API server would reject a status with more.
 const MAX_CORPORA: usize = 256;
@@ -47,7 +47,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) declared_corpora: &'a BTreeSet<String>,
     /// The reason why the cluster is unreachable, if it is.
     pub(crate) unreachable: Option<&'a Unreachable>,
-    /// The current status, whose counts are kept while no new ones are available.
+    /// The status before this reconcile. Its counts are reused if no new counts are available.
     pub(crate) before: &'a YaraRulesetStatus,
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn status(inputs: &StatusInputs<'_>) -> (YaraRulesetStatus, Vec<Condi
     (status, updates)
 }
 
-/// Truncates the list of corpora to the limit, dropping complete ones first.
+/// Truncates the list of corpora to `MAX_CORPORA`. Completely scanned corpora are dropped first.
 fn truncate_corpora(mut corpora: Vec<CorpusProgress>) -> Vec<CorpusProgress> {
     if corpora.len() > MAX_CORPORA {
         corpora.sort_by_key(|corpus| corpus.complete);
@@ -177,7 +177,7 @@ fn progress(HuntStatus { hunt, eta }: &HuntStatus) -> CorpusProgress {
     }
 }
 
-/// Sums the hunts that open archives. Returns `None` if there are none.
+/// Sums the archive statistics of the hunts. Returns `None` if no hunt scans inside archives.
 fn archive_totals<'a>(hunts: impl IntoIterator<Item = &'a v1::Hunt>) -> Option<crd::ArchiveTotals> {
     let totals = hunts.into_iter().filter_map(|hunt| hunt.archives.clone()).filter(|totals| totals.enabled);
     let ArchiveTotals { enabled: _, files, members, expanded_bytes, incomplete, problems } =
@@ -215,8 +215,8 @@ fn format_problems(problems: &[Problem], locations: &BTreeMap<String, String>) -
     problems.iter().take(MAX_PROBLEMS).map(|problem| format_problem(problem, locations)).collect()
 }
 
-/// Formats a problem, replacing the YARA namespace that the compiler reports with the location in the spec or
-/// ConfigMap. For example: `ConfigMap rules, key a.yar, line 3, column 14: …`.
+/// Formats a compiler error or warning. Shows the location in the spec or ConfigMap instead of the YARA namespace. For
+/// example: `ConfigMap rules, key a.yar, line 3, column 14: …`.
 pub(crate) fn format_problem(problem: &Problem, locations: &BTreeMap<String, String>) -> String {
     let Problem { file, line, column, message, hint, .. } = problem;
     let namespace = file.strip_suffix(".yar").unwrap_or(file);
@@ -355,7 +355,8 @@ fn rules_condition(inputs: &StatusInputs<'_>, status: &YaraRulesetStatus) -> Con
     }
 }
 
-/// Returns the Complete condition, which is true only for the spec's current rules in every selected corpus.
+/// Returns the `Complete` condition. It is true only once every selected corpus has been scanned with the spec's
+/// current rules.
 fn completeness_condition(
     inputs: &StatusInputs<'_>,
     status: &YaraRulesetStatus,
@@ -428,8 +429,10 @@ fn completeness_condition(
     }
 }
 
-/// Returns whether there is a hunt in the corpus. A hunt proves that its corpus exists even if the list of corpora
-/// lacks it: hunts are watched, whereas the list is only polled and may be stale.
+/// Returns whether there is a hunt in the corpus.
+///
+/// A hunt proves that the corpus exists, even if the corpus is missing from the cached list of corpora. That list is
+/// polled and may be stale, whereas hunts are watched.
 fn has_hunt(hunts: &[&HuntStatus], corpus: &str) -> bool {
     hunts.iter().any(|it| corpus_of(it) == corpus)
 }

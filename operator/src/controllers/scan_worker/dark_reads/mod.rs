@@ -1,8 +1,8 @@
-//! Configures a ScanWorker's dark reads, which send a percentage of dataset lookups to a candidate dataset.
+//! Configures a ScanWorker's dark reads. A dark read tests a replacement dataset (the candidate) by sending it a
+//! percentage of the lookups.
 //!
-//! The pod template names the candidates, and a ConfigMap holds the percentages, so changing a percentage restarts no
-//! pod. Each set of candidates has its own ConfigMap, so that pods never apply percentages that were meant for other
-//! candidates.
+//! The pod template names the candidates. The percentages are in a ConfigMap, so changing them restarts no pod. Each
+//! set of candidates has its own ConfigMap, so that pods never apply percentages meant for other candidates.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,17 +23,18 @@ use crate::{
 
 const VOLUME: &str = "dark-reads";
 const DIR: &str = "/etc/dragnet/dark-reads";
-/// Key of the percentages in the ConfigMap, and the name of the mounted file.
+/// ConfigMap key that holds the dark read percentages. It is also the name of the mounted file.
 const FILE: &str = "dark-reads.json";
 
-/// An entry of `spec.darkReads` whose BatchDatasets both exist.
+/// An entry of `spec.darkReads` for which both the current BatchDataset and its proposed replacement exist.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Candidate {
     /// Name of the current BatchDataset.
     pub(crate) dataset: String,
-    /// Name of the candidate BatchDataset.
+    /// Name of the BatchDataset that is tested as a replacement for `dataset`.
     pub(crate) name: String,
-    /// The candidate as a `--kv` value, under its own name.
+    /// The replacement dataset, formatted as for the worker's `--kv` flag. The value uses `name` rather than `dataset`
+    /// as the dataset's name.
     pub(crate) source: String,
     pub(crate) access: Option<DatasetAccess>,
 }
@@ -47,7 +48,8 @@ fn config_map_name(worker: &ScanWorker, candidates: &[Candidate]) -> String {
     format!("{}{}", config_map_prefix(worker), pods::digest_of(&json!(pairs).to_string()))
 }
 
-/// Returns the ConfigMap with the percentages of `candidates`, or `None` if there are no candidates.
+/// Returns the ConfigMap that sets the percentage of lookups sent to each candidate dataset, or `None` if there are no
+/// candidates.
 pub(super) fn config_map(worker: &ScanWorker, candidates: &[Candidate]) -> Option<ConfigMap> {
     let pairs: Vec<_> = candidates.iter().map(|candidate| (&*candidate.dataset, &*candidate.name)).collect();
     (!pairs.is_empty()).then(|| config_map_of(worker, config_map_name(worker, candidates), &pairs))
@@ -67,8 +69,8 @@ fn config_map_of(worker: &ScanWorker, name: String, pairs: &[(&str, &str)]) -> C
     }
 }
 
-/// Returns the ConfigMaps that are still in use, updated with the spec's percentages. A ConfigMap is in use if a
-/// running pod or the pod template `kept` mounts it.
+/// Returns the dark read ConfigMaps that are still in use, updated with the percentages in `spec.darkReads`. A
+/// ConfigMap is in use if it is mounted by a running pod or by the pod template `kept`.
 ///
 /// Updating these ConfigMaps lets users lower a percentage even while a rollout is stalled.
 pub(super) fn mounted_config_maps(worker: &ScanWorker, kept: Option<&PodSpec>, pods: &[&Pod]) -> Vec<ConfigMap> {
@@ -92,13 +94,14 @@ fn pairs_of(spec: &PodSpec) -> Vec<(&str, &str)> {
 
 /// Returns whether an entry of `spec.darkReads` refers to a missing BatchDataset.
 ///
-/// The pod template must not change in that case. New pods would lack the candidate, so the keys that it serves would
-/// switch back to the current source.
+/// The pod template must not change in that case, because new pods would be configured without the entry. Keys that are
+/// already served from the replacement dataset would then switch back to the original dataset.
 pub(super) fn has_unresolved(worker: &ScanWorker, candidates: &[Candidate]) -> bool {
     worker.spec.dark_reads.iter().any(|entry| candidates.iter().all(|candidate| candidate.dataset != entry.dataset))
 }
 
-/// Mounts the ConfigMap and the candidates' credentials, and returns the worker's additional arguments.
+/// Configures a worker for dark reads. Mounts the ConfigMap with the percentages, and the credentials of the candidate
+/// datasets. Returns the worker's additional arguments.
 pub(super) fn configure(
     worker: &ScanWorker,
     candidates: &[Candidate],
@@ -125,7 +128,8 @@ pub(super) fn configure(
     arguments
 }
 
-/// Adds a dataset's credentials to `source`. Mounts them unless the pod already uses that dataset.
+/// Adds a dataset's credential options to the `--kv` value `source`. Also mounts the credentials, unless the pod
+/// already uses that dataset.
 fn with_credentials(
     name: &str,
     source: &str,
@@ -142,8 +146,8 @@ fn with_credentials(
     source
 }
 
-/// Returns the ConfigMaps of earlier candidates that can be deleted, because they are mounted only by terminating pods
-/// or by the old pod template `replaced`.
+/// Returns the outdated dark read ConfigMaps that can be deleted. These are mounted only by terminating pods or by
+/// `replaced`, the old pod template.
 pub(super) fn unused_config_maps(
     worker: &ScanWorker,
     candidates: &[Candidate],

@@ -10,7 +10,7 @@ use crate::{
 const SIGNATURE: &[u8] = b"!<arch>\n";
 const HEADER_BYTES: usize = 60;
 const HEADER_END: &[u8] = b"`\n";
-/// Bounds the search for the end of a name in the table of long names.
+/// Maximum number of bytes to search for the end of a member's name in the archive's table of long names.
 const MAX_LONG_NAME_BYTES: u64 = 4096;
 
 pub(crate) fn detect(head: &[u8]) -> bool {
@@ -49,7 +49,8 @@ fn parse_header(bytes: &[u8]) -> Option<(&[u8], u64)> {
     Some((header[..16].trim_ascii_end(), decimal(&header[48..])?))
 }
 
-/// Returns the name and the content of a member. GNU keeps long names in a table, and BSD before the content.
+/// Returns the name and the content of a member. GNU archives store long names in a separate table. BSD archives store
+/// a long name directly before the member's content.
 fn resolve_name<'a>(field: &'a [u8], body: &'a [u8], long_names: &'a [u8]) -> (&'a [u8], &'a [u8]) {
     let first_line = |text: &'a [u8]| &text[..memchr::memchr2(b'\n', 0, text).unwrap_or(text.len())];
     if let Some(offset) = field.strip_prefix(b"/").and_then(decimal) {
@@ -62,7 +63,7 @@ fn resolve_name<'a>(field: &'a [u8], body: &'a [u8], long_names: &'a [u8]) -> (&
     }
 }
 
-/// Returns true for the index of a library, which `ar` does not extract.
+/// Returns true if `name` is the name of a library's symbol table, which `ar` does not extract.
 fn is_symbol_table(name: &[u8]) -> bool {
     matches!(name, b"/" | b"/SYM64/" | b"/<ECSYMBOLS>/" | b"__.SYMDEF" | b"__.SYMDEF SORTED" | b"__.SYMDEF_64")
 }

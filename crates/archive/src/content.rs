@@ -7,7 +7,8 @@ use crate::error::Fault;
 /// Maximum number of bytes that are read between two checks of the limits.
 const STEP_BYTES: usize = 256 << 10;
 const MIN_STEP_BYTES: usize = 16 << 10;
-/// Larger buffers are freed after use, so that they do not take memory from the scans of later members.
+/// Maximum size of a buffer that is kept for reuse. Larger buffers are freed to leave memory for scanning later
+/// members.
 const MAX_REUSED_BYTES: usize = 8 << 20;
 
 /// The bytes of a member, as far as they could be read.
@@ -15,7 +16,7 @@ pub(crate) struct Content {
     /// Storage for the bytes. It may be longer than `length`, so that a reused buffer need not be zeroed again.
     buffer: Vec<u8>,
     length: usize,
-    /// The total length of all buffers allocated for unpacking the stored file, including this buffer.
+    /// The total length of all buffers allocated for unpacking the top-level file, including this buffer.
     memory: Rc<Cell<usize>>,
     /// The reason why the member is incomplete.
     pub(crate) fault: Option<Fault>,
@@ -30,7 +31,7 @@ impl Content {
         &self.buffer[..self.length]
     }
 
-    /// Returns space for the next read, which is never empty.
+    /// Returns a non-empty slice of unused buffer space for the next read.
     pub(crate) fn spare(&mut self) -> Result<&mut [u8], Fault> {
         if self.length == self.buffer.len() {
             let step = self.length.clamp(MIN_STEP_BYTES, STEP_BYTES);
@@ -46,7 +47,7 @@ impl Content {
         Ok(&mut self.buffer[self.length..end])
     }
 
-    /// Appends the first `count` bytes of [`Self::spare`].
+    /// Extends the content by `count` bytes that the caller has written to the start of [`Self::spare`].
     pub(crate) fn advance(&mut self, count: usize) {
         self.length += count;
     }

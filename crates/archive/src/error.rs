@@ -1,4 +1,4 @@
-//! The reasons why a member, an archive or the whole stored file is not read to its end.
+//! Errors that stop the reading of a member, an archive or the whole top-level file.
 
 use std::{
     fmt, io,
@@ -12,15 +12,16 @@ pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
 /// The reason why a format module returns early.
 #[derive(Debug)]
 pub(crate) enum Error {
-    /// Unpacking of the stored file ends. The walker has already recorded the reason.
+    /// Stop unpacking the top-level file. The walker has already recorded the reason.
     Stop,
     /// The rest of the current archive cannot be read. The walker records the fault and continues with the parent.
     Fault(Fault),
 }
 
-/// A problem with a human-readable explanation.
+/// A problem found while unpacking, with a human-readable explanation.
 ///
-/// Most I/O errors count as damage. To report another kind of problem, a reader wraps a `Fault` in an [`io::Error`].
+/// Most I/O errors are reported as a damaged archive. To report another kind of problem, a reader wraps a `Fault` in an
+/// [`io::Error`].
 #[derive(Clone, Debug)]
 pub(crate) struct Fault {
     pub(crate) problem: ArchiveProblem,

@@ -35,10 +35,10 @@ use types::{ArchiveLimits, ArchiveProblem, ArchiveReport};
 pub use crate::names::MAX_NAME_BYTES;
 use crate::{format::Format, source::Partial, walker::Walker};
 
-/// The settings for unpacking one stored file.
+/// The settings for unpacking one top-level file and the archives nested in it.
 pub struct Options<'a> {
     pub limits: ArchiveLimits,
-    /// Larger members are reported instead of visited.
+    /// Maximum size of a member. A larger member is reported as a problem and is not passed to the `visit` callback.
     pub max_member_bytes: u64,
     /// The passwords to try, in order.
     pub passwords: &'a [Vec<u8>],
@@ -49,19 +49,22 @@ pub struct Options<'a> {
 /// A function that receives the path and the content of a member.
 pub type Visit<'a> = dyn FnMut(&[String], &[u8]) -> ControlFlow<ArchiveProblem> + 'a;
 
-/// Calls `visit` with the path and content of every member at every depth.
+/// Unpacks an archive and calls `visit` with the path and content of every member at every depth. Returns `None` if
+/// `bytes` is not an archive.
 ///
-/// Returns `None` if `bytes` is not an archive. A nested archive is visited before its members. If `visit` breaks,
-/// its problem is recorded and unpacking ends. `name` is the last component of the file's path, and is used only to
-/// name the member of a compressed file.
+/// A nested archive is visited before its members. If `visit` returns `Break(problem)`, the problem is recorded and
+/// unpacking ends.
+///
+/// `name` is the last component of the file's path. It is used only to name the single member of a compressed file.
 pub fn unpack(bytes: &[u8], name: &str, options: &Options<'_>, visit: &mut Visit<'_>) -> Option<ArchiveReport> {
     let (format, start) = Format::detect(bytes)?;
     Some(Walker::new(name, options, visit).run(format, &bytes[start..]))
 }
 
-/// Tests a file that is not in memory by reading a few small parts. Returns false only if [`unpack`] returns `None`.
+/// Returns whether a file may be an archive, reading only a few small parts of the file. A result of `false` guarantees
+/// that [`unpack`] would return `None`.
 ///
-/// `read_at(offset, buffer)` returns the number of bytes that it read.
+/// `read_at(offset, buffer)` must return the number of bytes read.
 pub fn may_be_archive(size: u64, read_at: &mut dyn FnMut(u64, &mut [u8]) -> usize) -> bool {
     let mut file = Partial::new(size, read_at);
     Format::locate(&mut file).is_some() || file.has_failed()

@@ -1,6 +1,7 @@
 //! Decodes the names of members.
 
-/// Longer names are cut to this many bytes. The end is kept, because rules test the extension.
+/// Maximum length of a member's name. A longer name loses its start rather than its end, because rules test the
+/// extension.
 pub const MAX_NAME_BYTES: usize = 1024;
 /// The name of data that follows the end of an archive or of a compressed stream.
 pub(crate) const TRAILING_DATA: &str = "[trailing data]";

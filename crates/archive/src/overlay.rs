@@ -6,7 +6,7 @@ use crate::source::{Source, array, le16, le32};
 
 /// Maximum length of the padding and self-extractor configuration to skip between a program and its archive.
 const PREAMBLE_BYTES: usize = 32 << 10;
-/// Program headers beyond this size are ignored.
+/// Maximum number of bytes to read from an executable's table of program headers. Later headers are ignored.
 const MAX_TABLE_BYTES: u64 = 16 << 10;
 const SEVEN_ZIP_CONFIG: &[u8] = b";!@Install@!";
 const SEVEN_ZIP_SIGNATURE: &[u8] = b"7z\xbc\xaf\x27\x1c";

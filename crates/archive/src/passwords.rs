@@ -1,15 +1,16 @@
 //! Chooses the order in which passwords are tried, and bounds the work spent on wrong ones.
 
-/// The number of times that the whole list may fail for one stored file.
+/// Maximum number of failed passes over the whole password list for one top-level file.
 const MAX_FAILED_SEARCHES: usize = 8;
-/// Number of password attempts allowed on top of `MAX_FAILED_SEARCHES` passes over the list. With a short list, the
-/// attempt limit is therefore practically never reached.
+/// Number of password attempts allowed in addition to `MAX_FAILED_SEARCHES` passes over the password list. This
+/// allowance means that a short list practically never reaches the attempt limit.
 const EXTRA_ATTEMPTS: usize = 2_000;
-/// The number of times that the whole list may fail in one 7z or RAR archive, where each attempt takes about 20 ms.
+/// Maximum number of failed passes over the whole password list in one 7z or RAR archive. In these formats, trying one
+/// password takes about 20 ms.
 pub(crate) const MAX_SLOW_SEARCHES: usize = 4;
 
 pub(crate) struct Keyring<'a> {
-    /// The most recently successful password comes first.
+    /// The passwords in the order in which to try them. The most recently successful password comes first.
     order: Vec<&'a [u8]>,
     attempts_left: usize,
 }
@@ -20,7 +21,8 @@ impl<'a> Keyring<'a> {
         Self { order: passwords.iter().map(Vec::as_slice).collect(), attempts_left }
     }
 
-    /// Returns the password for the given attempt on a member, counting from 0. The first attempt is always allowed.
+    /// Returns the password for attempt number `attempt` on a member, counting from 0. Returns `None` if the passwords
+    /// or the budget of attempts have run out. Attempt 0 does not count against the budget.
     pub(crate) fn candidate(&mut self, attempt: usize) -> Option<&'a [u8]> {
         let password = self.order.get(attempt)?;
         if attempt > 0 {

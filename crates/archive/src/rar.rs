@@ -27,10 +27,10 @@ const SIGNATURE_V4: &[u8] = b"Rar!\x1a\x07\0";
 const SIGNATURE_V5: &[u8] = b"Rar!\x1a\x07\x01\0";
 /// Size limit for the member list. Each member takes about 100 bytes.
 const MAX_HEADER_BYTES: u64 = 16 << 20;
-/// The decoder holds smaller members in memory, and streams larger ones.
+/// Maximum size of a member that the RAR decoder holds in memory. Larger members are streamed.
 const MAX_BUFFERED_BYTES: u64 = 16 << 20;
-/// Maximum number of passes over an archive. Each failure starts a new pass, which takes time to skip the earlier
-/// members. An archive that reaches this limit has already been reported for its earlier failures.
+/// Maximum number of extraction passes over an archive. Each failed member starts a new pass, and each pass spends time
+/// skipping the earlier members. By the time this limit is reached, the earlier failures have already been reported.
 const MAX_PASSES: usize = 1_000;
 
 struct Reader {
@@ -38,7 +38,7 @@ struct Reader {
     is_solid: bool,
 }
 
-/// The member at which a pass ended early.
+/// A member that could not be extracted, which ended the current pass over the archive.
 struct Failure {
     index: usize,
     name: String,
@@ -56,7 +56,7 @@ struct Prefix {
 
 /// A writer that receives one member. Writing fails if the member exceeds its declared size.
 struct Sink {
-    /// The bytes are discarded if this is `None`.
+    /// The buffer that receives the member's bytes, or `None` to discard the bytes.
     buffer: Option<Rc<RefCell<Vec<u8>>>>,
     remaining: u64,
 }
@@ -132,7 +132,7 @@ fn read_headers<'a>(bytes: &[u8], walker: &mut Walker<'a>) -> Result<(Archive, O
     Ok((Prefix { length, ..whole }.parse(None).map_err(|error| to_fault(&error))?, None))
 }
 
-/// Returns the length of the blocks that are not truncated, in the format of RAR 1.5 to 4.
+/// Returns the offset at which the last complete block ends in an archive of RAR version 1.5 to 4.
 fn complete_v4_blocks(bytes: &[u8]) -> usize {
     const HAS_DATA: u16 = 0x8000;
     let block_end = |start: usize| {

@@ -24,7 +24,8 @@ const DECODER_STATE_KIB: usize = 8 << 10;
 struct Reader<'a> {
     bytes: &'a [u8],
     archive: Archive,
-    /// The checksum of each entry. They are verified here, because the decoder withholds data that fails the check.
+    /// The checksum of each entry. This module verifies the checksums itself, because the decoder would withhold any
+    /// data with a wrong checksum.
     checksums: Vec<Option<u64>>,
 }
 
@@ -105,7 +106,7 @@ impl<'a> Reader<'a> {
         Ok(found.is_some())
     }
 
-    /// Scans the members of a block. Returns false if its first member shows that a guessed password is wrong.
+    /// Scans the members of a block. Returns false if the password is a guess and fails on the block's first member.
     fn unpack_block(&self, block: usize, key: Key<'_>, walker: &mut Walker<'_>) -> Result<bool> {
         let (Key::Known(password) | Key::Guess(password)) = key;
         let mut is_guess = matches!(key, Key::Guess(_));
@@ -140,7 +141,10 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Scans one member and clears `is_guess`. Fails with a fault if the rest of its block cannot be read.
+/// Scans one member. Returns a fault if the rest of the member's block cannot be read.
+///
+/// `is_guess` means that the password is unconfirmed. The flag is cleared unless this member suggests that the password
+/// is wrong.
 fn unpack_entry(
     name: &str,
     reader: &mut dyn Read,

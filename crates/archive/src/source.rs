@@ -1,6 +1,6 @@
 //! Bounds-checked access to files and to the integers in their headers.
 
-/// A file from which detection reads small parts.
+/// A file that can be read in small parts to detect its format.
 pub(crate) trait Source {
     fn size(&self) -> u64;
 
@@ -31,7 +31,7 @@ impl<'a> Partial<'a> {
         Self { size, read_at, buffer: Vec::new(), has_failed: false }
     }
 
-    /// Returns true if a part within the file's size could not be read.
+    /// Returns true if any read failed at an offset that lies within the file.
     pub(crate) fn has_failed(&self) -> bool {
         self.has_failed
     }
@@ -60,7 +60,7 @@ pub(crate) fn to_usize(value: u64) -> usize {
     usize::try_from(value).unwrap_or(usize::MAX)
 }
 
-/// Returns as much of the `length` bytes at `offset` as exists.
+/// Returns the `length` bytes at `offset`, or fewer if `bytes` ends earlier.
 pub(crate) fn clamp(bytes: &[u8], offset: u64, length: u64) -> &[u8] {
     let rest = bytes.get(to_usize(offset)..).unwrap_or_default();
     &rest[..rest.len().min(to_usize(length))]

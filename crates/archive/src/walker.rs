@@ -24,9 +24,9 @@ const MAX_DETAIL_BYTES: usize = 200;
 /// The memory limit for buffers is twice the maximum member size plus this amount.
 const EXTRA_BUFFER_BYTES: u64 = 64 << 20;
 
-/// The state of unpacking one stored file.
+/// The state of unpacking one top-level file and the archives nested in it.
 ///
-/// Its methods fail only with [`Error::Stop`], unless they say otherwise.
+/// The methods fail only with [`Error::Stop`], unless documented otherwise.
 pub(crate) struct Walker<'a> {
     stored_name: &'a str,
     options: &'a Options<'a>,
@@ -75,7 +75,7 @@ impl<'a> Walker<'a> {
         self.options.max_member_bytes
     }
 
-    /// Scans a member that is already in memory, and counts its bytes.
+    /// Scans a member that is already in memory, and counts its bytes towards the unpacking limits.
     pub(crate) fn member(&mut self, name: &str, bytes: &[u8]) -> Result {
         self.inside(name, |walker| {
             walker.count(bytes.len() as u64)?;
@@ -83,9 +83,9 @@ impl<'a> Walker<'a> {
         })
     }
 
-    /// Reads a member to its end and scans it. Returns false if the member had a fault, which has been recorded.
+    /// Reads a whole member and scans it. If the member has a fault, records the fault and returns false.
     ///
-    /// After a fault, such as a member that is too large, the reader may have bytes left. See [`Self::skip`].
+    /// After a fault, such as an oversized member, `reader` may have bytes left. See [`Self::skip`].
     pub(crate) fn stream(&mut self, name: &str, reader: &mut dyn Read) -> Result<bool> {
         let content = self.read(reader)?;
         let is_complete = content.fault.is_none();
@@ -93,7 +93,8 @@ impl<'a> Walker<'a> {
         Ok(is_complete)
     }
 
-    /// Reads a member and counts its bytes, without scanning it. Pass the result to [`Self::emit`] or [`Self::recycle`].
+    /// Reads a member without scanning it, and counts its bytes towards the unpacking limits. Pass the result to
+    /// [`Self::emit`] or [`Self::recycle`].
     pub(crate) fn read(&mut self, reader: &mut dyn Read) -> Result<Content> {
         let mut content = self.buffer();
         match self.fill(&mut content, reader) {
@@ -109,7 +110,8 @@ impl<'a> Walker<'a> {
         self.unused.pop().unwrap_or_else(|| Content::new(Rc::clone(&self.memory)))
     }
 
-    /// Appends to a member and counts the bytes. Fails with a fault if the member becomes too large.
+    /// Appends `bytes` to a member's content and counts them towards the unpacking limits. Returns a fault if the
+    /// member becomes too large.
     pub(crate) fn append(&mut self, content: &mut Content, mut bytes: &[u8]) -> Result {
         self.fill(content, &mut bytes)
     }
@@ -144,8 +146,8 @@ impl<'a> Walker<'a> {
         self.unused.push(content);
     }
 
-    /// Discards the rest of `reader`, counts the bytes towards the limits, and returns their number. A read error
-    /// becomes a fault.
+    /// Discards the rest of `reader` and returns the number of bytes discarded. The bytes count towards the unpacking
+    /// limits. A read error becomes a fault.
     pub(crate) fn skip(&mut self, reader: &mut dyn Read) -> Result<u64> {
         let mut scratch = self.buffer();
         let mut total = 0;
@@ -161,7 +163,7 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Scans data that follows the end of the current archive as a member, unless it consists of zeros.
+    /// Scans the data after the end of the current archive as an extra member. Does nothing if the data is all zeros.
     pub(crate) fn trailing(&mut self, bytes: &[u8]) -> Result {
         if is_zero(bytes) { Ok(()) } else { self.member(names::TRAILING_DATA, bytes) }
     }
@@ -182,7 +184,8 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Counts bytes that were produced outside of the walker, such as decompressed headers, and checks the deadline.
+    /// Counts bytes towards the unpacking limits, and checks the deadline. Use this for output that the walker did not
+    /// read itself, such as decompressed headers.
     pub(crate) fn count(&mut self, bytes: u64) -> Result {
         let limit = self.options.limits.max_total_bytes;
         let total = self.report.expanded_bytes.saturating_add(bytes);
@@ -203,9 +206,10 @@ impl<'a> Walker<'a> {
         if (self.options.is_expired)() { Err(self.stop(ArchiveProblem::TimeLimit, String::new())) } else { Ok(()) }
     }
 
-    /// Calls `attempt` with one password after another until it returns a value or an error.
+    /// Calls `attempt` with each password in turn, and stops at the first value or error.
     ///
-    /// The last successful password is tried first. After many failures in one stored file, only that one is tried.
+    /// The last successful password is tried first. After many failures in one top-level file, the other passwords are
+    /// no longer tried.
     pub(crate) fn try_passwords<T>(
         &mut self,
         mut attempt: impl FnMut(&mut Self, &'a [u8]) -> Result<Option<T>>,
@@ -239,7 +243,8 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Bounds the memory of nested members, because not every caller runs under a resource limit.
+    /// Checks the memory used by nested members against its limit. The check is needed because not every caller runs
+    /// under an operating system memory limit.
     fn check_memory(&mut self) -> Result<(), Fault> {
         let limit = self.options.max_member_bytes.saturating_mul(2).saturating_add(EXTRA_BUFFER_BYTES);
         while self.memory.get() as u64 > limit {
@@ -258,7 +263,7 @@ impl<'a> Walker<'a> {
         Ok(())
     }
 
-    /// Counts a member, and runs `work` with the member's path as the current one.
+    /// Counts a member towards the member limit, and runs `work` with the current path set to that member's path.
     fn inside(&mut self, name: &str, work: impl FnOnce(&mut Self) -> Result) -> Result {
         let limit = self.options.limits.max_members;
         if self.entries == limit {

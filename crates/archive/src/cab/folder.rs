@@ -71,7 +71,8 @@ impl<'a> FolderReader<'a> {
         self.position
     }
 
-    /// Returns true if a block since the last call had a wrong checksum. Such blocks are decompressed anyway.
+    /// Returns true if any block had a wrong checksum since this method was last called. Such blocks are decompressed
+    /// anyway.
     pub(super) fn take_checksum_failure(&mut self) -> bool {
         std::mem::take(&mut self.has_checksum_failure)
     }

@@ -1,6 +1,7 @@
 //! Reads Microsoft cabinet (CAB) files.
 //!
-//! A cabinet has folders, each of which is one compressed stream, and files, each of which is a range of a folder.
+//! A cabinet consists of folders and files. Each folder is one compressed stream. Each file is a byte range in a
+//! folder's decompressed data.
 
 mod folder;
 
@@ -21,7 +22,7 @@ const HEADER_BYTES: usize = 36;
 const HAS_PREVIOUS_CABINET: u16 = 1;
 const HAS_NEXT_CABINET: u16 = 2;
 const HAS_RESERVED_AREAS: u16 = 4;
-/// This and higher folder numbers mark a file that is partly in another cabinet.
+/// The lowest of the special folder numbers that mark a file as partly stored in another cabinet.
 const FIRST_CONTINUED_FOLDER: u16 = 0xfffd;
 const MAX_STRING_BYTES: u64 = 1024;
 

@@ -7,14 +7,15 @@ use types::ArchiveProblem;
 use super::{Codec, engines::Engine};
 use crate::error::Fault;
 
-/// Maximum input for one step, which bounds the time between two checks of the deadline.
+/// Maximum number of input bytes per call to the decompressor. This limits the time between two checks of the deadline.
 const STEP_BYTES: usize = 1 << 20;
-/// Number of concatenated bzip2 streams that are always allowed. One more is allowed per [`MIN_BZIP2_BYTES`] of output.
-/// The limit exists because starting a stream takes about 70 µs.
+/// Base limit on the number of concatenated bzip2 streams. The limit grows by 1 stream for every [`MIN_BZIP2_BYTES`] of
+/// output. Streams are limited because each takes about 70 µs to start.
 const FREE_BZIP2_STREAMS: usize = 1_000;
 const MIN_BZIP2_BYTES: usize = 4 << 10;
 
-/// Decompresses one stream. It returns all bytes that precede a fault, and then the fault on every call.
+/// A reader that decompresses one stream. If decompression fails, the reader first returns all output up to the error.
+/// Every later read returns the error.
 pub(crate) struct Decoder<'a, R> {
     input: R,
     state: State<'a>,
@@ -63,7 +64,7 @@ impl<R: BufRead> Read for Decoder<'_, R> {
     }
 }
 
-/// Decompresses concatenated streams of one codec, which may be separated by zeros.
+/// A reader that decompresses concatenated streams of the same codec. There may be zero bytes between the streams.
 pub(crate) struct MultiDecoder<'a> {
     codec: Codec,
     current: Decoder<'a, &'a [u8]>,

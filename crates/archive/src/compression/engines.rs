@@ -27,7 +27,8 @@ pub(crate) struct Step {
 }
 
 impl Step {
-    /// Creates a step from an engine's totals of consumed and produced bytes.
+    /// Creates the result of one decompression step. `before` and `after` are the decompressor's running totals of
+    /// consumed and produced bytes.
     fn between(before: (u64, u64), after: (u64, u64), has_ended: Result<bool, Fault>) -> Self {
         Self { consumed: to_usize(after.0 - before.0), produced: to_usize(after.1 - before.1), has_ended }
     }

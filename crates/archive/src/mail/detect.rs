@@ -1,4 +1,5 @@
-//! Recognizes e-mail, which has no signature, among other files that start with `Name: value` lines.
+//! Detects e-mail by its header fields. E-mail has no magic number, and other files also start with `Name: value`
+//! lines.
 
 use super::{
     MBOX_SEPARATOR,
@@ -14,10 +15,10 @@ const MAIL_FIELDS: [&str; 2] = ["mime-version", "received"];
 /// Maximum number of header lines that are not valid fields. Real messages have a few, such as values that were folded
 /// without an indent.
 const MAX_INVALID_FIELDS: usize = 8;
-/// A message with headers of at least this length is always unpacked. Detection sees only the start of a file, so it
-/// could miss the fields that describe the body.
+/// Header length from which a message is always unpacked. Detection sees only the start of a file, so with long headers
+/// it could miss the fields that describe the body.
 const LONG_HEADERS_BYTES: usize = 32 << 10;
-/// `git format-patch` starts each patch like an mbox file, with this date.
+/// The fixed date that identifies the output of `git format-patch`, whose first line looks like an mbox separator.
 const GIT_SEPARATOR_END: &[u8] = b" Mon Sep 17 00:00:00 2001";
 
 /// Returns true for an mbox file, and for a message whose body is more than plain text.
@@ -41,7 +42,7 @@ pub(super) fn skip_preamble(bytes: &[u8]) -> &[u8] {
     bytes[length..].strip_prefix(b"\n").unwrap_or(bytes)
 }
 
-/// Returns the length of the headers at the start of `message`, or `None` if they are not those of e-mail.
+/// Returns the length of the headers at the start of `message`, or `None` if they are not e-mail headers.
 fn mail_header_bytes(message: &[u8]) -> Option<usize> {
     // Nearly all files fail here, within their first few bytes.
     field_name(message)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{split_line, transfer::Encoding};
 
 const MAX_FIELD_NAME_BYTES: usize = 76;
-/// Bounds the memory for the parameters of one field.
+/// Maximum number of bytes parsed per header field. This limits the memory used for the field's parameters.
 const MAX_FIELD_BYTES: usize = 64 << 10;
 
 /// The headers that describe a body.
@@ -18,7 +18,7 @@ pub(super) struct Headers {
     smime_type: Option<String>,
 }
 
-/// An iterator over header fields with their continuation lines, which ends at the first empty line.
+/// An iterator over header fields, each with its continuation lines. Iteration ends at the first empty line.
 pub(super) struct Fields<'a> {
     pub(super) rest: &'a [u8],
 }
@@ -60,7 +60,7 @@ impl Headers {
         matches!(self.mime_type.as_str(), "message/rfc822" | "message/global")
     }
 
-    /// Returns true for text that is not an attachment. An invalid type means text.
+    /// Returns true if the body is text and is not an attachment. An invalid MIME type is treated as text.
     pub(super) fn is_inline_text(&self) -> bool {
         self.file_name.is_none() && (self.mime_type.starts_with("text") || !self.mime_type.contains('/'))
     }
@@ -106,8 +106,8 @@ pub(super) fn field_name(bytes: &[u8]) -> Option<&[u8]> {
     (!name.is_empty() && matches!(rest, [b':', ..] | [b' ' | b'\t', b':', ..])).then_some(name)
 }
 
-/// Removes a parameter and returns its value. Falls back to `name*=charset'language'value`, the form that remains if
-/// the parameter's character set is unknown.
+/// Removes a header parameter and returns its value. Also accepts the encoded form `name*=charset'language'value`. A
+/// parameter is left in that form if its character set is unknown.
 fn take(parameters: &mut BTreeMap<String, String>, name: &str) -> Option<String> {
     parameters.remove(name).or_else(|| Some(parameters.get(&format!("{name}*"))?.splitn(3, '\'').last()?.to_owned()))
 }

@@ -1,6 +1,6 @@
 //! Reads the attachments and encoded bodies of e-mail messages and mbox files.
 //!
-//! Text that is neither encoded nor an attachment is not a member, because the scan of the message itself covers it.
+//! Unencoded inline text is not extracted as a member, because scanning the message itself already covers that text.
 
 mod detect;
 mod headers;
@@ -58,7 +58,7 @@ fn split_line(bytes: &[u8]) -> (&[u8], &[u8]) {
 }
 
 impl Message {
-    /// Scans a message or a part of one, which both consist of headers and a body.
+    /// Scans a whole message or one MIME part. Both consist of headers and a body.
     fn unpack(&mut self, entity: &[u8], default_type: &str, nesting: usize, walker: &mut Walker<'_>) -> Result {
         walker.check_deadline()?;
         if nesting > MAX_NESTING {

@@ -7,7 +7,7 @@ use base64::{
 
 use crate::error::{Fault, Result};
 
-/// The number of bytes that are collected before they are passed on. A multiple of 4, for Base64.
+/// Size of the chunks in which a body is decoded. It is a multiple of 4, because Base64 decodes groups of 4 symbols.
 const CHUNK_BYTES: usize = 16 << 10;
 static BASE64: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, NO_PAD.with_decode_allow_trailing_bits(true));
 

@@ -12,7 +12,7 @@ use crate::{
     walker::Walker,
 };
 
-/// Marks native data as a package, which holds a file.
+/// The type code of an OLE package, which is an embedded object that holds a file.
 const PACKAGE: u16 = 2;
 /// The PowerPoint record for an embedded object or a VBA project, `ExOleObjStg`.
 const OBJECT_RECORD: u16 = 0x1011;
@@ -38,7 +38,7 @@ fn parse_package(stream: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((label, clamp(rest, 4, le32(rest, 0)?.into())))
 }
 
-/// Scans the objects in a `PowerPoint Document` stream, which are compound files themselves.
+/// Scans the embedded objects in a `PowerPoint Document` stream. Each object is itself an OLE compound file.
 pub(super) fn unpack_slides(mut stream: &[u8], prefix: &str, walker: &mut Walker<'_>) -> Result {
     let mut objects = 0_u64;
     while let (Some(flags), Some(kind), Some(size)) = (le16(stream, 0), le16(stream, 2), le32(stream, 4)) {

@@ -12,10 +12,12 @@ const MSI_SINGLES: usize = 0x4800;
 const MSI_TABLE: usize = 0x4840;
 
 const MSG_ATTACHMENT_DATA: &str = "__substg1.0_37010102";
-/// The properties for an attachment's long and short file name. Type 001F is UTF-16, and 001E has 8 bits.
+/// The Outlook properties that hold an attachment's long and short file name. The suffix 001F means UTF-16 text, and
+/// 001E means 8-bit text.
 const MSG_ATTACHMENT_NAMES: [&str; 4] = ["3707001F", "3707001E", "3704001F", "3704001E"];
 
-/// Decodes a name as 7-Zip does: `[5]SummaryInformation` starts with character 5, and `!File` is an installer's table.
+/// Converts a stream name to readable text, as 7-Zip does. For example, control character 5 becomes `[5]` in
+/// `[5]SummaryInformation`, and the MSI table `File` becomes `!File`.
 pub(super) fn decode(name: &str) -> String {
     let symbol = |bits: usize| char::from(MSI_ALPHABET[bits & 63]);
     let mut decoded = String::new();

@@ -56,7 +56,7 @@ const DIR_RECORDS: &[(u16, &[u8])] = &[
 ];
 
 pub(super) struct Decompressor {
-    /// A compound file with everything but the module's stream.
+    /// A template for the minimal VBA project: an OLE compound file that lacks only the module's stream.
     project: Vec<u8>,
 }
 

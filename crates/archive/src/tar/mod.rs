@@ -1,6 +1,6 @@
-//! Tar files, read as a stream.
+//! Reads tar files as a stream.
 //!
-//! Reading continues after an end marker and after a corrupt header, so that nothing can hide behind either.
+//! Reading continues after an end marker or a corrupt header, so that content placed after them is still scanned.
 
 mod header;
 mod sparse;
@@ -19,7 +19,8 @@ use crate::{
     walker::Walker,
 };
 
-/// Larger PAX headers and long names are skipped as damaged. Other readers have the same limit.
+/// Maximum size of a PAX header or a long name. Larger ones are skipped as damaged. Other tar readers have the same
+/// limit.
 const MAX_EXTENSION_BYTES: u64 = 1 << 20;
 
 pub(crate) fn detect(head: &[u8]) -> bool {
@@ -37,7 +38,7 @@ struct Reader<'w, 'a, R> {
     extensions: Extensions,
 }
 
-/// The meaning of the next block if it is neither a header nor zeros.
+/// How to interpret the next tar block if that block is not a header and is not all zeros.
 enum NonHeaderBlock {
     Damage,
     TrailingData,
@@ -180,7 +181,7 @@ fn skip(mut data: Take<impl BufRead>, walker: &mut Walker<'_>) -> Result {
     Ok(())
 }
 
-/// A reader that fails if its input ends before the limit.
+/// A wrapper around `Take` that returns an error if the input ends before the expected number of bytes.
 struct Exact<'a, R>(&'a mut Take<R>);
 
 impl<R: Read> Read for Exact<'_, R> {

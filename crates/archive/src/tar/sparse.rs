@@ -9,20 +9,20 @@ use crate::{
     walker::Walker,
 };
 
-/// Bounds a map to 8 MiB.
+/// Maximum number of offsets and lengths in a sparse file's map. This limits the map to 8 MiB.
 const MAX_MAP_NUMBERS: usize = 1 << 20;
 
 fn invalid() -> Fault {
     Fault::damaged("invalid sparse map")
 }
 
-/// Appends an offset or a length to a map.
+/// Appends an offset or a length to a sparse file's map of data regions.
 pub(super) fn push(map: &mut Vec<u64>, value: Option<u64>) -> Result<(), Fault> {
     map.push(value.filter(|_| map.len() < MAX_MAP_NUMBERS).ok_or_else(invalid)?);
     Ok(())
 }
 
-/// Reads the map from an old GNU header and the blocks that continue it. Returns the file's size.
+/// Reads a sparse file's map from an old-style GNU header and its continuation blocks. Returns the file's size.
 pub(super) fn read_gnu_map(
     header: &Block,
     input: &mut impl Read,
@@ -44,7 +44,8 @@ pub(super) fn read_gnu_map(
     Ok(number(&header[483..495]).ok_or_else(invalid)?)
 }
 
-/// Reads the map that precedes the data in PAX format 1.0: a count and the pairs, one number per line.
+/// Reads a sparse file's map in PAX format 1.0, where the map precedes the data. The map has one number per line: first
+/// the number of regions, then each region's offset and length.
 pub(super) fn read_inline_map(data: &mut impl BufRead, map: &mut Vec<u64>, walker: &mut Walker<'_>) -> Result {
     let (mut line, mut length) = (Vec::new(), 0);
     let mut next = || -> Result<Option<u64>> {
@@ -70,7 +71,8 @@ pub(super) struct Expanded<'a, R> {
 }
 
 impl<'a, R> Expanded<'a, R> {
-    /// Returns `None` unless the regions are in order and account for all `stored` bytes.
+    /// Creates a reader for a sparse file of `size` bytes. Returns `None` unless the regions in `map` are in order, fit
+    /// in the file, and add up to `stored` bytes.
     pub(super) fn new(data: R, stored: u64, map: &'a [u64], size: u64) -> Option<Self> {
         let regions = map.as_chunks().0;
         let (mut end, mut total) = (0, 0);

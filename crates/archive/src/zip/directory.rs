@@ -27,8 +27,8 @@ pub(crate) fn has_directory(file: &mut impl Source) -> bool {
     candidates.into_iter().any(|offset| Directory::parse(file, tail + offset as u64).is_some())
 }
 
-/// Returns the ZIP file that is appended to `bytes`, if any. Its end record and comment must be at the very end of
-/// `bytes`.
+/// Returns the ZIP file that is appended to `bytes`, if any. The ZIP file's end record and comment must be at the very
+/// end of `bytes`.
 pub(crate) fn appended(mut bytes: &[u8]) -> Option<&[u8]> {
     let directory = if has_directory(&mut bytes) { Directory::find(bytes)? } else { return None };
     let end = clamp(bytes, directory.end_record, u64::MAX);
@@ -55,7 +55,7 @@ pub(super) struct Directory {
     pub(super) is_split: bool,
 }
 
-/// The fields that the two kinds of end record have in common.
+/// The fields that the classic end record and the ZIP64 end record have in common.
 struct End {
     position: u64,
     disk: u32,
@@ -65,7 +65,7 @@ struct End {
 }
 
 impl Directory {
-    /// Finds the last directory that has entries, however much data follows it.
+    /// Finds the last non-empty central directory in `bytes`. Any amount of data may follow the directory.
     pub(super) fn find(mut bytes: &[u8]) -> Option<Self> {
         memmem::rfind_iter(bytes, END_SIGNATURE).find_map(|position| Self::parse(&mut bytes, position as u64))
     }

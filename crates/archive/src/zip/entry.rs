@@ -48,7 +48,8 @@ impl<'a> Entry<'a> {
         Some((entry, length))
     }
 
-    /// Parses the fields that both headers have, and the name and the extra fields in `rest`.
+    /// Parses the part that local headers and central records have in common. `fields` holds the fixed fields, and
+    /// `rest` holds the name and the extra fields.
     fn parse(fields: &[u8], rest: &'a [u8]) -> Option<Self> {
         let (raw_name, rest) = rest.split_at_checked(le16(fields, 22)?.into())?;
         Some(Self {
@@ -113,13 +114,14 @@ impl<'a> Entry<'a> {
         content.is_empty() && matches!(self.raw_name.last(), Some(b'/' | b'\\'))
     }
 
-    /// Returns true if extracting with this local header would yield content that extracting with `central` would miss.
+    /// Returns true if this local header disagrees with the record `central` in a way that could hide content. Such
+    /// content is extracted only by programs that follow the local header.
     pub(super) fn contradicts(&self, central: &Self) -> bool {
         let is_decoded_alike = self.method == central.method && self.is_encrypted() == central.is_encrypted();
         self.compressed_size > central.compressed_size || (self.compressed_size > 0 && !is_decoded_alike)
     }
 
-    /// Returns true if this local header looks real, rather than like a signature that occurs by chance. Used for
+    /// Returns true if this local header looks real, as opposed to a chance occurrence of the signature bytes. Used for
     /// headers that the central directory does not list.
     pub(super) fn is_plausible(&self) -> bool {
         self.version_needed <= 63
@@ -128,7 +130,8 @@ impl<'a> Entry<'a> {
             && self.raw_name.iter().all(|byte| *byte >= b' ')
     }
 
-    /// Returns true if `data` ends with this entry's content, or continues with a descriptor that has its checksum.
+    /// Returns true if this entry's content in `data` is followed either by nothing or by a matching data descriptor. A
+    /// descriptor matches if it has the entry's checksum and compressed size.
     pub(super) fn has_descriptor_in(&self, data: &[u8]) -> bool {
         let rest = clamp(data, self.compressed_size, u64::MAX);
         let fields = rest.strip_prefix(DESCRIPTOR_SIGNATURE).unwrap_or(rest);
@@ -139,8 +142,8 @@ impl<'a> Entry<'a> {
     /// Sets the checksum and the compressed size from the entry's data descriptor. `data` starts after the local
     /// header.
     ///
-    /// The descriptor is recognized by its size field, which must equal its offset in `data`. If there is no
-    /// descriptor, the size is set to `u64::MAX`.
+    /// The descriptor is recognized by its size field, whose value must equal the descriptor's offset in `data`. If
+    /// there is no descriptor, the compressed size is set to `u64::MAX`.
     pub(super) fn apply_descriptor(&mut self, data: &[u8]) {
         let end = memmem::find_iter(data, b"PK").find_map(|at| {
             let states = |end: usize, fields: usize| {

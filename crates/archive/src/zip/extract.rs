@@ -117,7 +117,8 @@ fn lzma(entry: &Entry<'_>, input: &mut impl BufRead) -> Result<Box<dyn Engine>, 
     )
 }
 
-/// Marks content as damaged unless its authentication code, or else its CRC, is correct.
+/// Marks `content` as damaged if its authentication code is wrong. For an entry without such a code, checks the CRC
+/// instead.
 fn verify(content: &mut Content, entry: &Entry<'_>, data: &[u8], is_authentic: Option<bool>) {
     if content.fault.is_none() {
         let is_intact = is_authentic.unwrap_or_else(|| crc32fast::hash(content.bytes()) == entry.crc);

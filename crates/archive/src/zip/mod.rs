@@ -1,8 +1,8 @@
-//! ZIP files, including JAR, APK, Office and other formats that are based on them.
+//! Reads ZIP files and ZIP-based formats such as JAR, APK and Office documents.
 //!
-//! Programs disagree on the members of an unusual file: some read the central directory, others the local headers.
-//! This module scans the entries of the directory, and also those that it finds in the gaps between them. That covers
-//! truncated and concatenated files too.
+//! ZIP programs can find different members in an unusual file, because some read the central directory and others read
+//! the local headers. This module scans the entries in the central directory, and also searches the gaps between them
+//! for unlisted entries. The same search handles truncated and concatenated files.
 
 mod crypto;
 mod directory;
@@ -55,7 +55,7 @@ struct Reader<'w, 'a> {
     bytes: &'w [u8],
     walker: &'w mut Walker<'a>,
     extractor: Extractor,
-    /// The end of the entries that have been read.
+    /// The file offset up to which entries have been read.
     position: u64,
     /// Remaining budget, in bytes, for reading entries that overlap earlier ones. It keeps the work linear in the
     /// file's size.
@@ -63,8 +63,8 @@ struct Reader<'w, 'a> {
 }
 
 impl Reader<'_, '_> {
-    /// Reads the directory's entries and the gaps before them. Returns false if the directory turns out to belong to a
-    /// nested ZIP file.
+    /// Reads the entries in the central directory, and any unlisted entries in the gap before each entry. Returns false
+    /// if the directory turns out to belong to a nested ZIP file.
     fn read_listed(&mut self, directory: &Directory) -> Result<bool> {
         let (positions, fault) = directory.list(self.bytes);
         if let Some(fault) = fault {
@@ -82,7 +82,8 @@ impl Reader<'_, '_> {
         Ok(true)
     }
 
-    /// Reads the entry of a central record. `space` reaches from its local header to the next one.
+    /// Reads the entry described by the central directory record at offset `record`. `space` is the byte range from
+    /// this entry's local header to the next entry's local header.
     fn read_record(&mut self, record: u64, space: Range<u64>) -> Result {
         let Some((mut entry, _)) = Entry::central(clamp(self.bytes, record, u64::MAX)) else { return Ok(()) };
         let Some((mut local, header_bytes)) = Entry::local(clamp(self.bytes, space.start, u64::MAX)) else {
@@ -136,8 +137,8 @@ impl Reader<'_, '_> {
         Ok(())
     }
 
-    /// Returns whether the entry at `range` may be read. An entry that overlaps earlier ones is reported as damage, and
-    /// may be read only if it fits in the `overlap_left` budget.
+    /// Returns whether the entry at `range` may be read. An overlap with earlier entries is reported as damage. An
+    /// overlapping entry may be read only if it fits in the `overlap_left` budget.
     fn may_read(&mut self, range: Range<u64>) -> bool {
         if range.start >= self.position {
             return true;

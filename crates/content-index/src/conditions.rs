@@ -1,4 +1,5 @@
-//! Evaluates the preconditions that need no grams against a file's facts and name.
+//! Evaluates rule preconditions against a file's name and the facts that the index stores, such as the file's first
+//! bytes. Does not use the 4-gram bitmap.
 
 use prefilter::{TextVariables, integers};
 use rules::{Literal, Precondition, Test, TextVariable, Value};
@@ -15,16 +16,16 @@ pub(crate) enum Subject<'s> {
 
 /// The reason why an expression has no integer value.
 enum NoValue {
-    /// It is undefined in YARA, which makes a comparison false.
+    /// The expression is undefined in YARA. Any comparison with an undefined value is false.
     Undefined,
-    /// The facts do not determine it.
+    /// The index does not store enough about the file to compute the value.
     Unknown,
 }
 
 impl<'s> Subject<'s> {
-    /// Returns `false` if the subject certainly does not satisfy `precondition`.
+    /// Returns `false` if this file or string certainly does not satisfy `precondition`.
     ///
-    /// `texts` are the file's string variables, if they are known.
+    /// `texts` holds the file's string variables, if they are known.
     pub(crate) fn may_satisfy(
         self,
         precondition: &Precondition,
@@ -98,7 +99,7 @@ impl<'s> Subject<'s> {
         at.filter(|at| at.saturating_add(len as u64) <= self.size()).ok_or(NoValue::Undefined)
     }
 
-    /// Returns the known bytes that start at `offset`. They may include padding past the end of the subject.
+    /// Returns the known bytes that start at `offset`. They may include padding past the end of the file.
     fn known_from(self, offset: u64) -> &'s [u8] {
         let within = |start: u64, bytes: &'s [u8]| bytes.get(usize::try_from(offset.checked_sub(start)?).ok()?..);
         match self {

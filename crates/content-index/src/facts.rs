@@ -14,7 +14,8 @@ const HAS_CERTIFICATE_FIELD: u8 = 4;
 const HAS_IMPHASH: u8 = 8;
 const IMPHASH_IS_KNOWN: u8 = 16;
 
-/// The facts of one file. Bytes past the end of the file are stored as zeros.
+/// The data that an index stores about one file in addition to its 4-grams. Bytes past the end of the file are stored
+/// as zeros.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Facts {
     flags: u8,
@@ -27,7 +28,7 @@ pub(crate) struct Facts {
     pub(crate) pointee: [u8; 4],
     imphash: [u8; 4],
     certificates: u32,
-    /// 0 if there is no overlay. An overlay extends to the end of the file.
+    /// The offset of the PE overlay, or 0 if there is no overlay. An overlay extends to the end of the file.
     overlay_offset: u64,
 }
 
@@ -83,7 +84,7 @@ impl Facts {
         self.flags & flag != 0
     }
 
-    /// Appends [`FACTS_BYTES`] bytes.
+    /// Appends the encoded facts to `out`. The encoding is [`FACTS_BYTES`] bytes long.
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         let Self { flags, sha256, head, pointer, pointee, imphash, certificates, overlay_offset } = self;
         out.push(*flags);
@@ -93,7 +94,7 @@ impl Facts {
         }
     }
 
-    /// Decodes facts from the start of `input`, and advances it. Returns `None` if it is too short.
+    /// Decodes facts from the start of `input`, and advances `input` past them. Returns `None` if `input` is too short.
     pub(crate) fn decode(input: &mut &[u8]) -> Option<Self> {
         Some(Self {
             flags: u8::from_le_bytes(take(input)?),

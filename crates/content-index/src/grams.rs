@@ -9,7 +9,8 @@ const WINDOW_BYTES: usize = 64;
 /// Number of bytes from the start of one window to the next. Windows overlap by 8 bytes, the length of a UTF-16 gram.
 pub(crate) const STRIDE: usize = 56;
 const POSITIONS: u64 = (1 << STRIDE) - 1;
-/// Fills a window past the end of the input. It is neither printable nor 0, so it is never part of a text gram.
+/// The byte that pads a window past the end of the input. It is neither printable nor 0, so it is never mistaken for
+/// ASCII or UTF-16 text.
 const PADDING: u8 = 0xff;
 
 /// A part of the input, in lower case.
@@ -50,7 +51,7 @@ impl Window {
             .is_some_and(|both| both[..8] == both[STRIDE..STRIDE + 8] && both[..WINDOW_BYTES] == both[STRIDE..])
     }
 
-    /// Returns whether all 4-grams are text grams.
+    /// Returns whether all 4-grams in this window consist of printable characters.
     #[inline]
     pub(crate) fn is_text(&self) -> bool {
         self.narrow == POSITIONS

@@ -1,7 +1,8 @@
-//! Maps grams to the bits of a file's bitmap.
+//! Maps 4-grams to the bits of a file's bitmap.
 //!
-//! A text gram sets two bits in one row, and a binary gram sets one. Binary grams are divided into tiers by their hash.
-//! A file with more distinct grams than its bitmap can hold, such as a compressed one, keeps only the lower tiers.
+//! A text gram (4 printable characters) sets 2 bits in the same row. Any other gram is a binary gram and sets 1 bit.
+//! Binary grams are divided by their hash into groups called tiers. Some files, such as compressed files, have too many
+//! distinct grams for their bitmap. Their bitmaps include only the lower tiers.
 
 use rules::Literal;
 
@@ -10,21 +11,22 @@ use crate::{
     grams::{STRIDE, Window},
 };
 
-/// The tier of text grams, which every file keeps.
+/// The tier of printable 4-grams. Every file's bitmap includes this tier, even if it omits higher tiers to save space.
 pub(crate) const TEXT_TIER: u8 = 0;
 pub(crate) const LAST_TIER: u8 = 7;
-/// Maps 5 bits of a binary gram's hash to its tier. The low tiers get few grams, because packed files keep only those
-/// tiers.
+/// Maps 5 bits of a binary gram's hash to the gram's tier. Few grams are assigned to the low tiers, because the bitmap
+/// of a packed file has room for only those tiers.
 const TIERS: [u8; 32] =
     [1, 1, 2, 2, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 7, 7, 7, 7, 7, 7, 7, 7];
-/// The bits of a position that do not select its row.
+/// Mask for the bits of a bitmap position that give the offset within a row. The remaining bits select the row.
 const COLUMN_MASK: u32 = u32::MAX >> ROWS.ilog2();
-/// Maximum number of keys per literal. Each key needs an index row to be read, and more keys rarely exclude more files.
+/// Maximum number of 4-grams to look up per literal. Each lookup reads an index row, and further lookups rarely exclude
+/// more files.
 const MAX_KEYS: usize = 32;
 /// Number of bytes of a literal from which keys are chosen.
 const MAX_LITERAL_BYTES: usize = 512;
 
-/// The bits that a gram sets.
+/// The bits that one 4-gram sets in a file's bitmap.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Key {
     pub(crate) tier: u8,
@@ -51,7 +53,7 @@ impl Key {
     }
 }
 
-/// Returns the bit at `position` in a bitmap with `bits` bits.
+/// Converts `position`, a fraction of 2^32, to a bit index in a bitmap of `bits` bits.
 #[inline(always)]
 pub(crate) fn scale(position: u32, bits: usize) -> usize {
     (u64::from(position).wrapping_mul(bits as u64) >> 32) as usize
@@ -65,8 +67,8 @@ fn hash(gram: u32) -> (u32, u32) {
     ((hash >> 32) as u32, hash as u32)
 }
 
-/// Returns keys for the literal's grams, lowest tier first. A file that contains the literal has all of these keys,
-/// except for those in tiers that its bitmap omits.
+/// Returns the bitmap keys of the literal's 4-grams, lowest tier first. If a file contains the literal, the file's
+/// bitmap has all of these keys, except in omitted tiers.
 pub(crate) fn of_literal(literal: &Literal) -> Vec<Key> {
     let folded = literal.bytes.iter().zip(&literal.mask).map(|(byte, mask)| fold(*byte, *mask));
     let folded: Vec<_> = folded.take(MAX_LITERAL_BYTES).collect();

@@ -24,10 +24,10 @@ pub use query::Query;
 pub use select::{Fetch, Selection};
 pub use signature::{Builder, Signature};
 
-/// The format of index objects.
+/// The format version of stored indexes.
 ///
-/// It also covers the meaning of their content: the grams, their hashes, and the code that computes a file's facts.
-/// Increase it if any of these changes, so that indexes are rebuilt.
+/// The version also covers the choice of grams, the hash function, and the code that computes a file's facts. Increase
+/// the version if any of these changes, so that indexes are rebuilt.
 pub const FORMAT: u32 = 1;
 
 const _: () = assert!(

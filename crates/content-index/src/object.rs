@@ -54,7 +54,7 @@ pub struct Index {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Record {
-    /// The bit offset of the file's slice within each row.
+    /// The offset at which this file's bits start in each index row, in bits.
     pub(crate) start: usize,
     pub(crate) width: usize,
     pub(crate) last_tier: u8,
@@ -99,8 +99,8 @@ impl Index {
         PREAMBLE_BYTES + files * RECORD_BYTES + CHECKSUM_BYTES
     }
 
-    /// Opens an index, given at least its header and the size of each file in the manifest. Also loads the rows that
-    /// `bytes` contains.
+    /// Opens an index. `bytes` must contain at least the header, and any rows in `bytes` are loaded too. `sizes` holds
+    /// the size of each file in the manifest.
     pub fn open(bytes: &[u8], manifest: &Digest, sizes: &[u64]) -> Result<Self, Error> {
         let header = bytes.get(..Self::header_bytes(sizes.len())).ok_or(Error::Truncated)?;
         let (mut fields, checksum) = header.split_last_chunk().ok_or(Error::Truncated)?;
@@ -125,7 +125,7 @@ impl Index {
         Ok(index)
     }
 
-    /// Returns the position of some rows in the object.
+    /// Returns the byte range that `rows` occupy in the stored index.
     pub fn byte_range(&self, rows: &Range<usize>) -> Range<u64> {
         let offset = |row: usize| (Self::header_bytes(self.files.len()) + row * self.row_bytes) as u64;
         offset(rows.start)..offset(rows.end)
@@ -148,7 +148,7 @@ impl Index {
         Ok(())
     }
 
-    /// Returns whether the file may be an archive. The index knows nothing about members.
+    /// Returns whether the file may be an archive. The index does not cover the members of archives.
     pub fn may_be_archive(&self, file: usize) -> bool {
         self.facts(file).is_none_or(Facts::is_archive)
     }

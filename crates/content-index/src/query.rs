@@ -15,7 +15,7 @@ enum Source {
 }
 
 impl Query {
-    /// Asks for the files in which any of the units may have a finding.
+    /// Creates a query for the files in which any of the units may have a finding.
     pub fn any_unit(units: Arc<Units>) -> Self {
         let all = 0..units.len();
         Self(Source::Units(units, all))
@@ -31,13 +31,13 @@ impl Query {
         Self(Source::Units(units, position..position + 1))
     }
 
-    /// Asks for the files that may contain any of the literals.
+    /// Creates a query for the files that may contain any of the literals.
     pub fn any_literal(literals: Vec<Literal>) -> Self {
         let alternatives = (0..).take(literals.len()).map(Precondition::Contains).collect();
         Self(Source::Literals(literals.into(), alternatives))
     }
 
-    /// Returns whether every file is a candidate, so that reading an index is pointless.
+    /// Returns whether the query cannot exclude any file. Reading an index is pointless for such a query.
     pub fn selects_everything(&self) -> bool {
         self.alternatives().contains(&&Precondition::Always)
     }

@@ -15,17 +15,18 @@ use crate::{
 /// Sets a query's work budget: one step per this many bytes in the segment. A step is one test of one file. Once the
 /// budget is spent, scanning the remaining files is faster than trying to exclude them.
 const BYTES_PER_STEP: u64 = 8;
-/// The fixed cost of scanning a file, as a number of bytes.
+/// The fixed overhead of scanning a file, expressed as the number of bytes that take equally long to scan.
 const FILE_BYTES: u64 = 16 << 10;
-/// Number of steps that a query may take however small the segment is. They take about 20 ms.
+/// Minimum work budget of a query, in steps. A step is one test of one file, and this many steps take about 20 ms.
 const MIN_STEPS: u64 = 4 << 20;
 /// Number of rows that [`Fetch::Few`] asks for per literal.
 const FEW_ROWS: usize = 4;
 
-/// How many missing rows a selection asks for.
+/// Controls how many of the unloaded index rows a query asks its caller to load.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Fetch {
-    /// The rows that are most likely to exclude files. They often make the others unnecessary.
+    /// Only the rows that are most likely to exclude files. After these are loaded, the remaining rows are often
+    /// unnecessary.
     Few,
     /// All rows that could exclude a file.
     All,
@@ -36,14 +37,14 @@ pub enum Fetch {
 pub struct Selection {
     /// The files that may match, in ascending order. Includes every matching file, even if some rows are not loaded.
     pub candidates: Vec<usize>,
-    /// Rows to load before selecting again, which may remove candidates.
+    /// The index rows to load next. Repeating the query with these rows may exclude more files.
     pub missing_rows: BTreeSet<usize>,
 }
 
 impl Index {
     /// Returns the files that may match `query`.
     ///
-    /// `texts` has the string variables of each file. It may be empty if they are not known.
+    /// `texts` holds the string variables of each file. Pass an empty slice if the variables are not known.
     pub fn select(&self, query: &Query, texts: &[TextVariables<'_>], fetch: Fetch) -> Selection {
         let records = self.files.iter().enumerate();
         let mut excluded: Vec<File<'_>> = records.filter_map(|(file, it)| Some((file, it.as_ref()?))).collect();
@@ -83,10 +84,10 @@ struct Evaluation<'e> {
     literals: &'e [Literal],
     texts: &'e [TextVariables<'e>],
     fetch: Fetch,
-    /// The keys of the literals that were needed so far.
+    /// A cache of each literal's bitmap keys, filled on first use.
     keys: BTreeMap<u32, Vec<Key>>,
     missing_rows: BTreeSet<usize>,
-    /// Whether the current operand may ask for rows.
+    /// Whether the operand that is being evaluated may request index rows that are not loaded.
     may_request: bool,
     /// Number of times that a row was asked for.
     requests: usize,
@@ -191,7 +192,7 @@ fn may_have(record: &Record, key: Key, row: &[u8]) -> bool {
     key.tier > record.last_tier || key.positions.iter().all(|position| bits::get(row, record.start + column(*position)))
 }
 
-/// Returns whether `precondition` is evaluated without any row.
+/// Returns whether `precondition` can be evaluated from the index header alone, without loading any rows.
 fn needs_only_facts(precondition: &Precondition) -> bool {
     match precondition {
         Precondition::Always

@@ -1,4 +1,5 @@
-//! Builds a file's signature: its facts, and a bitmap of its grams.
+//! Builds a file's signature, which is its entry in the content index. A signature consists of a bitmap of the file's
+//! 4-grams and a few facts, such as the file's first bytes.
 
 use types::Digest;
 
@@ -13,7 +14,8 @@ use crate::{
 pub(crate) const MAX_PERCENT: u8 = 8;
 /// Maximum number of bits per row. It limits a bitmap to 4 MiB, and the builder's scratch space to 32 MiB.
 const MAX_WIDTH: usize = 32 << 10;
-/// Maximum percentage of set bits. A fuller bitmap excludes too little, so the file omits tiers instead.
+/// Maximum percentage of set bits in a file's bitmap. A fuller bitmap would rule out too few literals, so groups of
+/// 4-grams (tiers) are omitted to stay within this limit.
 const MAX_FILL_PERCENT: usize = 60;
 /// Number of bytes between two checks of the deadline, which is about 1 MB.
 const CHECK_BYTES: usize = STRIDE << 14;
@@ -26,7 +28,7 @@ pub struct Signature {
     pub(crate) facts: Facts,
     /// The highest tier whose grams are in the bitmap.
     pub(crate) last_tier: u8,
-    /// [`ROWS`] slices of equal width.
+    /// The bitmap of the file's 4-grams, made up of [`ROWS`] slices of equal width.
     pub(crate) bitmap: Vec<u8>,
 }
 
@@ -39,7 +41,8 @@ impl Signature {
         bytes
     }
 
-    /// Decodes the signature of a file of `size` bytes. Returns `None` if it is invalid or has another size.
+    /// Decodes the signature of a file of `size` bytes. Returns `None` if the encoding is invalid, or if the bitmap's
+    /// length does not fit `size` and `percent`.
     pub fn decode(mut bytes: &[u8], size: u64, percent: u8) -> Option<Self> {
         let ([last_tier], facts) = (take(&mut bytes)?, Facts::decode(&mut bytes)?);
         let is_valid = last_tier <= LAST_TIER && bytes.len() == width(size, percent) * ROWS / 8;
@@ -62,15 +65,15 @@ pub(crate) fn width(size: u64, percent: u8) -> usize {
 /// Builds signatures, and reuses its scratch space between files.
 #[derive(Debug, Default)]
 pub struct Builder {
-    /// One byte per bit of the bitmap, with a flag for each tier that sets that bit. This lets the builder read the
-    /// file once and decide afterwards which tiers to keep.
+    /// Scratch space with one byte per bit of the bitmap. Each byte records which tiers (groups of 4-grams) set the
+    /// bit. The builder can therefore read the file once and choose the tiers to keep afterwards.
     tiers: Vec<u8>,
 }
 
 impl Builder {
-    /// Returns the signature of `content`, with a bitmap of `percent` percent of its size.
+    /// Returns the signature of `content`. The bitmap's size is `percent` percent of the content's size.
     ///
-    /// Polls `is_expired` about once per MB, and returns `None` once it returns true.
+    /// Polls `is_expired` about once per MB, and returns `None` if the deadline has passed.
     pub fn build(
         &mut self,
         content: &[u8],
@@ -92,7 +95,8 @@ impl Builder {
     }
 }
 
-/// Sets the flags of all grams of `content`. Returns `false` if the time ran out.
+/// Records every 4-gram of `content` in `tiers`, by setting the flag of the gram's tier at the gram's bitmap positions.
+/// Returns `false` if the deadline passes first.
 fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool {
     let bits = tiers.len();
     for start in (0..content.len()).step_by(STRIDE) {
@@ -119,7 +123,7 @@ fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool
     true
 }
 
-/// Returns the highest tier that can be included without exceeding `MAX_FILL_PERCENT`.
+/// Returns the highest tier of 4-grams that the bitmap can include without exceeding `MAX_FILL_PERCENT`.
 fn last_tier_that_fits(tiers: &[u8]) -> u8 {
     let set_bits = |last_tier: u8| -> usize {
         let kept = flags_up_to(last_tier);

@@ -103,7 +103,7 @@ fn link_archives(out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes an XOR key and the masked database; see src/magic.rs.
+/// Writes libmagic's database, XOR-encoded and preceded by the key, for src/magic.rs to embed.
 fn write_magic_database(out: &Path) -> Result<()> {
     let installed = || MAGIC_DATABASES.into_iter().map(PathBuf::from).find(|path| path.exists());
     let path = variable("DRAGNET_MAGIC_DATABASE").ok().map(PathBuf::from).or_else(installed);

@@ -6,10 +6,11 @@ use types::FileKind;
 
 use crate::{ScanError, mmap};
 
-/// Chunk size for streaming searches. A chunk stays in the core's private cache until it is searched.
+/// Size of the chunks in which a file is read and searched. A chunk is small enough to stay in the CPU core's cache
+/// between the read and the search.
 const CHUNK_BYTES: usize = 256 << 10;
-/// Largest file that is read instead of mapped. Up to this size, reading into a warm buffer is faster. Copies of larger
-/// files would also use memory that the kernel cannot reclaim.
+/// Maximum size of a file that is read into a buffer instead of memory-mapped. Up to this size, reading into a reused
+/// buffer is faster. Copying larger files would also use memory that the kernel cannot reclaim.
 const MAX_READ_BYTES: u64 = 4 << 20;
 
 fn read_at(file: &File, buffer: &mut [u8], offset: u64) -> Result<usize, ScanError> {

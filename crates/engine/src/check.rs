@@ -26,8 +26,8 @@ use crate::{
 /// The built-in modules, listed in the hint for an unknown module.
 const MODULES: &str = "pe, elf, macho, dex, dotnet, hash, math, time, string, console, magic, cuckoo";
 
-/// Number of lines to search backwards for the identifier in an error message. libyara often reports a later line than
-/// the one with the error.
+/// Number of source lines to search backwards for the identifier that an error message names. The search is needed
+/// because libyara often reports a line after the actual error.
 const MAX_LOOKBACK_LINES: usize = 200;
 /// Stack size of compiler threads, equal to that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
@@ -57,8 +57,8 @@ pub fn summarize(problems: Vec<Vec<Problem>>) -> Result<Vec<Problem>, Vec<Proble
     if failed { Err(problems) } else { Ok(problems) }
 }
 
-/// Returns the problems of each source, sorted by line. Sources are compiled separately, so that one cannot hide errors
-/// in another.
+/// Returns the problems of each source, sorted by line. Sources are compiled separately, so that an error in one source
+/// cannot hide errors in another.
 ///
 /// Costs one partial compilation per source, on up to 8 cores. A source with an error costs 3 more compilations and a
 /// parse.
@@ -124,9 +124,11 @@ pub(crate) fn in_parallel<S: Sync, R: Send>(sources: &[S], work: impl Fn(&S) -> 
 /// Makes glibc keep freed memory instead of returning it to the kernel.
 ///
 /// Each compiler allocates and frees megabytes. Having the kernel zero that memory again takes 10 times as long as
-/// compiling a small source. glibc raises its trim threshold to twice the largest mapped block that was freed, for
-/// blocks of up to 32 MiB, so this function allocates and frees such a block. The block is never written, so it costs
-/// only 2 system calls.
+/// compiling a small source.
+///
+/// glibc returns free memory only above its trim threshold. Freeing a mapped block of up to 32 MiB raises the threshold
+/// to twice the block's size, so this function allocates and frees such a block. The block is never written, so it
+/// costs only 2 system calls.
 pub fn keep_freed_memory() {
     const LARGEST_BLOCK: usize = (32 << 20) - (64 << 10);
     let mut block = Vec::<u8>::new();
@@ -230,15 +232,15 @@ fn errors(source: &LoadedSource, definitions: &[Definition]) -> Vec<Problem> {
 
 struct InjectedErrorResult {
     warnings: Vec<Problem>,
-    /// Whether the injected error was the only one.
+    /// Whether the source compiles, meaning that the only error was the one that `collect_warnings` added on purpose.
     compiles: bool,
 }
 
-/// Collects a source's warnings by injecting an error, because the bindings return warnings only on failure.
+/// Returns a source's warnings. The `yara` crate returns warnings only if compilation fails, so this function forces a
+/// failure.
 ///
-/// Appends `import 1` and discards the resulting error. The parser reports the expected error at the `1` only if the
-/// source is complete. After an unclosed comment or a dangling keyword, the parser reports a different error or no
-/// error.
+/// It appends the invalid statement `import 1` and discards the resulting error. That error also confirms that the
+/// source is complete: after an unclosed comment or a dangling keyword, the parser reports a different error or none.
 fn collect_warnings(source: &LoadedSource, compiler: Compiler) -> Option<InjectedErrorResult> {
     let injected = format!("{}\nimport 1", source.text);
     let Err(yara::Error::Compile(found)) = compiler.add_rules_str_with_namespace(&injected, &source.namespace) else {

@@ -13,7 +13,7 @@ use crate::{
     scan::{self, XorPatterns},
 };
 
-/// One ruleset, or only its new and changed rules, to compile into a program.
+/// One input to a compiled program: either a whole ruleset, or only a ruleset's new and changed rules.
 #[derive(Clone, Copy, Debug)]
 pub struct Part<'a> {
     /// The name used in compile errors.
@@ -21,7 +21,7 @@ pub struct Part<'a> {
     pub sources: &'a [RulesetSource],
 }
 
-/// The parts that failed to compile. The remaining parts compile together.
+/// The rulesets (parts) that failed to compile. The remaining parts can be compiled together.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub struct CompileFailure {
     /// Sorted by part, and never empty.
@@ -30,7 +30,7 @@ pub struct CompileFailure {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartFailure {
-    /// Index into the input parts.
+    /// Index of the failed ruleset in the `parts` passed to `compile`.
     pub part: usize,
     pub name: String,
     pub message: String,
@@ -59,11 +59,11 @@ impl fmt::Debug for Compiled {
 }
 
 impl Compiled {
-    /// Creates a scanner for this program. Reuse it for as many files as possible.
+    /// Creates a scanner for this program. Reuse the scanner for as many files as possible.
     ///
-    /// The scanner borrows the program, because owning it would require `unsafe` or a leak. A scanner process caches
-    /// programs and creates one scanner per segment. Creating a scanner takes a few allocations, proportional to the
-    /// number of patterns, and that cost is amortised over up to 4,096 files.
+    /// The scanner borrows the program, because owning the program would require `unsafe` or a leak. A scanner process
+    /// caches programs and creates one scanner per segment. Creating a scanner takes a few allocations, proportional to
+    /// the number of patterns. That cost is amortised over up to 4,096 files.
     pub fn scanner(&self) -> Result<Scanner<'_>, scan::ScanError> {
         Scanner::new(&self.rules, &self.xor_patterns, self.uses_entry_point, self.lazy_externals)
     }
@@ -121,7 +121,8 @@ pub(crate) struct SerializedProgram {
 }
 
 impl SerializedProgram {
-    /// Compiles subsets of sources that have already compiled successfully.
+    /// Compiles and serialises a subset of rules. The sources that the rules come from must already be known to
+    /// compile.
     pub(crate) fn compile(parts: &[Part<'_>]) -> Result<Self, String> {
         let (mut rules, lazy_externals) = compile_parts(parts.iter().enumerate())?;
         let mut serialized = Vec::new();
@@ -133,8 +134,8 @@ impl SerializedProgram {
         self.rules.len()
     }
 
-    /// Loads the program. Use each of its scanners for only one file, because these scanners keep the `entrypoint`
-    /// value of the previous file.
+    /// Deserialises the program. Create a new scanner for each file, because a scanner of a deserialised program keeps
+    /// the `entrypoint` value of the previous file.
     pub(crate) fn load(&self) -> Result<Compiled, String> {
         let rules = Rules::load_from_stream(&self.rules[..]).map_err(|error| error.to_string())?;
         Ok(Compiled {
@@ -189,7 +190,7 @@ fn compile_parts<'p>(parts: impl Iterator<Item = (usize, &'p Part<'p>)>) -> Resu
     Ok((finish(compiler)?, lazy_externals))
 }
 
-/// Rejects input that would abort the process inside the bindings.
+/// Rejects rule text that would make the `yara` crate abort the process.
 fn reject_unsafe(source: &RulesetSource) -> Result<(), String> {
     if source.namespace.contains('\0') {
         return Err(format!("the namespace {:?} contains a NUL byte", source.namespace));
@@ -228,10 +229,10 @@ pub(crate) fn new_compiler(
     Ok(compiler)
 }
 
-/// Finishes compiling, and checks that the bindings can read every rule's name, tags and metadata.
+/// Finishes compiling, and checks that the `yara` crate can read every rule's name, tags and metadata.
 ///
-/// The bindings unwrap these values. During a scan, a failed unwrap would abort the process because C frames are on the
-/// stack. Here the panic can be caught. `rules::unsafe_syntax` should already have rejected such rules.
+/// The crate panics on a value that it cannot read. Here that panic can be caught. During a scan it would abort the
+/// process, because C frames are on the stack. `rules::unsafe_syntax` should already have rejected such rules.
 pub(crate) fn finish(compiler: Compiler) -> Result<Rules, String> {
     let rules =
         compiler.compile_rules().map_err(|error| format!("libyara failed to finish compiling: {}", error.kind))?;

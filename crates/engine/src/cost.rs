@@ -11,11 +11,11 @@ use std::{
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct UnitCost {
     pub part: usize,
-    /// Index of the unit within its part.
+    /// Index of the unit within its ruleset (`part`).
     pub index: usize,
     /// Number of files that libyara ran the unit on.
     pub files: u32,
-    /// The unit's share of the scan time. Units that run together split it equally.
+    /// The unit's share of the scan time. When several units run together, the time is divided equally among them.
     pub time: Duration,
 }
 
@@ -44,7 +44,8 @@ impl Costs {
         self.file.set(self.file.get() + 1);
     }
 
-    /// Records a run of `units` that has just ended, successfully or not. Repeated runs on one file count as one file.
+    /// Charges the time since `started` to `units` in equal shares. Call this after every libyara run, even a failed
+    /// one. A unit's file count grows only once per file.
     pub(crate) fn add(&self, units: &[usize], started: Instant) {
         let share = started.elapsed() / u32::try_from(units.len().max(1)).unwrap_or(u32::MAX);
         let mut all = self.usage.borrow_mut();

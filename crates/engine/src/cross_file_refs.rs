@@ -10,9 +10,10 @@ use rules::{LoadedSource, Problem};
 /// Prefix of the error message for an undefined identifier. The quoted name follows it.
 pub(crate) const UNDEFINED_PREFIX: &str = "undefined identifier ";
 
-/// Adds an `include` hint to each undefined identifier that names a rule in another file.
+/// Adds a hint to each "undefined identifier" error whose identifier is a rule in another file. The hint suggests
+/// including that file.
 ///
-/// If any identifier is undefined, this makes one pass over all sources.
+/// If there are any undefined identifiers, this function makes one pass over all sources.
 pub fn add_include_hints(sources: &[LoadedSource], problems: &mut [Vec<Problem>]) {
     let unknown: BTreeSet<String> = problems.iter().flatten().filter_map(unknown_name).map(str::to_owned).collect();
     if unknown.is_empty() {

@@ -18,7 +18,8 @@ impl Deadline {
         Self { started: Instant::now(), timeout }
     }
 
-    /// Returns a deadline with half of the remaining time, which leaves the rest for later steps.
+    /// Returns an earlier deadline that allows half of the remaining time. The other half is left for later work on the
+    /// file.
     pub(crate) fn half(self) -> Result<Self, ScanError> {
         Ok(Self::after(self.remaining()? / 2))
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use rules::{LoadedSource, Problem, Severity, Statement, YaraXFeature, statements, yara_x_feature};
 
-/// Explains the errors of one source.
+/// Identifies the compile errors in one source that are caused by YARA-X features.
 pub(crate) struct Dialect<'a> {
     source: &'a LoadedSource,
     statements: Vec<Statement<'a>>,
@@ -24,8 +24,8 @@ impl<'a> Dialect<'a> {
         Self { source, statements: statements(&source.text), explained: BTreeSet::new() }
     }
 
-    /// Explains an error at a line of the source's text. libyara reports no column, so every statement on that line is
-    /// a candidate.
+    /// Checks whether a YARA-X feature caused `error` at `line` of the source. libyara reports no column, so every
+    /// statement on that line is checked.
     pub(crate) fn explain(&mut self, line: usize, error: &str) -> Explanation {
         let start = self.source.line_start(line);
         let end = start + self.source.line(line).len();

@@ -72,14 +72,15 @@ static ALIASES: LazyLock<BTreeMap<&str, String>> = LazyLock::new(|| {
 
 /// Returns the alias that compiled programs use for one of the [`EXTERNALS`].
 ///
-/// A rule may have the same name as a variable, and then shadows the variable in the rule's source. However, libyara
-/// rejects such a rule in every namespace if a variable of that name is defined. The variable is therefore defined
-/// under an alias, and the other sources are rewritten to use the alias.
+/// Dragnet allows a rule to have the same name as a built-in variable. The rule then shadows the variable within the
+/// rule's source. libyara would reject such a rule in any namespace, so the variable is defined under an alias instead.
+/// Sources that use the variable are rewritten to use the alias.
 pub(crate) fn alias(name: &str) -> &'static str {
     &ALIASES[name]
 }
 
-/// Returns the variables whose names occur in a source and are not shadowed by one of its rules.
+/// Returns the built-in variables whose names occur in `text`. Excludes variables that are shadowed by a rule of the
+/// same name.
 pub(crate) fn usable(text: &str) -> Vec<External> {
     let mut usable: Vec<_> = EXTERNALS.into_iter().filter(|variable| text.contains(variable.name)).collect();
     if !usable.is_empty() {
@@ -89,7 +90,7 @@ pub(crate) fn usable(text: &str) -> Vec<External> {
     usable
 }
 
-/// Replaces the built-in variables in `text` with their aliases. Returns `None` if it uses none.
+/// Replaces the built-in variables in `text` with their aliases. Returns `None` if `text` uses no built-in variable.
 pub(crate) fn with_aliases(text: &str) -> Option<Replaced<'static>> {
     let aliases: Vec<_> = usable(text).iter().map(|variable| (variable.name, alias(variable.name))).collect();
     rules::replace_variables(text, &aliases)

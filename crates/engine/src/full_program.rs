@@ -1,7 +1,7 @@
-//! Holds the program of all units, and decides when compiling it pays off.
+//! Holds the full program, which contains all units, and decides when to compile it.
 //!
-//! Compiling 10,000 rules takes about 1 s, which is longer than many scans. Only self-checks and files with many
-//! candidates use the result.
+//! Compilation is deferred because 10,000 rules take about 1 s, which is longer than many scans. The full program is
+//! used only for self-checks of the prefilter, and for files on which many units pass the prefilter.
 
 use std::{
     cell::{Cell, OnceCell},
@@ -18,10 +18,11 @@ const SAFETY_FACTOR: u32 = 4;
 
 #[derive(Debug)]
 pub(crate) struct FullProgram {
-    /// Contains `None` if compiling failed.
+    /// The compiled program. The cell is empty until compilation is attempted, and contains `None` if compilation
+    /// failed.
     compiled: OnceCell<Option<Compiled>>,
     estimated_compile_time: Duration,
-    /// Time spent on files that would have used this program if it had been compiled.
+    /// Total time spent scanning with fallback programs because the full program was not compiled yet.
     missed: Cell<Duration>,
 }
 
@@ -41,7 +42,7 @@ impl FullProgram {
         self.compiled.get_or_init(compile);
     }
 
-    /// Returns the estimated time of [`Self::compile_once`].
+    /// Returns an estimate of how long [`Self::compile_once`] would take now.
     pub(crate) fn remaining_cost(&self) -> Duration {
         if self.compiled.get().is_some() { Duration::ZERO } else { self.estimated_compile_time }
     }
@@ -51,13 +52,13 @@ impl FullProgram {
         self.remaining_cost() * SAFETY_FACTOR <= timeout
     }
 
-    /// Records the time spent on a file that would have used this program.
+    /// Records the time spent scanning a file with a fallback program because the full program was not compiled yet.
     pub(crate) fn record_miss(&self, time: Duration) {
         self.missed.set(self.missed.get() + time);
     }
 
-    /// Returns whether the program should be compiled now. That is the case once the time recorded by `record_miss`
-    /// exceeds the estimated compile time.
+    /// Returns whether the full program should be compiled now. Compiling pays off once the fallback scans have taken
+    /// longer than the estimated compile time.
     pub(crate) fn pays_off(&self) -> bool {
         self.compiled.get().is_none() && self.missed.get() > self.estimated_compile_time
     }

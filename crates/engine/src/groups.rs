@@ -1,13 +1,13 @@
-//! Groups units so that they share one program. When the prefilter selects several units for a file, those that have no
-//! group yet form a new group.
+//! Groups units so that they share one compiled program. When the prefilter selects several units for a file, the
+//! ungrouped units among them form a new group.
 //!
-//! Compiling a group takes little longer than compiling one unit. Units that were selected together once are also often
-//! selected together again.
+//! Compiling a group takes only slightly longer than compiling one unit, and the same units are often selected together
+//! again.
 
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
-/// Number of times that a unit may run together with group members that the file does not need. After that, the unit
-/// gets its own program.
+/// Maximum number of wasteful runs before a unit leaves its group and gets its own program. A run is wasteful if the
+/// file needs this unit but not all other units of the group.
 const MAX_WASTED_RUNS: u32 = 4;
 
 /// Units that run in one program.
@@ -31,7 +31,7 @@ pub(crate) struct Groups(RefCell<HashMap<usize, Member>>);
 
 #[derive(Debug)]
 struct Member {
-    /// The unit's group, including itself, in ascending order.
+    /// All units in this unit's group, in ascending order. Includes the unit itself.
     group: Rc<[usize]>,
     wasted_runs: u32,
 }
@@ -64,8 +64,8 @@ impl Groups {
         groups
     }
 
-    /// Moves each of `units` into its own group after one of them failed on a file, so that a later failure of one unit
-    /// does not affect the other units.
+    /// Moves each of `units` into a group of its own. Called after one of the units has failed on a file, so that
+    /// further failures do not affect the other units.
     pub(crate) fn split(&self, units: &[usize]) {
         let mut members = self.0.borrow_mut();
         for unit in units {

@@ -1,16 +1,17 @@
-//! Tracks hot units: those that are candidates for many files, such as rules that check little more than the file kind.
+//! Tracks hot units, which are the units that pass the prefilter for many files. An example is a rule that checks
+//! little more than the file type.
 //!
-//! Hot units share one program, so each file is scanned once for all of them.
+//! Hot units share one program, so a single scan of a file covers all hot units.
 
 use std::{cell::RefCell, rc::Rc};
 
-/// Number of files after which the hot set is first computed. The set is recomputed whenever the file count has grown
-/// by a factor of 8.
+/// Number of files to observe before first deciding which units are hot (often pass the prefilter). The decision is
+/// repeated whenever the file count has grown by a factor of 8.
 const FIRST_UPDATE_FILES: u32 = 32;
-/// A unit is hot if it is a candidate for more than 1 in N files, where N is this value.
+/// A unit counts as hot if it passes the prefilter for more than 1 in `HOT_RATIO` files.
 const HOT_RATIO: u32 = 16;
 
-/// Candidate statistics for one file kind.
+/// Tracks how often each unit passes the prefilter for one kind of file.
 #[derive(Debug, Default)]
 pub(crate) struct HotUnits(RefCell<CandidateStats>);
 
@@ -18,14 +19,14 @@ pub(crate) struct HotUnits(RefCell<CandidateStats>);
 struct CandidateStats {
     files: u32,
     next_update: u32,
-    /// Number of files for which each unit was a candidate.
+    /// For each unit, the number of files for which the unit passed the prefilter.
     counts: Vec<u32>,
     hot: Rc<[usize]>,
 }
 
 impl HotUnits {
-    /// Records one file's candidates and returns the hot units in ascending order. `units` is the total number of
-    /// units.
+    /// Records the units that passed the prefilter for one file (`candidates`). Returns the units that pass frequently,
+    /// in ascending order. `units` is the total number of units.
     pub(crate) fn record(&self, candidates: &[usize], units: usize) -> Rc<[usize]> {
         let mut stats = self.0.borrow_mut();
         stats.counts.resize(units, 0);

@@ -1,8 +1,8 @@
-//! Embeds libmagic's database in the program.
+//! Embeds libmagic's database in the executable.
 //!
 //! libyara's `magic` module calls `magic_load` to read the system's database, but a sandboxed scanner cannot open
-//! files. `build.rs` renames that function in its copy of libmagic, and this module defines it instead. As a result,
-//! the database always matches the linked libmagic, and one build gives the same results on every machine.
+//! files. `build.rs` therefore renames `magic_load` in a copy of libmagic, and this module provides a replacement. The
+//! embedded database always matches the linked libmagic, so one build gives the same results on every machine.
 #![expect(unsafe_code, reason = "defines and calls functions of a C library")]
 
 use std::{
@@ -12,8 +12,8 @@ use std::{
 
 const KEY_BYTES: usize = size_of::<u64>();
 
-/// An XOR key, followed by the masked database. The database is masked because it contains signatures such as the EICAR
-/// test string, which would make virus scanners flag the program.
+/// An XOR key, followed by libmagic's XOR-encoded database. The database contains signatures such as the EICAR test
+/// string. Without the encoding, virus scanners would flag this executable.
 static MASKED: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/magic.masked"));
 
 /// The unmasked database (about 8 MB), decoded when a rule first uses the module. It is stored as `u64` values for

@@ -10,8 +10,8 @@ use crate::{
     cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
 };
 
-/// For files of at least this size, all candidate units are compiled into one program. Each libyara pass takes at least
-/// 1 ms per MiB, whatever the program.
+/// File size from which all units that pass the prefilter are compiled into one program. This avoids repeated passes
+/// over a large file: each libyara pass takes at least 1 ms per MiB, even with a small program.
 const LARGE_FILE_BYTES: usize = 1 << 20;
 
 /// Scans files sequentially with one program and its prefilter.
@@ -58,7 +58,8 @@ impl<'p> ProgramScanner<'p> {
         &self.candidates
     }
 
-    /// Returns the prefilter false negatives found since the last call. Their hits were included in the scan results.
+    /// Returns the prefilter false negatives found since the last call. The scan results already include the hits that
+    /// the prefilter would have missed.
     pub fn take_false_negatives(&mut self) -> Vec<FalseNegative> {
         std::mem::take(&mut self.false_negatives)
     }
@@ -104,8 +105,8 @@ impl<'p> ProgramScanner<'p> {
         self_check.is_due(full.remaining_cost(), file_size) && full.compiles_within(timeout)
     }
 
-    /// Returns `false` if the fast literal search rules out every unit. With a small program, this is the result for
-    /// most files.
+    /// Returns `false` if a fast search for literals shows that no unit can match the file. If the program has few
+    /// rules, most files are ruled out this way.
     fn may_match(&self, file: &File, buffer: &mut Vec<u8>, deadline: Deadline) -> Result<bool, ScanError> {
         let Some(prefilter) = &self.program.prefilter else { return Ok(true) };
         let Some(fast) = prefilter.small_set(bytes::kind_of(file)?) else { return Ok(true) };
@@ -205,8 +206,8 @@ impl<'p> ProgramScanner<'p> {
         self.scan_groups(groups, candidates, bytes, vars, deadline)
     }
 
-    /// Scans with the full program. If that fails, retries the candidates in smaller groups to isolate the failing
-    /// unit.
+    /// Scans with the program that contains all units. If the scan fails, retries the candidate units in smaller groups
+    /// to isolate the failing unit.
     fn scan_full_or_split(
         &mut self,
         candidates: &[usize],
@@ -229,7 +230,7 @@ impl<'p> ProgramScanner<'p> {
         }
     }
 
-    /// Scans with one program per group.
+    /// Scans the file once for each group of units, using that group's program.
     fn scan_groups(
         &mut self,
         groups: Vec<Group>,
@@ -260,8 +261,8 @@ impl<'p> ProgramScanner<'p> {
         Ok(hits.into_sorted())
     }
 
-    /// Scans with one group of units and appends the hits. Appends nothing if a unit fails. Uses at most half of the
-    /// remaining time unless `is_last` is set.
+    /// Scans with one group of units and appends the hits to `hits`. Appends nothing if a unit fails. Unless this is
+    /// the last group (`is_last`), the scan may use only half of the time until `deadline`.
     fn scan_group(
         &self,
         Group { units, wanted }: &Group,
@@ -309,8 +310,8 @@ impl<'p> ProgramScanner<'p> {
     }
 }
 
-/// Splits a group of units that failed, to isolate the failing unit. Normally returns two halves. After a timeout it
-/// returns one group per unit, because every bisection step would time out again.
+/// Splits a failed group of units to isolate the unit that caused the failure. Normally returns two halves. After a
+/// timeout, returns one group per unit, because bisecting would wait for another timeout at every step.
 fn split_failed(units: &[usize], error: &ScanError) -> impl DoubleEndedIterator<Item = Group> {
     units.chunks(if *error == ScanError::TimedOut { 1 } else { units.len().div_ceil(2).max(1) }).map(Group::new)
 }

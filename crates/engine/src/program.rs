@@ -24,9 +24,11 @@ use crate::{
     self_check::SelfCheck,
 };
 
-/// Number of candidates above which the full program is faster, once it is compiled.
+/// If more than this many units pass the prefilter for a file, running the precompiled program of all units is faster
+/// than running small programs.
 const MAX_CANDIDATES: usize = 16;
-/// The full program is also faster if more than 1 in N units are candidates, where N is this value.
+/// If more than 1 in `FULL_SCAN_RATIO` units pass the prefilter for a file, running the program of all units is faster
+/// than running small programs.
 const FULL_SCAN_RATIO: usize = 4;
 
 /// The units of one ruleset.
@@ -51,7 +53,7 @@ pub enum PrefilterMode {
     Strict,
 }
 
-/// A prefilter false negative: a unit that was skipped for a file that it matches.
+/// A prefilter false negative: the prefilter skipped a unit although the unit matches the file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FalseNegative {
     pub part: usize,
@@ -69,18 +71,18 @@ pub struct RuleFailure {
     pub error: ScanError,
 }
 
-/// The compiled form of several parts, with its prefilter and caches.
+/// The compiled form of several rulesets (parts), with a prefilter and caches.
 #[derive(Debug)]
 pub struct Program {
     parts: Vec<ProgramPart>,
-    /// For each unit number, its part and its index within that part.
+    /// Maps a program-wide unit number to the index of the unit's ruleset and the unit's index within that ruleset.
     unit_indexes: Vec<(usize, usize)>,
     pub(crate) mode: PrefilterMode,
     pub(crate) prefilter: Option<Prefilter>,
     pub(crate) full: FullProgram,
     cache: UnitProgramCache,
     pub(crate) groups: Groups,
-    /// Indexed by [`FileKind`].
+    /// The units that often pass the prefilter, for each [`FileKind`].
     pub(crate) hot: [HotUnits; FileKind::ALL.len()],
     pub(crate) self_check: SelfCheck,
 }
@@ -94,10 +96,10 @@ impl Program {
         Ok(program)
     }
 
-    /// Creates a program from parts that are known to compile, and compiles each unit only when a file needs it.
+    /// Creates a program that compiles each unit only when a file needs the unit. The parts must be known to compile.
     ///
-    /// A unit that does not compile after all is reported as a [`RuleFailure`] for the files that need it. With
-    /// [`PrefilterMode::Off`] every file needs every unit, so this is the same as [`Program::new`].
+    /// If a unit nevertheless fails to compile, each affected file gets a [`RuleFailure`]. With [`PrefilterMode::Off`],
+    /// every file needs every unit, so this is the same as [`Program::new`].
     pub fn lazy(parts: Vec<ProgramPart>, mode: PrefilterMode) -> Result<Self, CompileFailure> {
         if mode == PrefilterMode::Off { Self::new(parts, mode) } else { Ok(Self::uncompiled(parts, mode)) }
     }
@@ -121,7 +123,7 @@ impl Program {
         Self { parts, unit_indexes, mode, prefilter, full, cache, groups, hot, self_check: SelfCheck::new(mode) }
     }
 
-    /// Compiles all units now if doing so on demand could use up a file's `timeout`.
+    /// Compiles all units up front if `timeout`, the time limit per file, is too short to compile them during a scan.
     pub fn prepare_for(&self, timeout: Duration) {
         if !self.full.compiles_within(timeout) {
             self.compile_full();
@@ -134,7 +136,7 @@ impl Program {
         self.full.compile_once(|| compile_all(&self.parts).ok());
     }
 
-    /// Creates a scanner for this program. Reuse it for as many files as possible; see [`Compiled::scanner`].
+    /// Creates a scanner for this program. Reuse the scanner for as many files as possible; see [`Compiled::scanner`].
     pub fn scanner(&self) -> ProgramScanner<'_> {
         ProgramScanner::new(self)
     }
@@ -169,7 +171,8 @@ impl Program {
         (are_many || is_compiled) && self.mode != PrefilterMode::Strict
     }
 
-    /// Returns whether `rule` belongs to one of `units`, as opposed to being only a dependency.
+    /// Returns whether one of `units` reports the hits of `rule`. Returns `false` for a rule that the units contain
+    /// only as a dependency.
     pub(crate) fn owns(&self, units: &[usize], rule: &yara::Rule<'_>) -> bool {
         units.iter().any(|unit| {
             let (number, part, unit) = self.unit(*unit);

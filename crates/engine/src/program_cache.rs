@@ -64,8 +64,8 @@ impl<T> LruCache<T> {
         Self { entries: HashMap::new(), max_bytes, bytes: 0, uses: 0 }
     }
 
-    /// Returns the cached value. On a miss, calls `make`, which returns a size and a value, and caches that value. The
-    /// newest entry is kept even if it exceeds the limit.
+    /// Returns the cached value for `units`. On a miss, calls `make` to get the value and its size, and caches the
+    /// value. The newest entry is kept even if it exceeds the cache's size limit.
     fn get(&mut self, units: &[usize], make: impl FnOnce() -> Result<(usize, T), String>) -> Result<Rc<T>, String> {
         self.uses += 1;
         if let Some(entry) = self.entries.get_mut(units) {

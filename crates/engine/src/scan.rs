@@ -22,7 +22,7 @@ pub const MAX_MATCH_BYTES_PER_FILE: usize = 512 << 10;
 /// A rule that matched the file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hit {
-    /// Index into the parts the program was compiled from.
+    /// Identifies the rule's ruleset, as an index into the parts that the program was compiled from.
     pub part: usize,
     pub namespace: String,
     pub rule: String,
@@ -74,20 +74,23 @@ pub enum ScanError {
 
 /// The patterns that have the `xor` modifier. Each entry holds a libyara namespace, a rule name and a pattern name.
 ///
-/// This set is needed because libyara also reports a key of 0 for all other patterns.
+/// libyara reports an XOR key of 0 both for a plaintext match of an `xor` pattern and for any ordinary pattern. This
+/// set tells the two cases apart.
 pub(crate) type XorPatterns = BTreeSet<(String, String, String)>;
 
-/// Scans files sequentially. Reuses libyara's scanner unless it could carry state from one file to the next.
+/// Scans files sequentially. The underlying libyara scanner is reused, except when state from one file could affect the
+/// next.
 pub struct Scanner<'c> {
     scanner: yara::Scanner<'c>,
     rules: &'c Rules,
     xor_patterns: &'c XorPatterns,
-    /// Whether a rule uses `entrypoint`. libyara keeps the first executable's entry point for all later files.
+    /// Whether a rule uses `entrypoint`. If so, libyara's scanner cannot be reused, because it would keep the first
+    /// executable's entry point for all later files.
     uses_entry_point: bool,
     lazy_externals: LazyExternals,
     reporting: Reporting,
-    /// Whether the scanner must be replaced before the next file. A scan that is aborted, for example because the file
-    /// shrank, leaves module data behind.
+    /// Whether libyara's scanner must be replaced before the next file. An aborted scan leaves stale module data in the
+    /// scanner. For example, a scan is aborted if the file shrinks.
     is_stale: bool,
     /// The dataset values currently set in libyara. They rarely change between files, since most files are not in any
     /// dataset.
@@ -242,7 +245,8 @@ pub(crate) struct Hits {
     budget: usize,
     /// Maximum number of matches kept per rule.
     max_matches: usize,
-    /// A namespace without a part prefix. This indicates a bug and is reported as an error.
+    /// A namespace reported by libyara that lacks the `{index}:` prefix added during compilation. This indicates a bug
+    /// and is reported as an error.
     unknown_namespace: Option<String>,
     /// Whether libyara disabled a pattern for having too many matches, which can cause false negatives.
     has_disabled_pattern: bool,
@@ -326,8 +330,8 @@ fn hit(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -
 
 /// Returns the matches to keep, and whether any were dropped.
 ///
-/// If the matches exceed the count limit `max` or the byte limit `budget`, every pattern gets an equal share, so that a
-/// noisy pattern does not hide the others.
+/// `max` limits the number of matches, and `budget` limits their size in bytes. If either limit is exceeded, every
+/// pattern gets an equal share. This prevents a noisy pattern from hiding the other patterns.
 fn matches(rule: &Rule<'_>, xor_patterns: &XorPatterns, budget: usize, max: usize) -> (Vec<PatternMatch>, bool) {
     let sizes = || {
         let patterns = rule.strings.iter();

@@ -4,10 +4,10 @@ use std::{cell::Cell, time::Duration};
 
 use crate::PrefilterMode;
 
-/// Self-checks are limited to 1/N of the scan time, where N is this value.
+/// Limits the total time of prefilter self-checks to the scan time divided by this value.
 const TIME_RATIO: u32 = 100;
-/// A single check may take at most 1/N of the scan time so far, where N is this value. Large files are therefore
-/// checked only in long runs.
+/// Limits the time of one self-check to the scan time so far divided by this value. Large files are therefore checked
+/// only in long runs.
 const SINGLE_CHECK_RATIO: u32 = 20;
 /// Scan time that must accumulate before regular self-checks start.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
@@ -33,7 +33,8 @@ impl SelfCheck {
         Self { mode, files: Cell::new(0), scanning: Cell::default(), checking: Cell::default() }
     }
 
-    /// Counts a file and returns whether to check it. `setup` is the time needed before any file can be checked.
+    /// Counts a file and returns whether to also scan it without the prefilter, as a self-check. `setup` is the
+    /// one-time cost that must be paid before the first self-check.
     pub(crate) fn is_due(&self, setup: Duration, file_size: impl FnOnce() -> u64) -> bool {
         let files = self.files.replace(self.files.get().wrapping_add(1));
         match self.mode {

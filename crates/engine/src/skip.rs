@@ -1,9 +1,10 @@
 //! Selects the statements to drop from a source so that the rest compiles with unchanged meaning.
 //!
-//! libyara reports no column, and after some errors it stops or misparses what follows, so its errors for a whole
-//! source are not used. Instead, rules are compiled in small batches, with stubs for the earlier rules that they
-//! reference. A rule is invalid only if it also fails on its own. The cost is linear in the size of the source: batches
-//! shrink after an error and grow while there is none.
+//! libyara's errors for a whole source are too imprecise for this. They have no column, and after some errors libyara
+//! stops or misparses the remaining text. Rules are therefore compiled in small batches, with stubs for the earlier
+//! rules that they reference. A rule is invalid only if it also fails on its own.
+//!
+//! The batch size shrinks after an error and grows after a success. The cost is linear in the size of the source.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,11 +22,12 @@ use crate::{
 const MIN_BATCH: usize = 4;
 const MAX_BATCH: usize = 512;
 
-/// Returns, for each source, the statements to remove with [`LoadedSource::without`] so that it compiles.
+/// Returns the statements that must be removed from each source to make the source compile. Remove them with
+/// [`LoadedSource::without`].
 ///
-/// These are the invalid statements, and every rule whose result could change if they were removed: rules that
-/// reference a dropped rule, include a dropped rule in a wildcard set, or use a module whose import failed. If a global
-/// rule is dropped, so are all rules.
+/// The result lists the invalid statements and the rules that depend on them. A rule is dependent if it references a
+/// dropped rule, directly or through a wildcard set, or uses a module whose import failed. Dropping a global rule drops
+/// all rules of the source.
 pub fn skip_invalid(sources: &[LoadedSource], definitions: &[Definition]) -> Vec<Skipped> {
     in_parallel(sources, |source| {
         if let Some(warnings) = warnings_if_valid(source, definitions) {
@@ -158,7 +160,7 @@ impl<'a> Selection<'a> {
         dropped
     }
 
-    /// Returns whether a kept rule has the same name and meaning.
+    /// Returns whether `rule` duplicates a rule that has already been kept, in both name and meaning.
     fn is_kept(&self, rule: &Statement<'_>) -> bool {
         let kept = rule.rule().and_then(|name| self.kept.get(name));
         kept.is_some_and(|kept| kept.kind == rule.kind && kept.has_same_body(rule))
@@ -205,7 +207,8 @@ impl<'a> Selection<'a> {
         if index < self.valid_until { None } else { self.isolated_error(index) }
     }
 
-    /// Compiles a batch of rules from `start`, and advances `valid_until` or `suspect_until` past `start`.
+    /// Compiles a batch of rules, beginning at statement `start`. Advances `valid_until` over the rules that compile,
+    /// and `suspect_until` over the rules near an error. At least one of the two moves past `start`.
     fn compile_batch(&mut self, start: usize) {
         let is_rule = |statement: &&Statement<'_>| statement.rule().is_some();
         let mut end = start + self.statements[start..].iter().take(self.batch).take_while(is_rule).count();
@@ -255,8 +258,10 @@ impl<'a> Selection<'a> {
         )
     }
 
-    /// Builds a source with these statements, each on a new line, and returns the source and the offset of each
-    /// statement. The first line holds the imports and stubs for referenced rules.
+    /// Builds a standalone source from the statements at `indexes`. Returns the source and each statement's offset in
+    /// it.
+    ///
+    /// The first line holds the imports, and stubs for the referenced rules. Each statement starts on a new line.
     fn excerpt(&self, indexes: Range<usize>) -> (LoadedSource, Vec<usize>) {
         let statements = &self.statements[indexes];
         let mut names: BTreeSet<_> = statements.iter().flat_map(Statement::names).collect();

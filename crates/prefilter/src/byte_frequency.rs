@@ -2,8 +2,9 @@
 //!
 //! The estimates decide which literals to search for, and which search method to use. They affect speed, never results.
 //!
-//! `examples/learn.rs` generated `byte_frequency.bin` from programs, libraries and text files. It is a sketch with 2
-//! rows of slots, and a lookup returns the smaller of the 2 values.
+//! The estimates are stored in `byte_frequency.bin`, which `examples/learn.rs` generated from programs, libraries and
+//! text files. The table resembles a count-min sketch: a sequence maps to one slot in each of 2 rows, and the smaller
+//! value is used.
 
 use std::sync::LazyLock;
 
@@ -12,7 +13,7 @@ const SLOTS: usize = 1 << SLOT_BITS;
 pub const SKETCH_BYTES: usize = 2 * SLOTS;
 static SKETCH: &[u8; SKETCH_BYTES] = include_bytes!("byte_frequency.bin");
 
-/// Steps of the logarithmic scale per factor of 2.
+/// Resolution of the logarithmic frequency scale: doubling a frequency adds this much to its stored value.
 const STEPS: f64 = 8.0;
 /// Base-2 logarithm of the lowest frequency that the sketch can represent.
 const MIN_LOG_FREQUENCY: f64 = -26.0;
@@ -23,13 +24,13 @@ pub fn three_byte_key([one, two, three]: [u8; 3]) -> u32 {
     u32::from_le_bytes([one, two, three, b'A'])
 }
 
-/// Returns the sketch slots for 4 folded bytes.
+/// Returns the 2 slots of the frequency table for a sequence of 4 case-folded bytes.
 pub fn slots(four: u32) -> [usize; 2] {
     let slot = |multiplier: u32| (four.wrapping_mul(multiplier) >> (32 - SLOT_BITS)) as usize;
     [slot(0x9e37_79b1), SLOTS + slot(0x85eb_ca77)]
 }
 
-/// Converts a frequency per position to a sketch value.
+/// Encodes a frequency, in occurrences per file position, as a byte of the frequency table.
 pub fn encode_frequency(frequency: f64) -> u8 {
     #[expect(
         clippy::cast_possible_truncation,
@@ -52,7 +53,8 @@ pub(crate) fn fold_byte(byte: u8) -> u8 {
 
 /// Returns how many bits of a literal's byte are unknown after case folding.
 ///
-/// The case bit is ignored only in bytes that are folded. It still matters in `( 00 | 20 )`, for example.
+/// An unknown case bit (0x20) is ignored only if folding affects the byte. For example, the bit still counts in the hex
+/// pattern `( 00 | 20 )`.
 pub(crate) fn unknown_bits(byte: u8, mask: u8) -> u32 {
     (!mask & !((byte & 0x40) >> 1)).count_ones()
 }
@@ -68,7 +70,7 @@ fn decode_frequency(value: u8) -> f64 {
     SHARES[usize::from(value)]
 }
 
-/// Estimates the frequency per position of 3 or more folded bytes.
+/// Estimates how often a sequence of 3 or more case-folded bytes occurs, per file position.
 pub(crate) fn frequency(bytes: &[u8]) -> f64 {
     match bytes.try_into() {
         Ok(bytes) => decode_frequency(value_of(three_byte_key(bytes))),
@@ -76,7 +78,7 @@ pub(crate) fn frequency(bytes: &[u8]) -> f64 {
     }
 }
 
-/// Estimates the frequency per position of 4 folded bytes.
+/// Estimates how often a sequence of 4 case-folded bytes occurs, per file position.
 pub(crate) fn frequency_of_four(four: [u8; 4]) -> f64 {
     decode_frequency(value_of(u32::from_le_bytes(four)))
 }

@@ -9,13 +9,14 @@ use crate::window::{self, Anchor};
 #[derive(Debug)]
 pub(crate) struct Catalog {
     storage: Storage,
-    /// Indexed by literal. Computed on first use, because most literals matter for only one kind of file.
+    /// For each literal, the substring that the filter searches for (its anchor). Computed on first use, because most
+    /// literals matter for only one kind of file.
     anchors: Vec<OnceCell<Option<Anchor>>>,
 }
 
 #[derive(Debug)]
 enum Storage {
-    /// A single part, whose numbering is used as it is.
+    /// The units of a single ruleset. They are shared instead of copied, because they need no renumbering.
     Shared(Arc<Units>),
     Merged {
         literals: Vec<Literal>,
@@ -52,7 +53,8 @@ impl Catalog {
         }
     }
 
-    /// Returns the literal's cheapest anchor, or `None` if the filter cannot search for it.
+    /// Returns the part of the literal that is cheapest to search for, or `None` if the multi-literal filter cannot
+    /// search for this literal.
     pub(crate) fn anchor(&self, literal: u32) -> Option<Anchor> {
         *self.anchors[literal as usize].get_or_init(|| window::cheapest(&self.literals()[literal as usize]))
     }
@@ -63,7 +65,7 @@ fn precondition_of(unit: &rules::Unit) -> &Precondition {
     if unit.is_private { &Precondition::Never } else { &unit.precondition }
 }
 
-/// Copies the preconditions of several parts, and gives equal literals the same number.
+/// Copies the preconditions of several rulesets into one list. Equal literals get the same number.
 fn merge(parts: &[&Arc<Units>]) -> Storage {
     let mut literals: Vec<Literal> = Vec::new();
     let mut numbers: HashMap<&Literal, u32> = HashMap::new();

@@ -16,12 +16,14 @@ use crate::{
 /// A file and the cached results of evaluating preconditions against it.
 pub(crate) struct Evaluation<'l> {
     pub(crate) literals: &'l [Literal],
-    /// For each literal, whether the filter searches for it. If so, the set `found` shows whether the literal occurs.
+    /// For each literal, whether the multi-literal filter covers it. A covered literal occurs in the file exactly if it
+    /// is in `found`.
     pub(crate) in_filter: &'l [bool],
     pub(crate) found: &'l BitSet,
     pub(crate) file: &'l [u8],
     pub(crate) texts: TextVariables<'l>,
-    /// Literals that were searched for separately. `present` contains those that were found.
+    /// The literals that have been searched for individually in this file. Each literal that was found is also in
+    /// `present`.
     pub(crate) probed: &'l mut BitSet,
     pub(crate) present: &'l mut BitSet,
     /// See [`FileSample::single_searches`](crate::stats::FileSample::single_searches).
@@ -41,8 +43,8 @@ impl Evaluation<'_> {
         self.without_searching(precondition).unwrap_or_else(|| self.by_searching(precondition))
     }
 
-    /// Evaluates a precondition that [`Self::without_searching`] could not decide. Each search is a pass over the file,
-    /// so operands that cannot change the result are skipped.
+    /// Evaluates a precondition by searching the file, after [`Self::without_searching`] was inconclusive. Skips
+    /// operands that cannot change the result, because each search is a pass over the file.
     fn by_searching(&mut self, precondition: &Precondition) -> bool {
         match precondition {
             Precondition::Contains(literal) => self.contains(*literal),
@@ -71,7 +73,8 @@ impl Evaluation<'_> {
         }
     }
 
-    /// Evaluates `precondition` from the filter's results and the file's headers. Returns `None` if that is not enough.
+    /// Evaluates `precondition` using only the multi-literal filter's results and the file's headers. Returns `None` if
+    /// further searches are needed.
     fn without_searching(&self, precondition: &Precondition) -> Option<bool> {
         Some(match precondition {
             Precondition::Always => true,

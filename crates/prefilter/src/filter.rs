@@ -21,7 +21,7 @@ use crate::{
 #[repr(C, align(64))] // keeps each vector within one cache line
 pub(crate) struct Scratch {
     folded: Folded,
-    /// Indexed by shape.
+    /// Buffers for the positions that pass the bitmap: one for long windows and one for short windows.
     candidates: [Candidates; SHAPES.len()],
     /// Number of chunks searched, across all files.
     chunks: u32,
@@ -32,7 +32,7 @@ pub(crate) struct Scratch {
 /// Maximum number of filter hits recorded per file.
 const MAX_HITS: usize = 1 << 16;
 
-/// A position whose window passes the bitmap.
+/// A file position whose bytes passed the Bloom filter, so that a literal may occur there.
 #[derive(Clone, Copy, Debug, Default)]
 struct Candidate {
     /// Offset in the chunk.
@@ -69,8 +69,8 @@ const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
-    /// 8 folded bytes of the literal that include the window. They reject most candidates without a cache miss on the
-    /// literal.
+    /// A case-folded copy of the 8 bytes of the literal around the window. Comparing this copy rejects most false
+    /// positives without the cache miss of loading the literal.
     bytes: u64,
     literal: u32,
     /// Offset of the window in the literal.
@@ -113,14 +113,14 @@ impl Entry {
         Self { bytes: fold(bytes) & MASKS[usize::from(known)], literal, offset, known, lead }
     }
 
-    /// Returns the byte that follows a short window.
+    /// Returns the literal's byte after its 3-byte window, or `WILDCARD` if that byte is unknown.
     fn fourth(&self) -> u8 {
         let is_known = self.known >> self.lead >> 3 & 1 == 1;
         if is_known { self.bytes.to_le_bytes()[usize::from(self.lead) + 3] } else { window_bitmap::WILDCARD }
     }
 
-    /// Returns the bits in which the input around the window at `at` differs from `bytes`. Bytes before the start of
-    /// the chunk count as equal.
+    /// Compares `bytes` with the input, given that the window starts at offset `at` of the chunk. Returns the bits that
+    /// differ. Bytes before the start of the chunk count as equal.
     #[inline(always)]
     fn differences(&self, folded: &Folded, at: usize) -> u64 {
         let (lead, known) = (usize::from(self.lead), MASKS[usize::from(self.known)]);
@@ -131,7 +131,7 @@ impl Entry {
     }
 }
 
-/// The bitmap and hash table for one window shape.
+/// The Bloom filter and hash table for windows of one length (8 bytes or 3 bytes).
 #[derive(Debug)]
 struct Table {
     bitmap: WindowBitmap,
@@ -177,7 +177,7 @@ impl Table {
         self.heads[candidate.head as usize] as usize..self.heads[candidate.head as usize + 1] as usize
     }
 
-    /// Returns the positions whose window passes the bitmap.
+    /// Returns the positions in the chunk at which the Bloom filter reports a possible match.
     #[inline(always)]
     #[expect(clippy::cast_possible_truncation, reason = "chunks and tables are far smaller than 4 GiB")]
     fn mark<'p, const SHAPE: usize, L: Lanes>(
@@ -219,7 +219,7 @@ impl Table {
         &mut candidates[..count]
     }
 
-    /// Returns the candidates that have table entries.
+    /// Returns the candidate positions that have entries in the hash table.
     ///
     /// Buckets and entries are rarely in the CPU cache. The CPU can overlap the cache misses because no branch depends
     /// on the loaded values.
@@ -235,10 +235,10 @@ impl Table {
         &candidates[..count]
     }
 
-    /// Verifies `candidates` and adds the matching literals to `found`.
+    /// Checks which literals really occur at the positions in `candidates`, and adds those literals to `found`.
     ///
-    /// The optional argument `hits` is a list and the bit mask of a window. Each literal whose window matches is
-    /// appended to the list.
+    /// To collect statistics, set `hits` to an output list and the bit mask that covers one window. A literal is
+    /// appended to the list whenever its window matches, even if the rest of the literal does not.
     fn verify(
         &self,
         chunk: &Chunk<'_>,
@@ -270,7 +270,7 @@ impl Table {
 
 #[derive(Debug)]
 pub(crate) struct Filter {
-    /// Indexed by shape.
+    /// One table for long windows and one for short windows, in the order of `SHAPES`.
     tables: [Table; SHAPES.len()],
 }
 

@@ -29,7 +29,7 @@ const VERIFY_STEPS: usize = 16;
 pub(crate) struct Finder {
     steps: StepBudget,
     simd: InstructionSet,
-    /// Computed from the bytes of the first search.
+    /// The rarity of each byte value, computed from the input of the first search.
     rarity: Option<Rarity>,
 }
 
@@ -45,13 +45,13 @@ impl Finder {
         self.lower_bound(literal, file).is_some()
     }
 
-    /// Returns a lower bound for the literal's first offset, or `None` if it does not occur. The bound is exact until
-    /// the budget is spent.
+    /// Returns a lower bound for the offset of the literal's first occurrence, or `None` if the literal does not occur.
+    /// The result is the exact offset unless the search budget has run out.
     pub(crate) fn lower_bound(&mut self, literal: &Literal, file: &[u8]) -> Option<usize> {
         self.first(literal, file, |_, _| true)
     }
 
-    /// Returns whether the pieces may occur in the file at the required distances.
+    /// Returns whether the fragments of a pattern (`pieces`) may occur in the file with the required gaps between them.
     pub(crate) fn contains_pieces(&mut self, pieces: &[Piece], file: &[u8]) -> bool {
         // Search for the most selective piece, then check the others around it.
         let rarity = self.rarity.get_or_insert_with(|| Rarity::of_file(file));
@@ -67,7 +67,8 @@ impl Finder {
         self.first(&pieces[index].literal, file, accept).is_some()
     }
 
-    /// Calls `accept` at each occurrence of the literal until it returns `true` or the budget is spent.
+    /// Returns the offset of the literal's first occurrence for which `accept` returns `true`. If the search budget
+    /// runs out, returns the offset reached, as a possible match.
     fn first(
         &mut self,
         literal: &Literal,
@@ -92,7 +93,8 @@ struct PieceMatcher<'a> {
 }
 
 impl PieceMatcher<'_> {
-    /// Returns whether a piece occurs at `at`, or `None` if the budget is spent.
+    /// Returns whether the pattern fragment `pieces[index]` occurs at offset `at`, or `None` if the search budget is
+    /// spent.
     fn matches_at(&mut self, index: usize, at: usize) -> Option<bool> {
         self.steps.spend(VERIFY_STEPS)?;
         Some(self.pieces[index].literal.matches_at(self.file, at))
@@ -207,8 +209,8 @@ impl<F: FnMut(usize) -> bool> SimdTask for Search<'_, F> {
     }
 }
 
-/// Skips whole batches until both probes match at the same position, and returns the number of bytes skipped. Examines
-/// at most `positions` positions.
+/// Skips ahead to the first batch of SIMD vectors in which both probe bytes match at the same position. Returns the
+/// number of bytes skipped. Examines at most `positions` positions.
 #[inline(always)]
 fn skip_batches<L: Lanes>(lanes: L, [one, other]: [Probe; 2], file: &[u8], positions: usize) -> usize {
     let batches = |probe: Probe| file[probe.at..][..positions].chunks_exact(BATCH * L::BYTES);

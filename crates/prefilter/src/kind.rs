@@ -23,7 +23,8 @@ impl FileClass {
         }
     }
 
-    /// Returns the value of `precondition` if it is the same for all files of this class. Does not look at operands.
+    /// Returns the value of `precondition` if that value is the same for all files of this class. Does not recurse into
+    /// operands.
     pub(crate) fn decide(self, precondition: &Precondition, literals: &[Literal]) -> Option<bool> {
         match precondition {
             Precondition::Always => Some(true),
@@ -62,7 +63,8 @@ fn is_too_large(test: &Test, size: i64) -> bool {
     }
 }
 
-/// Evaluates a comparison with the file's first bytes, such as `uint16(0) == 0x5a4d`, if the kind decides it.
+/// Evaluates a test of a file's first bytes, such as `uint16(0) == 0x5a4d`. Returns `None` unless the file kind alone
+/// determines the result.
 fn evaluate_for_kind(test: &Test, kind: FileKind) -> Option<bool> {
     let Test { left: Value::Read { bytes, signed: _, big_endian, at }, comparison, right: Value::Number(number) } =
         test

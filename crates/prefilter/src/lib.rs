@@ -50,10 +50,11 @@ pub use small_set::SmallSetSearcher;
 use stats::{AdaptiveStats, FileSample};
 pub use weak::weak_kinds;
 
-/// Minimum file sizes of the classes within a kind. Many rules limit the file size, so large files need fewer literals.
+/// Lower bounds of the size classes into which the files of each kind are divided. Many rules match only small files,
+/// so larger files can be searched for fewer literals.
 const SIZE_CLASSES: [u32; 4] = [0, 1 << 20, 4 << 20, 16 << 20];
-/// A size class gets its own plan once its files total this many bytes per literal. Below that, building the plan does
-/// not pay off.
+/// Determines when a size class gets its own search plan: the total size of the class's files must reach this value
+/// times the number of literals. With less data, building the plan does not pay off.
 const CLASS_BYTES_PER_LITERAL: usize = 512;
 
 /// Internals exported for `examples/learn.rs`.
@@ -76,9 +77,10 @@ pub struct TextVariables<'t> {
 #[derive(Debug)]
 pub struct Prefilter {
     catalog: Catalog,
-    /// Indexed by [`FileKind`] and size class.
+    /// The prefilter state for each combination of [`FileKind`] and size class.
     classes: [[LazyClass; SIZE_CLASSES.len()]; FileKind::ALL.len()],
-    /// Indexed by [`FileKind`]. Built on the first file of each kind.
+    /// For each [`FileKind`], the fast searcher that applies if there are only a few literals. Built when the first
+    /// file of that kind is seen.
     small_sets: [OnceCell<Option<SmallSetSearcher>>; FileKind::ALL.len()],
 }
 
@@ -98,9 +100,11 @@ struct ClassState {
 }
 
 impl Prefilter {
-    /// Creates a prefilter. Units are numbered consecutively across `parts`.
+    /// Creates a prefilter for the units of several rulesets (`parts`). Units are numbered consecutively across the
+    /// parts.
     ///
-    /// A single part is shared, not copied. The first file of each kind takes about 20 ms for 10,000 rules.
+    /// If there is only one part, its units are shared instead of copied. With 10,000 rules, the first file of each
+    /// kind takes about 20 ms to prefilter.
     pub fn new<'u>(parts: impl Iterator<Item = &'u Arc<Units>>) -> Self {
         let catalog = Catalog::new(&parts.collect::<Vec<_>>());
         Self { catalog, classes: Default::default(), small_sets: Default::default() }
@@ -114,8 +118,10 @@ impl Prefilter {
         })
     }
 
-    /// Records the file's size and returns the state to prefilter it with. Of the size classes that include the file,
-    /// chooses the highest that has seen enough bytes to justify its own plan.
+    /// Returns the prefilter state for the file's kind and size class, and adds the file's size to the class's total.
+    ///
+    /// A class gets its own search plan only after it has seen enough bytes. Until then, its files use a lower size
+    /// class.
     fn state_for(&self, file: &[u8]) -> &ClassState {
         let kind = FileKind::detect(file);
         let is_worth_a_plan = |size_class: &usize| {

@@ -4,7 +4,8 @@
 //! The code closely follows `modules/pe/pe.c` and `pe_utils.c` in libyara 4.5.5. If an import name depends on libyara's
 //! ordinal tables, the result is unknown and the rule may match.
 //!
-//! Content indexes store the results of the public functions. If one changes, increase `content_index::FORMAT`.
+//! Content indexes store the results of the public functions. If you change what any of these functions returns,
+//! increase `content_index::FORMAT`.
 
 use md5::{Digest, Md5};
 

@@ -1,4 +1,4 @@
-//! Plans which literals to search for in one class of files, and which units each literal triggers.
+//! Plans which literals to search for in one class of files, and which units to evaluate when each literal is found.
 
 use std::cell::OnceCell;
 
@@ -13,10 +13,11 @@ use crate::{
     window::Anchor,
 };
 
-/// Maximum frequency per position at which a non-trigger literal is added to the filter, where it is almost free.
+/// Frequency per file position up to which a literal is almost free to include in the multi-literal filter. Such
+/// literals are included even if they are not needed to select (trigger) units.
 ///
-/// Literals that are more common, or that need many entries, are searched for separately until statistics show that the
-/// separate searches cost more than the filter would.
+/// Literals that are more common or need many table entries start out with separate searches. They move into the filter
+/// if statistics show that the filter would be cheaper.
 const RARE_FREQUENCY: f64 = 2e-5;
 const MAX_ENTRIES: usize = 8;
 
@@ -26,7 +27,7 @@ pub(crate) struct Plan {
     /// For each literal, whether the filter finds all its occurrences.
     pub(crate) in_filter: Vec<bool>,
     pub(crate) triggered: UnitsByLiteral,
-    /// Units without trigger literals, which are evaluated for every file.
+    /// Units that are evaluated for every file, because they have no rare literal that could select them.
     pub(crate) untriggered: Vec<u32>,
     class: FileClass,
     /// Indexed by unit. See [`Plan::precondition`].
@@ -68,8 +69,8 @@ impl Plan {
         }
     }
 
-    /// Returns a unit's precondition for this class of files, with the cheapest checks first. It is prepared on first
-    /// use, because most units are never triggered.
+    /// Returns a unit's precondition for this class of files, with the cheapest checks first. The precondition is
+    /// prepared on first use, because most units are never evaluated.
     pub(crate) fn precondition(&self, unit: usize, catalog: &Catalog, stats: &AdaptiveStats) -> &Precondition {
         self.preconditions[unit].get_or_init(|| {
             let mut precondition = self.class.assume(catalog.precondition(unit), catalog.literals());
@@ -79,7 +80,7 @@ impl Plan {
     }
 }
 
-/// An inverted index from literals to the units that they trigger.
+/// An inverted index from each literal to the units that must be evaluated when the literal is found.
 #[derive(Debug)]
 pub(crate) struct UnitsByLiteral {
     /// For each literal, its start index in `units`.

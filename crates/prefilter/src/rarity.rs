@@ -2,7 +2,8 @@
 
 /// Bytes in roughly descending order of frequency in programs and text.
 const COMMON: &[u8] = b"\0\xff \x01e\x48t\x8b\x89aoin\x02srhl\x04dcumfpgwybvk./_-ETAOINSRLDCU";
-/// Smallest file whose own bytes are counted. Counting takes as long as searching about 100 KiB.
+/// Minimum file size for measuring byte frequencies from the file itself. Measuring takes as long as searching about
+/// 100 KiB.
 const MIN_SAMPLED_BYTES: usize = 256 << 10;
 /// Number and length of the evenly spaced runs of bytes that are counted.
 const RUNS: usize = 256;

@@ -13,7 +13,7 @@ const MAX_PATTERNS: usize = 64;
 const MIN_BYTES: usize = 3;
 /// Maximum pattern length. Longer patterns are no more selective and need more overlap between chunks.
 const MAX_BYTES: usize = 16;
-/// Maximum number of case-insensitive letters per pattern, which gives 16 variants.
+/// Maximum number of case-insensitive letters per pattern. 4 letters expand to 16 combinations of upper and lower case.
 const MAX_LETTERS: usize = 4;
 
 /// A search for a small set of patterns. A unit can match a file only if the file contains at least one of the
@@ -49,7 +49,7 @@ impl SmallSetSearcher {
     }
 }
 
-/// Returns all case variants of the substring of `literal` that is cheapest to search for.
+/// Chooses the substring of `literal` that is cheapest to search for, and returns all case variants of that substring.
 fn rarest_substring(literal: &Literal) -> Option<Vec<Vec<u8>>> {
     let starts = 0..(literal.len() + 1).saturating_sub(MIN_BYTES);
     let pieces = starts.flat_map(|start| {

@@ -1,11 +1,11 @@
-//! Collects statistics on scanned files of one class, so that the next plan can use observed frequencies instead of the
-//! built-in estimates.
+//! Collects statistics on one class of scanned files. The next search plan uses the observed literal frequencies
+//! instead of the built-in estimates.
 //!
-//! The statistics affect only speed. A cost of 1 is the time that a single-literal search takes per byte.
+//! The statistics affect only speed. Costs are relative: searching 1 byte for a single literal costs 1.
 
 use crate::bit_set::BitSet;
 
-/// Minimum number of files to observe before replanning.
+/// Minimum number of files to observe before the search plan is rebuilt.
 const MIN_FILES: u32 = 16;
 /// Cost of evaluating a unit's precondition.
 const UNIT_COST: u64 = 4 << 10;
@@ -24,11 +24,11 @@ pub(crate) const SAMPLE_INTERVAL: u32 = 8;
 pub(crate) struct AdaptiveStats {
     files: u32,
     bytes: u64,
-    /// Cost since the last plan that a better plan could have avoided.
+    /// The avoidable search cost accumulated since the search plan was last built.
     wasted: u64,
     /// Value of `wasted` above which replanning pays off.
     replan_threshold: u64,
-    /// Indexed by literal.
+    /// The statistics of each literal, indexed by literal number.
     counts: Vec<Counts>,
 }
 
@@ -49,7 +49,7 @@ pub(crate) struct FileSample<'m> {
     pub(crate) units: usize,
     /// Literals found by the filter, and by single-literal searches.
     pub(crate) found: [&'m BitSet; 2],
-    /// Single-literal searches, as pairs of literal and bytes searched.
+    /// One entry for each separate search for a single literal: the literal's number, and the number of bytes searched.
     pub(crate) single_searches: &'m [(u32, usize)],
     /// The literal of each sampled filter hit. See [`SAMPLE_INTERVAL`].
     pub(crate) hits: &'m [u32],
@@ -61,7 +61,7 @@ impl AdaptiveStats {
         Self { files: 0, bytes: 0, wasted: 0, replan_threshold: literals as u64 * PLAN_COST, counts }
     }
 
-    /// Records one file. Returns `true` if it is time to replan.
+    /// Records the statistics of one file. Returns `true` if the search plan should now be rebuilt.
     pub(crate) fn record(&mut self, FileSample { bytes, units, found, single_searches, hits }: FileSample<'_>) -> bool {
         self.files = self.files.saturating_add(1);
         self.bytes = self.bytes.saturating_add(bytes as u64);
@@ -87,8 +87,8 @@ impl AdaptiveStats {
         should_replan
     }
 
-    /// Returns whether separate searches for the literal have cost more than including it in the filter would have.
-    /// `frequency` is the assumed number of filter hits per position.
+    /// Returns whether the literal would be cheaper to find with the multi-literal filter than with the separate
+    /// searches made so far. `frequency` is the assumed number of filter hits per file position.
     pub(crate) fn is_cheaper_in_filter(&self, literal: u32, frequency: f64) -> bool {
         f64::from(self.counts[literal as usize].single_searches) * 1024.0
             > frequency * self.positions() * to_f64(HIT_COST)
@@ -99,7 +99,8 @@ impl AdaptiveStats {
         f64::from(self.counts[literal as usize].hits) * f64::from(SAMPLE_INTERVAL) / self.positions()
     }
 
-    /// Returns the observed cost, per scanned position, if the literal is used as a unit's trigger.
+    /// Returns the literal's observed frequency per file position, as a measure of the cost of selecting units by this
+    /// literal. The value reflects both the filter hit rate and the share of files that contain the literal.
     pub(crate) fn frequency(&self, literal: u32) -> f64 {
         let found = f64::from(self.counts[literal as usize].found) / f64::from(self.files.max(1));
         self.hit_rate(literal).max(found * UBIQUITOUS_FREQUENCY)

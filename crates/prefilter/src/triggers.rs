@@ -1,4 +1,5 @@
-//! Chooses a unit's trigger literals: at least one of them occurs in every file that the unit matches.
+//! Chooses a unit's trigger literals. The unit is evaluated only for files that contain a trigger, so every matching
+//! file must contain at least one.
 
 use std::ops::Range;
 
@@ -8,18 +9,21 @@ use crate::{catalog::Catalog, kind::FileClass, stats::AdaptiveStats, window::Anc
 
 /// Maximum frequency per position of a trigger literal.
 const MAX_TRIGGER_FREQUENCY: f64 = 4e-3;
-/// Maximum observed filter hits per position of a trigger literal. More hits cost more than a separate search.
+/// Maximum observed rate of filter hits, per file position, for a literal that is used to select (trigger) units. At
+/// higher rates, verifying the hits costs more than a separate search for the literal.
 const MAX_TRIGGER_HIT_RATE: f64 = 5e-4;
 
-/// The result for one unit.
+/// The literals chosen for one unit.
 pub(crate) struct Choice<'c> {
-    /// `None` if no literals are rare enough, and empty if the unit cannot match. May contain duplicates.
+    /// The literals whose presence causes the unit to be evaluated. May contain duplicates. `None` if no literals are
+    /// rare enough, and empty if the unit cannot match.
     pub(crate) triggers: Option<&'c [u32]>,
     /// All literals that evaluating the precondition may search for.
     pub(crate) used: &'c [u32],
 }
 
-/// Chooses triggers for one unit after another. Its vectors are stacks, which are reused to avoid allocations.
+/// Chooses the trigger literals of one unit at a time. The vector fields are scratch stacks, reused between units to
+/// avoid allocations.
 pub(crate) struct TriggerChooser<'c> {
     catalog: &'c Catalog,
     class: FileClass,
@@ -42,8 +46,9 @@ impl<'c> TriggerChooser<'c> {
         Choice { triggers: cost.is_finite().then_some(&self.triggers), used: &self.used }
     }
 
-    /// Pushes the cheapest triggers of `precondition` and returns their cost (see [`Anchor::cost`]). The cost is 0 if
-    /// the precondition cannot hold, and infinite if it has no triggers.
+    /// Pushes the cheapest trigger literals of `precondition` onto `triggers`, and returns their cost (see
+    /// [`Anchor::cost`]). The cost is 0 if the precondition can never hold, and infinite if the precondition has no
+    /// suitable literals.
     fn visit(&mut self, precondition: &Precondition) -> f64 {
         match precondition {
             Precondition::Contains(literal) => self.visit_literal(*literal),
@@ -88,7 +93,8 @@ impl<'c> TriggerChooser<'c> {
         }
     }
 
-    /// Keeps the triggers of the `wanted` cheapest operands.
+    /// Chooses trigger literals for each operand in `all`, then keeps only those of the cheapest operands. `wanted` is
+    /// the number of operands to keep.
     fn visit_operands(&mut self, all: &[Precondition], wanted: usize) -> f64 {
         let (first_trigger, first_used, first_operand) = (self.triggers.len(), self.used.len(), self.operands.len());
         for operand in all {

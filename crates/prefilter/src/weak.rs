@@ -1,4 +1,5 @@
-//! Statically detects weak rules: those whose preconditions are so common that they run on almost every file.
+//! Detects weak rules without scanning any files. A rule is weak if almost every file satisfies its precondition, so
+//! that the prefilter rarely skips the rule.
 
 use rules::{Comparison, Literal, Precondition, Test, Value};
 use types::FileKind;
@@ -12,8 +13,8 @@ const FEW_BITS: u32 = 16;
 /// Typical file sizes. A size test that accepts most of them is not selective.
 const SIZES: [i64; 3] = [4 << 10, 64 << 10, 1 << 20];
 
-/// Returns the file kinds for which almost every file satisfies `precondition`, so that the prefilter rarely skips the
-/// unit.
+/// Returns the file kinds for which almost every file satisfies `precondition`. For these kinds, the prefilter rarely
+/// skips the unit.
 pub fn weak_kinds(precondition: &Precondition, literals: &[Literal]) -> Vec<FileKind> {
     let is_weak =
         |kind: &FileKind| is_common(&FileClass { kind: *kind, min_bytes: 0 }.assume(precondition, literals), literals);

@@ -1,8 +1,9 @@
-//! Chooses windows that allow a literal to be found by sampling only some positions of a file.
+//! Chooses short substrings (windows) of a literal, so that the literal can be found without testing every position of
+//! a file.
 //!
-//! If a literal has `n >= w + s - 1` known bytes, each occurrence contains a window of `w` bytes at a multiple of the
-//! stride `s`. The table therefore stores `s` windows per literal, one per alignment, and the search tests one window
-//! every `s` bytes. Most literals are long enough for a stride of 4.
+//! The search tests `w` bytes at every multiple of the stride `s`. If a literal has at least `w + s - 1` consecutive
+//! known bytes, every occurrence covers one of the tested ranges. The table therefore stores `s` windows per literal,
+//! one for each alignment. Most literals are long enough for a stride of 4.
 
 use rules::Literal;
 
@@ -15,7 +16,8 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Returns the number of consecutive known bytes that this shape requires.
+    /// Returns how many consecutive known bytes a literal needs in order to be found with this window length and
+    /// stride.
     const fn required_bytes(self) -> usize {
         self.window + self.stride - 1
     }
@@ -32,30 +34,35 @@ pub(crate) const SHAPES: [Shape; 2] = [Shape { window: 8, stride: 4 }, Shape { w
 /// For each window shape, the cost of searching for a literal that never occurs. The cost comes from false positives,
 /// so it is higher for short windows.
 const BASE_COST: [f64; SHAPES.len()] = [1e-9, 1e-6];
-/// Frequency per position below which a rarer anchor would make no difference.
+/// Frequency per file position at which a substring counts as rare enough. Choosing an even rarer substring of the
+/// literal would make no difference.
 const NEGLIGIBLE_FREQUENCY: f64 = 1e-10;
-/// Probability that a short window passes the bitmap although the byte after it differs.
+/// Probability that a 3-byte window passes the Bloom filter although the file's next byte differs from the literal's.
 const FOURTH_BYTE_PASS_RATE: f64 = 0.1;
-/// Minimum literal length. If a literal is shorter than its window shape requires, its last window extends past the end
-/// of the literal.
+/// Minimum length of a literal that the filter can search for. With a literal this short, the last search window
+/// extends past the literal's end.
 const MIN_LITERAL_BYTES: usize = 3;
-/// Maximum number of unknown bits in a window. Every combination gets a table entry.
+/// Maximum number of wildcard bits in a search window. Every possible value of these bits needs its own hash table
+/// entry.
 const MAX_UNKNOWN_BITS: u32 = 8;
 
-/// The position of a literal's windows, and the cost of searching for them.
+/// The part of a literal that the filter searches for, and the cost of that search. The part consists of a few
+/// overlapping substrings, called windows.
 #[derive(Clone, Copy, PartialEq, Debug)]
 pub(crate) struct Anchor {
     pub(crate) shape: usize,
     pub(crate) start: usize,
-    /// Expected frequency per position of any of the windows.
+    /// Expected number of matches per file position, over all of the anchor's windows.
     pub(crate) frequency: f64,
-    /// `frequency` plus the shape's base cost. The anchor with the lowest cost is chosen.
+    /// Estimated cost of searching for this part of the literal: `frequency`, plus a fixed cost for false positives
+    /// (`BASE_COST`). The part with the lowest cost is chosen.
     pub(crate) cost: f64,
     /// Number of table entries required.
     pub(crate) entries: usize,
 }
 
-/// Returns the anchor with the rarest windows, or `None` if the filter cannot search for the literal.
+/// Returns the part of `literal` that is rarest and therefore cheapest to search for. Returns `None` if the filter
+/// cannot search for the literal.
 pub(crate) fn cheapest(literal: &Literal) -> Option<Anchor> {
     let long = cheapest_long(literal);
     // No shorter window can be cheaper.
@@ -90,7 +97,8 @@ pub(crate) fn max_frequency(literal: &Literal) -> Option<f64> {
     fours.min_by(f64::total_cmp).or_else(|| threes.min_by(f64::total_cmp))
 }
 
-/// Returns the cheapest anchor that uses long windows, or the first one that is rare enough.
+/// Returns the part of `literal` that is cheapest to search for with 8-byte windows. Stops early at the first part that
+/// is rare enough.
 fn cheapest_long(literal: &Literal) -> Option<Anchor> {
     const SHAPE: Shape = SHAPES[LONG];
     // The frequencies of the latest 4-byte sequences and of the latest windows, newest last.
@@ -153,7 +161,8 @@ pub(crate) fn eight_at(bytes: &[u8], offset: usize) -> u64 {
     }
 }
 
-/// Returns every folded value that the window at `offset` of a literal can take, each once.
+/// Returns the distinct case-folded values that match the literal's window at `offset`. There are several values if the
+/// window has wildcard bits.
 #[inline]
 pub(crate) fn windows_at(literal: &Literal, shape: usize, offset: usize) -> impl Iterator<Item = u64> {
     const FOLDED: u64 = 0x4040_4040_4040_4040;

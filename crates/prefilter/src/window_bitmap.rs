@@ -21,8 +21,8 @@ pub(crate) const LANE_BYTES: usize = 4;
 /// Size in bytes of a row of 64 positions.
 pub(crate) const ROW_BYTES: usize = 64 * LANE_BYTES;
 
-/// Bitmap bits per window, by shape. Rounding the bitmap's size up to a power of 2 may double this number. More bits
-/// cause cache misses, and fewer cause false positives.
+/// Number of Bloom filter bits per stored window, for long and short windows respectively. Rounding the filter's size
+/// up to a power of 2 may double this number. More bits cause cache misses, and fewer cause false positives.
 const BITS_PER_WINDOW: [usize; 2] = [16, 32];
 /// Minimum bitmap size in words. The size is a power of 2.
 const MIN_WORDS: usize = 1 << 10;
@@ -31,16 +31,17 @@ const MAX_WORDS: usize = 1 << 20;
 const HASH_MULTIPLIER: [u32; 2] = [0x9e37_79b1, 0x85eb_ca77];
 /// Multiplier that spreads the high byte of a 16-bit half over both of its bytes.
 const HALF_MULTIPLIER: u16 = 0x9e37;
-/// The bits of a short window's word that depend on the byte after the window.
+/// Mask for the bits of a bitmap word that depend on the byte after a 3-byte window.
 const FOURTH_BYTE_BITS: u32 = 0xffff_0000;
-/// Wildcard for the byte after a short window. It cannot occur in folded input.
+/// The value that stands for an unknown byte after a 3-byte window. An upper-case letter cannot occur in case-folded
+/// input.
 pub(crate) const WILDCARD: u8 = b'A';
 
-/// Common padding bytes. If a run of such a byte were a false positive, the search would stop at every position in the
-/// run.
+/// Common padding bytes, which the bitmap should reject. A false positive on such a byte would make the search stop at
+/// every position in a run of padding.
 const PADDING_BYTES: [u8; 3] = [0, 0xff, b' '];
-/// Number of hash seeds to try in order to find a bitmap that rejects runs of padding bytes. Every seed fails if a
-/// literal's window really consists of padding.
+/// Maximum number of hash seeds to try when building the bitmap. A seed is accepted if the bitmap rejects runs of
+/// padding bytes. No seed can achieve that if a literal's window itself consists of padding.
 const SEEDS: u32 = 3;
 
 #[derive(Debug)]
@@ -73,7 +74,8 @@ impl WindowBitmap {
         bitmap
     }
 
-    /// Tests the row at the start of `folded`. Returns one bit per position, set if a window may start there.
+    /// Tests a row of 64 positions at the start of `folded`. Returns one bit per position, set if a literal's window
+    /// may start there.
     #[inline(always)]
     pub(crate) fn test_row<const SHAPE: usize, L: Lanes>(&self, lanes: L, folded: &[u8]) -> u64 {
         let row = &folded[..ROW_BYTES + LANE_BYTES];
@@ -93,9 +95,10 @@ impl WindowBitmap {
         marked
     }
 
-    /// Hashes windows, given as halves. Returns the hashes that select bitmap words, and the bits to test.
+    /// Hashes a vector of windows. `low` and `high` hold the two 32-bit halves of each window. Returns the hashes that
+    /// select bitmap words, and the bits to test in those words.
     ///
-    /// For short windows, `high` is ignored, and the fourth byte affects only the [`FOURTH_BYTE_BITS`].
+    /// For 3-byte windows, `high` is ignored, and the fourth byte of `low` affects only the [`FOURTH_BYTE_BITS`].
     #[inline(always)]
     fn hash<const SHAPE: usize, L: Lanes>(&self, lanes: L, low: L::Words, high: L::Words) -> (L::Words, L::Words) {
         let low = lanes.xor(low, lanes.splat(self.seed));
@@ -111,8 +114,8 @@ impl WindowBitmap {
     }
 }
 
-/// Folds `bytes` into the start of `folded`, and pads the last row with zeros. A window may match the padding, but
-/// verification rejects it.
+/// Writes a case-folded copy of `bytes` to the start of `folded`, and pads the last row with zeros. False matches in
+/// the padding are rejected later, when the whole literal is verified.
 #[inline(always)]
 pub(crate) fn fold_chunk<L: Lanes>(lanes: L, bytes: &[u8], folded: &mut Folded) {
     for (from, to) in bytes.chunks_exact(L::BYTES).zip(folded.chunks_exact_mut(L::BYTES)) {

@@ -13,7 +13,8 @@ use std::array::from_fn;
 pub(crate) const BATCH: usize = 4;
 pub(crate) const CACHE_LINE_BYTES: usize = 64;
 
-/// Operations on vectors of 32-bit words. A value of the implementing type proves that the CPU supports them.
+/// SIMD operations on vectors of 32-bit words. A value of an implementing type exists only if the CPU supports the
+/// required instructions.
 pub(crate) trait Lanes: Copy {
     type Words: Copy;
     /// Vector size in bytes, at most 64.
@@ -33,7 +34,7 @@ pub(crate) trait Lanes: Copy {
     fn multiply(self, one: Self::Words, other: Self::Words) -> Self::Words;
     /// Multiplies each 16-bit half with `by`, and keeps the high 16 bits of the product.
     fn multiply_halves(self, words: Self::Words, by: u16) -> Self::Words;
-    /// Replaces each byte with a byte that has one bit set, selected by the low 3 bits.
+    /// Replaces each byte `b` with `1 << (b & 7)`.
     fn one_bit_per_byte(self, words: Self::Words) -> Self::Words;
     /// Returns the smaller byte at each position.
     fn min_bytes(self, one: Self::Words, other: Self::Words) -> Self::Words;
@@ -49,8 +50,8 @@ pub(crate) trait Lanes: Copy {
 
 /// A computation that is generic over the vector width.
 ///
-/// Target features apply only to inlined code, so `run` and every function that it passes vectors to must be
-/// `#[inline(always)]`.
+/// Target features apply only to inlined code. Mark `run` as `#[inline(always)]`, along with every function that
+/// receives vectors from `run`.
 pub(crate) trait SimdTask {
     type Output;
 

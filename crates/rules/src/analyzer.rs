@@ -1,4 +1,5 @@
-//! Shares the work on a ruleset between checking, splitting and preparing it, and between runs.
+//! Analyses a ruleset once, and reuses the results to check it, split it into units and prepare it for scanning. An
+//! optional cache also keeps the results between runs.
 
 use std::{
     collections::HashMap,
@@ -12,8 +13,8 @@ use crate::{ANALYZER_VERSION, index::SourceIndex};
 
 /// Storage for the results of analysing rules.
 ///
-/// A key is a digest of everything that its value depends on, so entries never become stale. A cache may lose entries,
-/// but it must not alter them: a wrong value can hide matches.
+/// Each key is a digest of all inputs of the cached result, so entries never become stale. An implementation may lose
+/// entries but must never alter them, because a wrong value can hide matches.
 pub trait Cache: Sync {
     fn get(&self, key: &Digest) -> Option<&[u8]>;
     fn insert(&self, key: Digest, value: Vec<u8>);
@@ -21,17 +22,18 @@ pub trait Cache: Sync {
 
 /// Analyses rules on all cores. Each source is indexed only once, and all methods share that index.
 ///
-/// With a cache, each method first looks up the result for its whole input. On a miss, it looks up the result for each
-/// rule. The default analyzer has no cache.
+/// With a cache, each method first looks for a cached result for its whole input, and then for cached results of
+/// individual rules. The default analyzer has no cache.
 #[derive(Default)]
 pub struct Analyzer<'c> {
     pub(crate) memo: Memo<'c>,
-    /// Keyed by the digest of the source text. `None` for a source that cannot be analysed.
+    /// The index of each source's statements, keyed by the digest of the source text. `None` for a source that cannot
+    /// be analysed.
     indexes: Mutex<HashMap<Digest, Option<Arc<SourceIndex>>>>,
 }
 
 impl<'c> Analyzer<'c> {
-    /// Creates an analyzer that looks up each rule in `cache` first, and adds the rules that it had to analyse.
+    /// Creates an analyzer that reuses results from `cache` and stores new results there.
     pub fn with_cache(cache: &'c dyn Cache) -> Self {
         Self { memo: Memo(Some(cache)), indexes: Mutex::default() }
     }

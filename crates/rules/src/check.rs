@@ -1,10 +1,10 @@
-//! Checks sources rule by rule, so that the compiler can run on all cores and skip the rules that it has seen before.
+//! Checks sources rule by rule, so that compilation can use all cores and skip previously checked rules.
 //!
-//! A rule's errors and warnings depend only on its text and on the imports and rule names before it. Rules are
-//! therefore compiled in short excerpts, with stubs for the rules that they reference.
+//! A rule's errors and warnings depend only on the rule's text and on the preceding imports and rule names. Rules are
+//! therefore compiled in short excerpts of the source, with stubs for any referenced rules.
 //!
-//! Excerpts are used only to confirm that a source compiles. If one fails, the caller compiles the whole source, so
-//! that errors appear exactly as libyara normally reports them.
+//! Excerpts are used only to confirm that a source compiles. If an excerpt fails, the caller compiles the whole source
+//! to get libyara's normal error messages.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,9 +44,10 @@ pub struct CompilerSettings<'a> {
 }
 
 impl Analyzer<'_> {
-    /// Returns the warnings of each text, or `None` for a text that must be compiled as a whole to find its problems.
+    /// Checks each text by compiling it in short excerpts, and returns the text's warnings. `None` means that the
+    /// caller must compile that text as a whole to find its problems.
     ///
-    /// `compile` is called at most once, and must check each of the excerpts that it is given.
+    /// `compile` receives the excerpts and must return a result for each. It is called at most once.
     pub fn check(
         &self,
         texts: &[&str],
@@ -105,7 +106,8 @@ impl Analyzer<'_> {
     }
 }
 
-/// Returns `false` if the source may have an error that no excerpt would show.
+/// Returns whether the source's rules can be checked separately. Returns `false` if an error might appear only when the
+/// whole source is compiled.
 fn are_rules_independent(index: &SourceIndex, settings: &CompilerSettings<'_>) -> bool {
     let mut members = 0;
     for (position, rule) in index.rules.iter().enumerate() {
@@ -137,7 +139,7 @@ struct Statement {
     warnings: Checked,
 }
 
-/// Text to compile in place of some statements.
+/// A short standalone source that is compiled to check some statements of a larger source.
 #[derive(Default)]
 struct Excerpt {
     text: String,
@@ -169,7 +171,7 @@ impl<'a> Source<'a> {
         &self.text[self.index.statements[statement].clone()]
     }
 
-    /// Returns excerpts with all statements that are not known to compile.
+    /// Packs the statements that still need checking into short standalone sources (excerpts).
     fn excerpts(&self) -> Vec<Excerpt> {
         let mut excerpts: Vec<Excerpt> = Vec::new();
         for (number, statement) in self.statements.iter().enumerate().filter(|(_, it)| it.warnings.is_none()) {
@@ -190,7 +192,8 @@ impl<'a> Source<'a> {
         excerpts
     }
 
-    /// Assigns an excerpt's warnings to its statements. Returns `None` if a warning belongs to none of them.
+    /// Assigns each warning from a compiled excerpt to the statement that caused it. Returns `None` if a warning lies
+    /// outside all of `statements`.
     fn distribute(&self, statements: &[(usize, usize)], all: Vec<Warning>) -> Option<Vec<(usize, Vec<Warning>)>> {
         let mut each: Vec<_> = statements.iter().map(|(statement, _)| (*statement, Vec::new())).collect();
         for warning in all {

@@ -1,4 +1,4 @@
-//! Deduplicates the rules of a file that several sources include, so that each is reported once.
+//! Deduplicates rules when several sources include the same file, so that each rule is reported only once.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use crate::{
 /// Builds an artifact from loaded sources, substituting variables as [`substitute_variables`] does. Also returns the
 /// names of unused variables.
 ///
-/// A rule from a shared include becomes a unit of only one source, the first in namespace order, whereas [`split()`]
-/// creates a unit in every source. The rule also remains a unit of any other source that changes the rule's meaning,
-/// for example with a global rule. The extra cost is one more pass over the rules of shared files.
+/// If several sources include the same rule, [`split()`] creates a unit in each source. This function keeps only the
+/// unit of the first source in namespace order. Another source keeps its unit only if the rule has a different meaning
+/// there, for example because of a global rule. The extra cost is one more pass over the rules of shared files.
 pub fn split_loaded<'d>(sources: &[LoadedSource], definitions: &'d [Definition]) -> (RulesetArtifact, Vec<&'d str>) {
     Analyzer::default().split_loaded(sources, definitions)
 }
@@ -58,11 +58,13 @@ impl Analyzer<'_> {
     }
 }
 
-/// Recomputes the units of an untrusted artifact from its sources.
+/// Recomputes the units of an untrusted artifact from its sources. Costs as much as [`split()`].
 ///
-/// A forged unit could hide findings by pointing at another rule's text or reusing a digest from an older version.
-/// Units that are missing from the input are restored, except for duplicates of a unit that is present, which
-/// [`split_loaded`] omits on purpose. This function costs as much as [`split()`].
+/// A forged unit could hide findings by pointing at another rule's text, or by reusing a digest from an older ruleset
+/// version.
+///
+/// Missing units are restored. Duplicates of an existing unit are not restored, because [`split_loaded`] omits them on
+/// purpose.
 #[must_use]
 pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();

@@ -1,8 +1,8 @@
 //! User-defined variables, equivalent to `yara -d`.
 //!
-//! Values are substituted into the sources as constants. A unit's digest then covers exactly the values that it uses,
-//! and scanners need not know about the variables. libyara accepts a constant wherever it accepts a variable, and folds
-//! both at compile time.
+//! Values are substituted into the sources as constants. A unit's digest then covers exactly the values that the unit
+//! uses, and scanners need not know about the variables. libyara accepts a constant wherever it accepts a variable, and
+//! evaluates both at compile time.
 
 use std::{
     collections::BTreeSet,

@@ -39,26 +39,27 @@ pub struct Program {
     pub units: Units,
     /// The rules whose hits become findings. Discard hits of other rules, which are compiled only as dependencies.
     pub owners: Owners,
-    /// Sorted digests of the units in both versions, whose findings are reused.
+    /// Sorted digests of the units that are in both the old and the new ruleset version. The existing findings of these
+    /// units are reused.
     pub carried: Vec<Digest>,
 }
 
-/// Returns the owner of every rule in a version, including private rules.
+/// Maps every rule in a ruleset version, including private rules, to the unit that reports the rule's findings.
 pub fn all_owners(artifact: &RulesetArtifact) -> Owners {
     owners(artifact, |_| true)
 }
 
-/// Returns the program that updates findings from an old version (`from`) to a new version (`to`). If there is no old
-/// version, the program contains every unit of the new version.
+/// Plans the incremental rescan from an old ruleset version (`from`) to a new version (`to`). If there is no old
+/// version, the plan contains every unit of the new version.
 ///
-/// The reused findings and this program's findings together equal the findings of a full scan with the new version. The
-/// artifact must already have been validated. This function parses the sources that have new units.
+/// The reused findings plus the rescan's findings equal the findings of a full scan with the new version. The artifact
+/// must already have been validated. This function parses the sources that have new units.
 pub fn program(to: &RulesetArtifact, from: Option<&RulesetArtifact>) -> Program {
     Analyzer::default().program(to, from)
 }
 
 impl Analyzer<'_> {
-    /// Returns all units of a ruleset, as in its [`program()`] without an old version.
+    /// Returns all units of a ruleset. These are the units that [`program()`] returns when there is no old version.
     pub fn units(&self, artifact: &RulesetArtifact) -> Units {
         Units::new(self, artifact, artifact.units.iter())
     }

@@ -11,7 +11,7 @@ use crate::{LoadedSource, unsafe_syntax};
 /// Maximum number of problems reported.
 pub const MAX_PROBLEMS: usize = 100;
 
-/// Maximum number of characters kept from a long line, centred on the column.
+/// Maximum number of characters shown from a long source line. The excerpt is centred on the problem's column.
 const EXCERPT_CHARS: usize = 120;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -28,7 +28,8 @@ pub enum Severity {
 pub struct Problem {
     pub severity: Severity,
     pub message: String,
-    /// The original file (for included text, the included file), as the user named it.
+    /// The path of the file with the problem, as the user wrote it. For a problem in included text, this is the
+    /// included file.
     pub file: String,
     /// Line number, starting at 1.
     pub line: usize,
@@ -40,7 +41,7 @@ pub struct Problem {
     /// A short label for the marked text.
     pub label: String,
     pub hint: Option<String>,
-    /// The line's text, or the part of it around the column when it is long.
+    /// The text of the source line. A long line is shortened to the part around `column`.
     pub excerpt: String,
     /// Column of the excerpt's first character.
     pub excerpt_column: usize,
@@ -71,7 +72,7 @@ impl Problem {
         }
     }
 
-    /// Returns a record that this problem caused a whole file to be skipped. `file` is the file's name in the ruleset.
+    /// Returns a record of a skipped file, with this problem as the reason. `file` is the file's name in the ruleset.
     pub fn to_skipped(&self, file: &str) -> SkippedSource {
         self.to_skipped_part(file, None, true)
     }

@@ -18,9 +18,9 @@ use crate::{LoadError, Problem, Severity, encoding, lexer::rule_names};
 
 /// Extensions that other tools use for rules.
 const OTHER_EXTENSIONS: [&str; 3] = ["yr", "rule", "rules"];
-/// Maximum number of other files inspected if a directory has no rule files.
+/// Maximum number of files to check for misnamed rules when a directory has no `.yar` or `.yara` files.
 const MAX_INSPECTED_FILES: usize = 100;
-/// Number of bytes read from each inspected file.
+/// Number of bytes to read from a file to check whether the user may have meant to load it.
 const INSPECTED_BYTES: u64 = 64 << 10;
 
 /// How to handle symbolic links that point outside the directory.
@@ -95,7 +95,8 @@ struct Walk {
 }
 
 impl Walk {
-    /// Visits a directory recursively. Links are only queued, so the recursion is bounded by the directory's depth.
+    /// Visits a directory recursively. Symbolic links are queued instead of followed, so the recursion cannot go deeper
+    /// than the directory tree.
     fn visit_dir(&mut self, dir: &Path, canonical: &Path) -> Result<(), LoadError> {
         if !self.visited.insert(canonical.to_owned()) {
             return Ok(());
@@ -180,7 +181,8 @@ fn wrong_extension(path: PathBuf) -> SkippedFile {
     SkippedFile { path, reason, hint: "rename it, or include it in a file that is loaded" }
 }
 
-/// Reports a file if the user may have meant to load it. This is used only if the directory has no rule files.
+/// Checks whether the user may have meant to load a file that lacks a rule extension, and if so returns a report.
+/// Called only for directories without rule files.
 fn inspect(path: &Path) -> Option<SkippedFile> {
     use std::io::Read as _;
     let mut start = Vec::new();

@@ -7,7 +7,8 @@ use types::SkippedSource;
 
 use crate::{LoadedSource, Problem, Severity, Statement, load::Expanded, statements};
 
-/// The condition of a placeholder rule, which replaces a rule whose file could not be loaded.
+/// The deliberately invalid condition of a placeholder rule. Placeholders stand in for the rules of a file that could
+/// not be loaded.
 pub const PLACEHOLDER: &str = "dragnet_file_left_out";
 
 /// A dropped statement and the reason for dropping it.
@@ -60,8 +61,9 @@ impl Skipped {
 impl LoadedSource {
     /// Returns the source without the dropped parts. A [`SkippedSource`] comment is appended for each dropped part.
     ///
-    /// The remaining text keeps its files, lines and columns. `file_name` maps a problem's file to the name to store.
-    /// Ranges may overlap or be invalid, because they come from a sandboxed process.
+    /// Locations in the remaining text (file, line and column) do not change. `file_name` converts a problem's file
+    /// path to the name to record in the comment. The ranges in `dropped` may overlap or be invalid, because they come
+    /// from an untrusted sandboxed process.
     #[must_use]
     pub fn without(&self, dropped: &[Dropped], file_name: impl Fn(&str) -> String) -> Self {
         if dropped.is_empty() {
@@ -90,8 +92,11 @@ impl LoadedSource {
     }
 }
 
-/// Returns the replacement for a file that cannot be loaded: a comment, and an invalid placeholder for each rule, with
-/// the rule's name and line number. Rules that depend on the placeholders are then dropped as usual.
+/// Returns the text that replaces a file that cannot be loaded. The text consists of a comment and one placeholder per
+/// rule, with the original name and line number.
+///
+/// Placeholders are deliberately invalid, so rules that depend on them are dropped like the dependents of any invalid
+/// rule.
 pub(crate) fn placeholders(text: &str, skipped: &SkippedSource) -> String {
     let mut output = String::new();
     let mut done = 0;

@@ -1,7 +1,7 @@
 //! Converts a rule file's bytes to UTF-8 text that has the same meaning to libyara.
 //!
-//! libyara accepts any bytes, and older rules contain legacy encodings in comments and strings. Dragnet stores and
-//! sends UTF-8, so such bytes are escaped where they are significant and replaced elsewhere.
+//! libyara accepts any bytes, and older rules use legacy encodings in comments and strings. Dragnet stores and sends
+//! only UTF-8. Invalid bytes are therefore escaped where they affect a rule's meaning, and replaced elsewhere.
 
 use std::{borrow::Cow, ops::Range};
 
@@ -51,10 +51,10 @@ pub(crate) fn detect_non_text(bytes: &[u8]) -> Option<NotRuleText> {
     is_utf16.then_some(NotRuleText { description: "it is UTF-16", hint: UTF8_HINT })
 }
 
-/// Decodes a file, or returns the offset of the first byte that cannot be decoded.
+/// Decodes a rule file as text. On failure, returns the offset of the first byte that cannot be decoded.
 ///
-/// If `is_lossy` is true, an invalid byte outside comments and quotes becomes U+FFFD, so only the rule that contains
-/// the byte fails to compile.
+/// If `is_lossy` is true, an invalid byte outside comments and quotes becomes U+FFFD instead of an error. Only the
+/// affected rule then fails to compile.
 pub(crate) fn decode(bytes: &[u8], is_lossy: bool) -> Result<String, usize> {
     // Windows editors add a byte order mark, which libyara rejects.
     let rest = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
@@ -110,11 +110,12 @@ fn is_quoted(kind: Kind, token: &str) -> bool {
     kind == Kind::Quoted || (kind == Kind::Other && token.starts_with('/'))
 }
 
-/// Rewrites metadata strings so that their values are valid UTF-8.
+/// Rewrites metadata strings so that their values are valid UTF-8. Call this before checking the rules or computing
+/// digests.
 ///
-/// libyara's metadata is bytes, and the bindings abort the process if a value is not UTF-8. In an invalid value, the
-/// escapes are kept as literal text, so `caf\xe9` becomes 7 characters. Apply this before checking the rules or
-/// computing digests.
+/// libyara allows arbitrary bytes in metadata, but the `yara` crate aborts the process on a value that is not UTF-8.
+/// The escapes in such a value are turned into literal text. For example, the value of `"caf\xe9"` becomes the 7
+/// characters between the quotes.
 pub fn sanitize_metadata(text: &str) -> Cow<'_, str> {
     let invalid = invalid_metadata(text);
     if invalid.is_empty() {

@@ -23,13 +23,13 @@ use crate::syntax::Word;
 pub(crate) struct Scope<'k> {
     /// Returns whether a module is imported before the rule.
     pub(crate) imported: &'k dyn Fn(&str) -> bool,
-    /// Returns the constraint of an earlier rule in the source.
+    /// Returns the file types that the named earlier rule can match.
     pub(crate) rule: &'k dyn Fn(&str) -> FileTypeConstraint,
-    /// Returns the constraints of the earlier rules with the given name prefix.
+    /// Returns the file types that each earlier rule with the given name prefix can match.
     pub(crate) rules: &'k dyn Fn(&str) -> Vec<FileTypeConstraint>,
 }
 
-/// Returns the constraint that a condition implies, ignoring global rules.
+/// Returns the file types that a condition can match, ignoring global rules.
 pub(crate) fn analyze_condition(condition: &[Word<'_>], scope: &Scope<'_>) -> FileTypeConstraint {
     let analyze_chain = |chain: &[Word<'_>]| {
         let operands = split_at(chain, SyntaxKind::AND_KW).into_iter();
@@ -82,7 +82,8 @@ fn analyze_operand(operand: &[Word<'_>], scope: &Scope<'_>) -> FileTypeConstrain
     analyze_magic_number(operand).and(analyze_rule_set(operand, scope)).and(analyze_modules(operand, scope))
 }
 
-/// Handles `any of (rule, prefix*)`, which requires at least one member to match.
+/// Returns the file types that a rule set such as `any of (rule, prefix*)` can match. At least one rule in the set must
+/// match.
 fn analyze_rule_set(operand: &[Word<'_>], scope: &Scope<'_>) -> FileTypeConstraint {
     let [quantifier, of, set @ ..] = operand else { return FileTypeConstraint::Any };
     let needs_one = match quantifier.kind {
@@ -106,7 +107,7 @@ fn analyze_rule_set(operand: &[Word<'_>], scope: &Scope<'_>) -> FileTypeConstrai
     constraints.into_iter().reduce(FileTypeConstraint::or).unwrap_or_default()
 }
 
-/// Returns whether `name` is a module whose fields can imply a constraint.
+/// Returns whether `name` is a YARA module whose use can restrict a rule to one file type.
 pub(crate) fn is_module(name: &str) -> bool {
     name == ELF.name || name == PE.name
 }
@@ -145,14 +146,14 @@ pub(crate) fn number(text: &str) -> Option<u32> {
     }
 }
 
-/// The fields that a module leaves undefined for other file types.
+/// Describes how a YARA module's fields behave on files of the wrong type, such as `pe` on a file that is not a PE.
 struct Module {
     name: &'static str,
-    /// Fields that are always defined, and are 0 for other file types.
+    /// Fields that are 0 instead of undefined if the module does not recognise the file.
     flags: &'static [&'static str],
     values: &'static [&'static str],
     functions: &'static [&'static str],
-    /// Arrays that are empty for other file types, so that indexing them is undefined.
+    /// Arrays that are empty if the module does not recognise the file. Indexing an empty array gives undefined.
     arrays: &'static [&'static str],
 }
 
@@ -259,8 +260,8 @@ impl Module {
         }
     }
 
-    /// Returns whether the operand is undefined for other file types. This is the case if it uses a field that the
-    /// module leaves undefined, and all its operators propagate undefined values.
+    /// Returns whether the operand is undefined for every file that this module does not recognise. The operand must
+    /// use one of the module's undefined fields, and may contain only operators that propagate undefined values.
     fn makes_undefined(&self, operand: &[Word<'_>]) -> bool {
         operand.iter().all(propagates_undefined)
             && outside_arguments(operand).into_iter().any(|at| self.is_undefined(&operand[at..]))
@@ -277,7 +278,9 @@ impl Module {
         name.text == self.name && dot.kind == SyntaxKind::DOT && listed.contains(&field.text)
     }
 
-    /// Matches `for any section in elf.sections : ( .. )`, with any quantifier that is not an expression.
+    /// Returns whether the operand loops over one of this module's arrays, as in
+    /// `for any section in elf.sections : ( .. )`. Such a loop is empty for other file types. The quantifier must be a
+    /// keyword or an integer literal.
     fn makes_loop_empty(&self, operand: &[Word<'_>]) -> bool {
         let [first, quantifier, variable, within, name, dot, array, colon, body @ ..] = operand else { return false };
         first.kind == SyntaxKind::FOR_KW

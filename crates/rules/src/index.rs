@@ -15,7 +15,7 @@ use crate::{
     syntax::{self, Item, Rule},
 };
 
-/// The statements of a source that can be analysed.
+/// An index of the imports and rules in one source. It exists only for sources that can be analysed.
 #[derive(Debug, Default)]
 pub(crate) struct SourceIndex {
     /// The byte range of every import and rule, in order.
@@ -36,7 +36,7 @@ pub(crate) struct IndexedRule {
     pub(crate) dependencies: Vec<usize>,
     /// The file types that the rule's own condition can match.
     pub(crate) constraint: FileTypeConstraint,
-    /// A digest of the rule's exact text, the imports that it uses and the keys of its dependencies.
+    /// The rule's cache key: a digest of the rule's exact text, its imports, and the cache keys of its dependencies.
     pub(crate) key: Digest,
 }
 
@@ -46,14 +46,14 @@ pub(crate) struct Summary {
     pub(crate) name: String,
     pub(crate) is_global: bool,
     pub(crate) is_private: bool,
-    /// A digest of the tokens, which comments and indentation do not affect.
+    /// A digest of the rule's tokens. Changes to comments and indentation do not affect the digest.
     pub(crate) tokens: Digest,
-    /// Sorted. See [`Rule::mentions`].
+    /// The names used in the rule's condition, sorted. See [`Rule::mentions`].
     pub(crate) mentions: Vec<String>,
     /// The prefixes in the condition's wildcard rule sets.
     pub(crate) wildcards: Vec<String>,
-    /// The file type constraint, assuming that the condition references no other rule and that its modules are
-    /// imported.
+    /// The file types that the rule can match. Valid only if the condition references no other rule and all required
+    /// modules are imported.
     constraint: FileTypeConstraint,
 }
 
@@ -130,8 +130,8 @@ impl SourceIndex {
         self.modules.get(module).copied().filter(|import| *import < rule.statement)
     }
 
-    /// Returns the positions of the earlier rules that `rule` references, or `None` if the step limit is exceeded. A
-    /// self-reference is legal but always false, so it is not a dependency.
+    /// Returns the positions of the earlier rules that `rule` references, or `None` if the work counter `steps` exceeds
+    /// its limit. A self-reference is legal but always false, so it is not a dependency.
     fn dependencies_of(&self, rule: &Summary, steps: &mut usize) -> Option<Vec<usize>> {
         let mut dependencies: BTreeSet<usize> = rule.mentions.iter().filter_map(|name| self.position(name)).collect();
         for prefix in &rule.wildcards {

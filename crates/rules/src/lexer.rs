@@ -42,7 +42,7 @@ pub(crate) struct Lexer<'a> {
     at: usize,
     /// The opening delimiter of an unclosed construct. Set when the lexer reaches the end of the text.
     open: Option<Range<usize>>,
-    /// Offset from which `/*` is an ordinary token instead of opening a comment.
+    /// The offset at which block comments stop being recognised. From there on, `/*` is ordinary text.
     comments_end: usize,
 }
 
@@ -51,7 +51,8 @@ impl<'a> Lexer<'a> {
         Self::without_comments_from(text, usize::MAX)
     }
 
-    /// Creates a lexer that also reads the contents of an unclosed block comment that opens at `start`.
+    /// Creates a lexer for a text with an unclosed block comment at offset `start`. The lexer reads the comment's
+    /// contents as ordinary tokens.
     pub(crate) fn without_comments_from(text: &'a str, start: usize) -> Self {
         Self { bytes: text.as_bytes(), at: 0, open: None, comments_end: start }
     }
@@ -66,9 +67,9 @@ impl<'a> Lexer<'a> {
         }
     }
 
-    /// Skips the comment, string or regular expression that starts here.
+    /// Skips the comment, string or regular expression at the current position.
     ///
-    /// YARA divides with a backslash, so a slash that opens no comment always opens a regular expression.
+    /// YARA's division operator is a backslash, so a slash always opens either a comment or a regular expression.
     fn skip_delimited(&mut self) {
         let start = self.at;
         self.at = match self.bytes[start..] {
@@ -87,8 +88,8 @@ impl<'a> Lexer<'a> {
         };
     }
 
-    /// Skips to `target`, 10 times as fast as reading lexemes. Returns `false` if `target` is inside a comment, string
-    /// or regular expression. The lexer then stops at the end of that construct.
+    /// Advances to the byte offset `target`. This is 10 times as fast as reading the lexemes in between. If `target` is
+    /// inside a comment, string or regular expression, stops at the end of that construct and returns `false`.
     pub(crate) fn advance_to(&mut self, target: usize) -> bool {
         while let Some(before) = self.bytes.get(self.at..target) {
             let Some(offset) = memchr2(b'"', b'/', before) else {
@@ -215,7 +216,7 @@ pub(crate) fn rule_name_spans(text: &str) -> impl Iterator<Item = Range<usize>> 
         .map(|name| name.range)
 }
 
-/// Returns each place where `word` is a whole token: its span, and a lexer positioned after it.
+/// Finds each occurrence of `word` as a whole token. Yields the token's span, and a lexer positioned after the token.
 pub(crate) fn occurrences<'a>(text: &'a str, word: &'a str) -> impl Iterator<Item = (Range<usize>, Lexer<'a>)> {
     let (bytes, mut lexer) = (text.as_bytes(), Lexer::new(text));
     memmem::find_iter(bytes, word).filter_map(move |start| {
@@ -262,19 +263,19 @@ pub fn xor_patterns(text: &str) -> BTreeSet<(&str, &str)> {
     &with - &without
 }
 
-/// Returns the opening delimiter of a comment, string or regular expression that is still open at the end of the text.
+/// Finds a comment, string or regular expression that is never closed, and returns the span of its opening delimiter.
 ///
-/// libyara silently ignores everything from there on.
+/// libyara silently ignores all text after that delimiter.
 pub fn unclosed(text: &str) -> Option<Range<usize>> {
     let mut lexer = Lexer::new(text);
     lexer.advance_to(text.len());
     lexer.open
 }
 
-/// Returns the problems that make a text unsafe to pass to a parser or to libyara.
+/// Returns the problems that make a text unsafe to pass to a parser or to libyara. Takes about 1 ms per MiB.
 ///
-/// libyara's bindings abort the process on a NUL byte, and on a module name or metadata value that is not UTF-8 after
-/// resolving escapes. Parsers recurse on nested brackets. Takes about 1 ms per MiB.
+/// The `yara` crate aborts the process on a NUL byte. It also aborts if a module name or metadata value is invalid
+/// UTF-8 after unescaping. Deeply nested brackets are unsafe because parsers recurse on them.
 pub fn unsafe_syntax(text: &str) -> Vec<SyntaxProblem> {
     let mut problems = Vec::new();
     let mut reject = |message: &str, span: Range<usize>| {
@@ -365,11 +366,12 @@ pub(crate) fn invalid_metadata(text: &str) -> Vec<Range<usize>> {
     found
 }
 
-/// Finds module names that would make libyara's "unknown module" message invalid UTF-8. The string after every
-/// occurrence of `import` is checked. libyara resolves the name's escapes and truncates the message at 255 bytes.
+/// Finds module names that would make libyara's "unknown module" message invalid UTF-8. This can happen because libyara
+/// unescapes the name and truncates the message at 255 bytes.
 ///
-/// This searches the raw text. After a syntax error, libyara's lexer and ours may disagree on what is quoted, so lexing
-/// could miss an import. Text that only resembles such an import is also rejected, but real rules contain no such text.
+/// The function checks the string after every `import` in the raw text. Lexing could miss an import, because after a
+/// syntax error libyara's lexer and ours may disagree on what is quoted. The raw search also rejects text that only
+/// resembles an unsafe import, but real rules contain no such text.
 fn invalid_imports(text: &str) -> Vec<Range<usize>> {
     // Bound the lookahead, or a text full of unclosed comments would take quadratic time.
     const WINDOW: usize = 1024;

@@ -63,7 +63,7 @@ pub use units::{Unit, Units};
 pub use variables::{Replaced, replace_variables};
 pub use yara_x::{YaraXFeature, yara_x_feature};
 
-/// A hash of the analyzer's source. Cached results are valid only for the same value.
+/// A hash of the analyzer's source code. Cached results are valid only if they were produced with the same hash.
 pub const ANALYZER_VERSION: &str = env!("DRAGNET_ANALYZER_VERSION");
 
 #[cfg(test)]

@@ -32,7 +32,8 @@ pub struct YaraCliSources {
 #[derive(Debug)]
 pub struct YaraCliSource {
     pub source: LoadedSource,
-    /// For each file in this namespace, its index in the input and its range in the text.
+    /// For each file in this namespace: the file's index in the list of input files, and its byte range in the
+    /// concatenated text.
     files: Vec<(usize, Range<usize>)>,
 }
 
@@ -45,7 +46,8 @@ pub struct IncludeProblem {
 }
 
 impl YaraCliSource {
-    /// Returns the input index of each file in this namespace, and its text with includes resolved.
+    /// Returns, for each file in this namespace, its index in the list of input files and its text with includes
+    /// expanded.
     pub fn files(&self) -> impl Iterator<Item = (usize, &str)> {
         self.files.iter().map(|(index, part)| (*index, &self.source.text[part.clone()]))
     }
@@ -126,8 +128,8 @@ fn include_path(including: &str, name: &str) -> String {
 /// An unclosed comment is removed. libyara ignores such a comment, but after concatenation the comment would extend
 /// into the next file.
 fn decode(bytes: Vec<u8>) -> String {
-    /// Start of a Unicode private use plane. Its code points stand in for invalid bytes until it is known which part of
-    /// a rule contains each byte.
+    /// The first code point of a Unicode private use plane. Invalid bytes are temporarily mapped into this plane,
+    /// because their final encoding depends on which part of a rule they are in.
     const STRAY: u32 = 0xF_0000;
     let mut text = String::from_utf8(bytes).unwrap_or_else(|error| {
         let mut text = String::new();

@@ -110,7 +110,7 @@ fn rule(text: &str, mut rule: RuleOutline, lexemes: &mut Lexer<'_>) -> RuleOutli
     rule
 }
 
-/// Returns the text with new names for the patterns that start at the given offsets.
+/// Returns `text` with some patterns renamed. `patterns` maps the start offset of a pattern to its new name.
 pub fn rename_patterns(text: &str, rules: &[RuleOutline], patterns: &BTreeMap<usize, String>) -> String {
     let mut result = String::with_capacity(text.len());
     let mut done = 0;

@@ -10,8 +10,8 @@ use crate::{SyntaxProblem, lexer::rule_name_spans, split::members, syntax::wildc
 /// Maximum total number of members in the wildcard rule sets of one source.
 pub const MAX_SET_MEMBERS: usize = 250_000;
 
-/// Returns a problem for each wildcard rule set, starting with the set at which the total number of members exceeds
-/// [`MAX_SET_MEMBERS`].
+/// Counts the members of the wildcard rule sets in `text`. Once the running total exceeds [`MAX_SET_MEMBERS`], reports
+/// a problem for that set and for every later set.
 pub fn oversized_sets(text: &str) -> Vec<SyntaxProblem> {
     let mut rules = rule_name_spans(text).peekable();
     let mut earlier = BTreeMap::new();

@@ -19,7 +19,7 @@ pub struct Statement<'a> {
     pub range: Range<usize>,
     pub text: &'a str,
     pub kind: StatementKind<'a>,
-    /// Whether the statement comes after an unclosed `/*` comment that was opened between two statements.
+    /// Whether the statement lies inside an unclosed `/*` comment that starts outside any statement.
     pub is_commented_out: bool,
 }
 
@@ -98,7 +98,8 @@ pub fn statements(text: &str) -> Vec<Statement<'_>> {
     splitter.ranges.into_iter().map(statement).collect()
 }
 
-/// Reads a rule header that starts with `first`. Returns the end of the name, and a lexer positioned after it.
+/// Reads a rule header whose first token is `first`. Returns the end offset of the rule's name, and a lexer positioned
+/// after the name.
 fn header<'a>(text: &'a str, first: &'a str, lexer: &Lexer<'a>) -> Option<(usize, Lexer<'a>)> {
     let (mut token, mut lexer) = (first, lexer.clone());
     for _ in 0..2 {

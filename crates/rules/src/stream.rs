@@ -14,7 +14,8 @@ use crate::{
     directory::{Listing, RuleFile, display_path},
 };
 
-/// The namespace of an unnamed pipe. Its path ends in a descriptor number, which may differ from run to run.
+/// The namespace for rules that are read from an unnamed pipe. The pipe's path is unsuitable as a namespace, because it
+/// ends in a descriptor number that may differ between runs.
 const UNNAMED: &str = "stdin";
 
 /// Returns whether a path is a pipe, or a deleted file that is still open. Shells pass here-documents as such files.

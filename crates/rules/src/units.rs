@@ -54,7 +54,7 @@ impl Unit {
 }
 
 impl Units {
-    /// Prepares the wanted units of a ruleset.
+    /// Prepares the units in `wanted` for scanning, which includes deriving their preconditions.
     pub(crate) fn new<'u>(
         analyzer: &Analyzer<'_>,
         artifact: &RulesetArtifact,
@@ -203,7 +203,8 @@ impl Units {
     }
 }
 
-/// Returns the wanted units of one source in source order, given the precondition of each of its rules.
+/// Builds the requested units of one source from the preconditions of the source's rules. Returns the units in source
+/// order.
 fn units_of(
     source: u32,
     wanted: &[&UnitSource],
@@ -251,8 +252,8 @@ impl Selection {
     }
 }
 
-/// Maximum size of an expanded source. Without a limit, expanding thousands of wildcard rule sets that each match
-/// thousands of rules would exhaust memory.
+/// Maximum size of a source after its wildcard rule sets are expanded. Without a limit, thousands of sets with
+/// thousands of members each would exhaust memory.
 const MAX_EXPANDED_BYTES: usize = 2 * MAX_RULESET_BYTES;
 
 /// Expands each `prefix*` in a rule set to its members. Returns the source unchanged if the result would be too long.

@@ -1,8 +1,7 @@
 //! Finds and replaces uses of external variables in conditions, without a parser.
 //!
-//! A name in a condition is a variable unless it is a field (after a dot) or is shadowed by the variable of an
-//! enclosing loop. For text that does not compile, the result is unspecified, but computing it is no slower than for
-//! valid text.
+//! Every name in a condition counts as a variable, except for fields (names after a dot) and variables of enclosing
+//! loops. Invalid rule text gives an unspecified result, but takes no longer to process than valid text.
 
 use std::{collections::BTreeSet, ops::Range};
 
@@ -19,7 +18,8 @@ pub struct Replaced<'n> {
     pub names: BTreeSet<&'n str>,
 }
 
-/// Replaces variables according to pairs of name and replacement. Returns `None` if the text uses none of them.
+/// Replaces variables in `text`. Each entry of `replacements` is a variable's name and the text to substitute. Returns
+/// `None` if `text` uses none of the variables.
 pub fn replace_variables<'n>(text: &str, replacements: &[(&'n str, &str)]) -> Option<Replaced<'n>> {
     let present: Vec<_> = replacements.iter().filter(|(name, _)| mentions(text, &[name])).collect();
     if present.is_empty() {
@@ -39,7 +39,8 @@ pub fn replace_variables<'n>(text: &str, replacements: &[(&'n str, &str)]) -> Op
     (done > 0).then_some(replaced)
 }
 
-/// Returns the spans, in order, where a wanted name is used in a condition other than as a field or loop variable.
+/// Returns the spans of the variable uses in conditions, in order. Includes only names that `is_wanted` accepts, and
+/// skips fields and loop variables.
 pub(crate) fn uses(text: &str, is_wanted: impl Fn(&str) -> bool) -> Vec<Range<usize>> {
     let mut found = Vec::new();
     let mut condition: Option<Condition<'_>> = None;
@@ -117,8 +118,8 @@ impl<'a> Condition<'a> {
         self.before.push(lexeme);
     }
 
-    /// Discards the last recorded use if it is a prefix of rule names and not a variable. Such a prefix is followed by
-    /// a `*` without a second operand, as in `any of (package*)`.
+    /// Discards the last recorded variable use if the name turns out to be a rule name prefix, like `package` in
+    /// `any of (package*)`. Such a prefix is followed by a `*` without a second operand.
     fn discard_rule_prefix(&mut self) {
         if let [.., name, star] = &self.before[..]
             && star.kind == Kind::Punct(b'*')
@@ -133,8 +134,8 @@ impl<'a> Condition<'a> {
         }
     }
 
-    /// Records the names before `in` as loop variables instead of uses. An expression such as `#a in (0..9)` declares
-    /// no loop variables.
+    /// Reclassifies the names before `in` as declarations of loop variables, rather than uses of external variables. An
+    /// expression such as `#a in (0..9)` declares no loop variables.
     fn take_variables(&mut self) {
         let mut first = None;
         let mut variables = Vec::new();

@@ -1,7 +1,8 @@
-//! Recognises features that only YARA-X supports, so that libyara's errors for them are not mistaken for typos.
+//! Recognises features that only YARA-X supports. libyara's errors for these features could otherwise be mistaken for
+//! typos.
 //!
-//! The lists are the differences between YARA-X 1.25 and libyara 4.5.5. They only explain an error that libyara has
-//! reported, and never reject a rule.
+//! The lists in this module are the differences between YARA-X 1.25 and libyara 4.5.5. The lists are used only to
+//! explain libyara's errors, never to reject a rule.
 
 use std::ops::Range;
 
@@ -54,7 +55,7 @@ pub struct YaraXFeature {
     pub span: Range<usize>,
 }
 
-/// Returns the YARA-X-only feature in `statement` that explains why libyara reported `error`, if there is one.
+/// Returns the YARA-X-only feature in `statement` that caused libyara's `error`, if any.
 pub fn yara_x_feature(statement: &str, error: &str) -> Option<YaraXFeature> {
     let tokens: Vec<_> = Lexer::new(statement).collect();
     let named = error.split('"').nth(1).unwrap_or_default();
@@ -112,8 +113,8 @@ fn has_special_group(regex: &str) -> bool {
     ["(?:", "(?i", "(?s", "(?m", "(?P<"].iter().any(|group| unescaped.contains(group))
 }
 
-/// Returns whether `token` can end a number in a hex pattern's jump. This distinguishes a jump from a range of XOR
-/// keys, which both engines allow to be written in hexadecimal.
+/// Returns whether `token` can follow a number in a hex pattern's jump. Used to tell a jump from a range of XOR keys:
+/// hexadecimal jumps need YARA-X, but hexadecimal XOR keys work in both engines.
 fn is_jump_end(token: &str) -> bool {
     matches!(token, "]" | "-")
 }

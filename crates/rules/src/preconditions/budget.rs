@@ -11,13 +11,14 @@ use super::{
     tree::{Literal, Precondition},
 };
 
-/// Step budget per rule. A step examines one byte, word or name. Once the budget is spent, no further constraints are
-/// derived.
+/// Maximum number of analysis steps per rule. A step examines one byte, token or name. Once the steps are spent, the
+/// analysis adds nothing more to the rule's precondition.
 const MAX_STEPS_PER_RULE: usize = 4_000_000;
-/// Step budget for a whole ruleset, which takes about 1 s to spend. Ordinary rulesets use about 1% of the budget, even
-/// at the maximum size.
+/// Maximum number of analysis steps for a whole ruleset. This many steps take about 1 s. Ordinary rulesets use about 1%
+/// of the limit, even at the maximum ruleset size.
 const MAX_STEPS: usize = 500_000_000;
-/// Steps charged per tree node. This also bounds the memory use and evaluation cost of the trees.
+/// Number of analysis steps charged for each node of a precondition tree. Charging for nodes also limits the memory use
+/// and evaluation cost of the trees.
 const STEPS_PER_NODE: usize = 500;
 
 /// Minimum length of a useful run of known bytes. Shorter runs occur in every file.
@@ -35,12 +36,12 @@ impl StepBudget {
         Self { left: AtomicUsize::new(MAX_STEPS), has_run_short: AtomicBool::new(false) }
     }
 
-    /// Returns whether some rule got less than its full budget.
+    /// Returns whether the ruleset's budget was ever too low to give a rule its full number of steps.
     pub(crate) fn has_run_short(&self) -> bool {
         self.has_run_short.load(Ordering::Relaxed)
     }
 
-    /// Takes the budget for one rule.
+    /// Takes one rule's allowance of steps from the ruleset's budget, and returns the number of steps taken.
     fn take(&self) -> usize {
         let take = |left: usize| Some(left.saturating_sub(MAX_STEPS_PER_RULE));
         let (Ok(left) | Err(left)) = self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
@@ -51,7 +52,7 @@ impl StepBudget {
     }
 }
 
-/// The analysis context for one rule. Its unused steps return to the ruleset's budget when it is dropped.
+/// The analysis context for one rule. Dropping the context returns the rule's unused steps to the ruleset's budget.
 #[derive(Debug)]
 pub(super) struct Analysis<'s> {
     budget: &'s StepBudget,
@@ -95,15 +96,16 @@ impl<'s> Analysis<'s> {
         self.spend_nodes(precondition.size()).map_or(Precondition::Always, |()| precondition.clone())
     }
 
-    /// Copies the precondition of another rule, and adds its literals to this rule's table.
+    /// Copies the precondition of another rule, and adds that precondition's literals to the current rule's literal
+    /// table.
     pub(super) fn import(&self, other: &Derived) -> Precondition {
         let mut precondition = self.copy(&other.precondition);
         precondition.map_literals(&mut |literal| self.intern(other.literals[literal as usize].clone()));
         precondition
     }
 
-    /// Returns a precondition that the file contains `literal`, or `Precondition::Always` if the literal is too short
-    /// or the budget is spent.
+    /// Returns a precondition that requires `literal` to occur in the file. Returns `Precondition::Always` if the
+    /// literal is too short or the step budget is spent.
     pub(super) fn contains(&self, literal: &Literal) -> Precondition {
         let literal = literal.trimmed();
         if literal.longest_known_run() < MIN_KNOWN_BYTES
@@ -119,7 +121,8 @@ impl<'s> Analysis<'s> {
         self.literals.borrow_mut().intern(literal)
     }
 
-    /// Ends the analysis. Returns the literals that `precondition` uses, and renumbers it to index into them.
+    /// Ends the analysis and returns a list of the literals that `precondition` uses. Updates the literal indexes in
+    /// `precondition` to refer to that list.
     pub(super) fn into_literals(self, precondition: &mut Precondition) -> Vec<Literal> {
         let mut all = self.literals.take().into_vec();
         let (mut used, mut numbers) = (Vec::with_capacity(all.len()), vec![None; all.len()]);

@@ -43,7 +43,7 @@ pub(super) struct Scope<'s> {
     pub(super) rules: &'s dyn Fn(&str) -> Vec<Precondition>,
     /// The pattern that `$` refers to inside a loop over patterns.
     pub(super) loop_pattern: Option<&'s Pattern<'s>>,
-    /// Whether this is inside a loop over values, where a name may be a loop variable.
+    /// Whether the current expression is inside a loop over values. In such a loop, a name may be a loop variable.
     pub(super) has_variables: bool,
     pub(super) constraints: &'s file_type::Scope<'s>,
     pub(super) analysis: &'s Analysis<'s>,
@@ -138,7 +138,8 @@ fn analyze_count(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition>
     is_false_for_none.then(|| scope.pattern(&pattern_name(count.text), None))
 }
 
-/// Handles `#a + #b > #c + 1`, which requires a match of a pattern on the left.
+/// Handles comparisons of match counts such as `#a + #b > #c + 1`. The comparison can hold only if a pattern on the
+/// left side matches.
 fn analyze_count_sums(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     let mut sides = operand.split(|word| word.kind == SyntaxKind::GT);
     let (left, right, None) = (sides.next()?, sides.next()?, sides.next()) else { return None };
@@ -253,7 +254,7 @@ fn pattern_name(word: &str) -> String {
     format!("${}", &word[1..])
 }
 
-/// The number of members that must hold.
+/// The number of members of a set that must match in an `of` or `for` expression.
 #[derive(Clone, Copy)]
 enum Quantifier {
     All,
@@ -328,7 +329,8 @@ fn analyze_loop(words: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     Some(quantified(quantifier, patterns.iter().map(analyze_body).collect()))
 }
 
-/// Returns whether a condition is boolean, so that it is exactly 1 when it holds. A bare term such as `@a` is not.
+/// Returns whether a condition is a boolean expression, whose true value is always exactly 1. A bare term such as `@a`
+/// is not boolean.
 fn is_boolean(condition: &[Word<'_>]) -> bool {
     const BOOLEAN_KEYWORDS: &str = " not defined for of true false == != < <= > >= contains icontains startswith istartswith endswith iendswith \
         iequals matches ";
@@ -361,7 +363,8 @@ fn split_at_colon<'o, 'a>(words: &'o [Word<'a>]) -> Option<(&'o [Word<'a>], &'o 
     Some((&words[..colon], strip_parentheses(&words[colon + 1..])?))
 }
 
-/// Splits off a leading set. Returns its members (or the word `them`) and the remaining words.
+/// Parses the pattern set or rule set at the start of `words`. Returns the set's members (or the keyword `them`) and
+/// the remaining tokens.
 fn set<'o, 'a>(words: &'o [Word<'a>]) -> Option<(&'o [Word<'a>], &'o [Word<'a>])> {
     if words.first()?.kind == SyntaxKind::THEM_KW {
         return Some(words.split_at(1));
@@ -385,7 +388,7 @@ fn quantified(quantifier: Quantifier, members: Vec<Precondition>) -> Preconditio
 }
 
 impl<'s> Scope<'s> {
-    /// Returns the precondition of a named pattern. `at` is the offset at which it must match, if known.
+    /// Returns the precondition of the pattern `name`. `at` is the offset at which the pattern must match, if known.
     fn pattern(&self, name: &str, at: Option<&Value>) -> Precondition {
         if name == "$" {
             return self.loop_pattern.map_or(Precondition::Always, |loop_pattern| self.pattern_at(loop_pattern, at));
@@ -400,8 +403,8 @@ impl<'s> Scope<'s> {
         }
     }
 
-    /// Handles `#a > #b`: the file must contain a literal whose occurrences raise the left count more than the right
-    /// count. Returns `None` if the patterns' literals are unknown.
+    /// Handles a comparison of match counts such as `#a > #b`. The left side can be greater only if the file contains a
+    /// literal that counts more on the left than on the right. Returns `None` if the patterns' literals are unknown.
     fn count_comparison(&self, left: &[String], right: &[String]) -> Option<Precondition> {
         let places = |name: &String| {
             // `$` is ambiguous: it may be the loop's pattern or any anonymous one.

@@ -1,4 +1,4 @@
-//! Derives the preconditions of the rules in indexed sources, in parallel and through the cache.
+//! Derives the preconditions of rules in parallel, reusing cached results where possible.
 
 use serde::{Deserialize, Serialize};
 use types::FileTypeConstraint;
@@ -12,14 +12,14 @@ use crate::{analyzer::Memo, file_type, index::SourceIndex, parallel, syntax};
 
 const KIND: &[u8] = b"precondition";
 
-/// The precondition of one rule's own condition, without that of the global rules.
+/// The precondition derived from one rule's condition. It does not include the preconditions of global rules.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Derived {
     pub(crate) precondition: Precondition,
     /// The literal table that `precondition` indexes into.
     pub(crate) literals: Vec<Literal>,
-    /// Number of steps that the analysis took. They are also charged on a cache hit, because the step budget limits the
-    /// size of the results.
+    /// Number of steps that the analysis took. A cache hit is charged the same number of steps, because the step budget
+    /// also serves to limit the size of the preconditions.
     steps: usize,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Derived {
 pub(crate) struct Request<'a> {
     text: &'a str,
     index: &'a SourceIndex,
-    /// Indexed by rule.
+    /// For each rule in the source, whether its precondition must be derived.
     is_needed: Vec<bool>,
 }
 
@@ -49,7 +49,8 @@ impl<'a> Request<'a> {
         (0..self.is_needed.len()).filter(|position| self.is_needed[*position]).filter(matches)
     }
 
-    /// Derives one rule. `earlier` must have the results for its dependencies.
+    /// Derives the precondition of the rule at `position`. `earlier` must contain the results for the rule's
+    /// dependencies.
     fn derive(&self, position: usize, earlier: &[Derived], budget: &StepBudget, memo: Memo<'_>) -> Derived {
         let key = &self.index.rules[position].key;
         let analysis = Analysis::new(budget);
@@ -95,7 +96,8 @@ impl<'a> Request<'a> {
 }
 
 impl Derived {
-    /// Checks the literal indexes of a cached result, which may come from an untrusted compiled rules file.
+    /// Returns this cached result if its literal indexes are valid. The check is needed because the cache may come from
+    /// an untrusted compiled rules file.
     fn validated(mut self) -> Option<Self> {
         let mut is_valid = true;
         self.precondition.map_literals(&mut |literal| {
@@ -106,7 +108,8 @@ impl Derived {
     }
 }
 
-/// Returns, for each request, the result for every rule of its source. Rules that are not needed get the default.
+/// Derives the preconditions for all requests. Returns one list per request, with an entry for every rule in the
+/// source. Rules that were not requested get `Derived::default()`.
 pub(crate) fn derive_all(requests: &[Request<'_>], budget: &StepBudget, memo: Memo<'_>) -> Vec<Vec<Derived>> {
     let independent: Vec<(usize, usize)> = (requests.iter().enumerate())
         .flat_map(|(number, request)| request.needed(false).map(move |position| (number, position)))

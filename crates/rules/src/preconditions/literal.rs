@@ -50,9 +50,9 @@ impl Literal {
     }
 }
 
-/// The last byte of a serialized literal that has no mask, because all its bits are known.
+/// Tag byte at the end of a serialized literal: all bits are known, so no mask is stored.
 const EXACT: u8 = 0;
-/// The last byte of a serialized literal whose bytes are followed by its mask.
+/// Tag byte at the end of a serialized literal: a mask is stored after the literal's bytes.
 const MASKED: u8 = 1;
 
 /// Serializes the literal as a single byte string for speed. A ruleset has about 100,000 literals, which are decoded at

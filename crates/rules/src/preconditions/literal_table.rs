@@ -1,4 +1,4 @@
-//! Numbers distinct literals.
+//! Assigns a number to each distinct literal.
 
 use std::collections::HashMap;
 

@@ -41,7 +41,8 @@ pub(crate) use outline::outline;
 pub use tree::{Piece, Precondition, TextVariable};
 pub use value::{Comparison, Operator, Test, Value};
 
-/// Returns the complete precondition of each rule in a source, with its literals numbered by `literals`.
+/// Combines each rule's own precondition with the preconditions of the source's global rules. Adds all literals to the
+/// shared table `literals`, and renumbers the preconditions to match.
 pub(crate) fn merge(
     index: &SourceIndex,
     derived: Vec<Derived>,

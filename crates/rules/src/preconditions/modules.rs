@@ -11,10 +11,10 @@ use super::{
 };
 use crate::{lexer::strip_quotes, syntax::Word};
 
-/// Minimum length of a useful string. Shorter ones occur in every executable.
+/// Minimum length of a string that is worth searching for. Shorter strings occur in every executable.
 const MIN_TEXT: usize = 4;
 
-/// Returns the precondition of an operand that uses the PE module, or `None` if it is not recognised.
+/// Returns the precondition of an operand that uses the PE module, or `None` if the operand's form is not recognised.
 pub(super) fn analyze_operand(operand: &[Word<'_>], analysis: &Analysis<'_>) -> Option<Precondition> {
     // Before `of` the field is a quantifier, and an undefined quantifier means `all`.
     if operand.first()?.text != "pe" || operand.iter().any(|word| word.kind == SyntaxKind::OF_KW) {
@@ -35,8 +35,8 @@ fn signed(analysis: &Analysis<'_>) -> Option<Precondition> {
     Some(Precondition::Test(Box::new(Test { left, comparison: Comparison::NotEqual, right })))
 }
 
-/// Handles `pe.signatures[i].serial == "01:ab:.."`, whose bytes must occur in the file. libyara re-encodes the number,
-/// so leading zeros are ignored.
+/// Handles `pe.signatures[i].serial == "01:ab:.."` by requiring the serial number's bytes to occur in the file. Leading
+/// zeros are ignored, because libyara re-encodes the number.
 fn serial(operand: &[Word<'_>], analysis: &Analysis<'_>) -> Option<Precondition> {
     let [_pe, _, signatures, open, .., close, _, serial, equal, text] = operand else { return None };
     let words = [signatures.text, open.text, close.text, serial.text, equal.text];
@@ -67,7 +67,7 @@ fn imphash(texts: &[&str]) -> Option<Precondition> {
     Some(Precondition::Imphash(bytes))
 }
 
-/// Handles `pe.exports("name")` and `pe.imports`, whose names must occur in the file, ignoring letter case.
+/// Handles `pe.exports("name")` and `pe.imports` by requiring the given name to occur in the file, in any letter case.
 ///
 /// Functions may be imported by ordinal, so `pe.imports("library", "function")` requires only the library name.
 fn name(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
@@ -86,10 +86,11 @@ fn name(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
     Some(Precondition::all([contains, exports]))
 }
 
-/// Handles strings in `pe.version_info` and `pe.section_index`. Their bytes must occur in the file, possibly
-/// interleaved with other bytes.
+/// Handles strings that are used with `pe.version_info` and `pe.section_index`. The string's bytes must occur in the
+/// file, possibly interleaved with other bytes.
 ///
-/// A certificate's `subject` and `issuer` do not qualify: BER can split a name into pieces, which OpenSSL joins.
+/// A certificate's `subject` and `issuer` are not handled. The BER encoding can split such a name into fragments that
+/// OpenSSL joins, so the whole name need not occur in the file.
 fn text(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
     match texts {
         ["pe", ".", "version_info", "[", _, "]", "==" | "contains" | "startswith" | "endswith", text] => {

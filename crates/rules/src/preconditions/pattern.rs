@@ -22,12 +22,12 @@ pub(super) struct Pattern<'a> {
     /// The identifier including `$`, or just `$` for an anonymous pattern.
     pub(super) name: &'a str,
     pub(super) precondition: Precondition,
-    /// Every literal that a match can start with. `None` unless there are only a few such literals.
+    /// All literals that a match can start with, or `None` if there are more than a few or they are unknown.
     pub(super) prefixes: Option<Vec<u32>>,
     pub(super) exact_matches: Option<ExactMatches>,
 }
 
-/// A set of literals such that every match is exactly one of them.
+/// A complete list of the literals that a pattern can match.
 #[derive(Clone, Debug)]
 pub(super) struct ExactMatches {
     pub(super) literals: Vec<u32>,
@@ -43,7 +43,7 @@ struct PatternInfo {
     exact_matches: Option<ExactMatches>,
 }
 
-/// Maximum length of a literal. Much shorter prefixes are already selective.
+/// Maximum length of a literal. Longer patterns are truncated, because even a much shorter prefix rules out most files.
 const MAX_LITERAL: usize = 256;
 /// Maximum length of a fixed jump that is expanded into wildcard bytes.
 const MAX_EXPANDED_JUMP: usize = 32;
@@ -51,7 +51,7 @@ const MAX_EXPANDED_JUMP: usize = 32;
 const MAX_DEPTH: usize = 20;
 
 impl<'a> Pattern<'a> {
-    /// Analyses a rule's patterns, given the words after `strings:`. Returns `None` if they are not recognised.
+    /// Analyses a rule's patterns, given the tokens after `strings:`. Returns `None` if the syntax is not recognised.
     pub(super) fn read(mut words: &[Word<'a>], analysis: &Analysis<'_>) -> Option<Vec<Self>> {
         let mut patterns = Vec::new();
         while let [name, equal, first, rest @ ..] = words {
@@ -224,7 +224,8 @@ pub(super) fn mask_of(byte: u8, nocase: bool) -> u8 {
     }
 }
 
-/// Returns the Base64 characters that depend only on `text` when it starts at offset `before` in a 3-byte group.
+/// Encodes `text` in Base64 as if it started at offset `before` in a 3-byte group. Omits the characters at either end
+/// that also depend on neighbouring bytes.
 fn encode(text: &[u8], before: usize, alphabet: &[u8; 64]) -> Vec<u8> {
     let mut bytes = vec![0_u8; before];
     bytes.extend(text);
@@ -315,14 +316,14 @@ struct Hex<'p> {
     run: Literal,
     /// Whether the pattern so far is a single run of consecutive bytes.
     is_whole: bool,
-    /// The runs and their gaps, or `None` once a gap is unknown.
+    /// The runs of consecutive bytes read so far, with the gaps between them. `None` if the size of any gap is unknown.
     pieces: Option<Vec<Piece>>,
     /// Minimum and maximum gap before the current run.
     gap: (usize, usize),
 }
 
 impl Hex<'_> {
-    /// Ends the current run. `gap` is the minimum and maximum distance to the next run, if known.
+    /// Ends the current run of consecutive bytes. `gap` is the minimum and maximum distance to the next run, if known.
     fn end_run(&mut self, gap: Option<(usize, usize)>) {
         let run = std::mem::take(&mut self.run);
         self.preconditions.push(self.analysis.contains(&run));
@@ -438,7 +439,8 @@ fn jump(words: &[Word<'_>]) -> Option<(usize, usize)> {
     }
 }
 
-/// Splits the words after an opening parenthesis into alternatives. Also returns the words after the closing one.
+/// Splits the tokens after an opening parenthesis into alternatives. Also returns the tokens after the closing
+/// parenthesis.
 fn alternatives<'o, 'a>(words: &'o [Word<'a>]) -> Option<(Vec<&'o [Word<'a>]>, &'o [Word<'a>])> {
     let mut depth = 0_usize;
     let mut start = 0;

@@ -16,22 +16,22 @@ use super::{
 const MAX_DEPTH: usize = 20;
 /// Maximum length of a run of consecutive bytes. A longer run would not rule out noticeably more files.
 const MAX_RUN: usize = 128;
-/// Maximum number of alternative literals tracked per run.
+/// Maximum number of alternative literals tracked for one run of consecutive characters in a regular expression.
 const MAX_ALTERNATIVES: usize = 24;
 
-/// libyara's `RE_MAX_RANGE`. A larger repetition bound compiles only if truncation to 32 bits brings it into range, so
-/// libyara then uses a different number from the one written.
+/// Maximum repetition bound, equal to libyara's `RE_MAX_RANGE`. libyara truncates a bound to 32 bits before checking
+/// this limit. A larger bound may therefore compile, but with a different value from the one written.
 const MAX_REPEAT: usize = 32_767;
 
-/// If a gap can be longer than this, libyara splits the expression at the gap, matches both parts separately, and
-/// checks the distance between them.
+/// Gap length above which libyara splits a regular expression at the gap. libyara then matches the two parts separately
+/// and checks the distance between them.
 const SPLIT_THRESHOLD: usize = 200;
 
-/// Returns a precondition for each part of `/expression/flags` that libyara matches separately, or `None` if the
-/// expression is not recognised.
+/// Derives the preconditions of `/expression/flags`. Returns `None` if the expression is not recognised.
 ///
-/// The number of parts does not depend on `wide`. One part may match wide and the next narrow, with any bytes between
-/// them.
+/// libyara splits an expression at long gaps and matches the parts separately, so the result has one precondition per
+/// part. The number of parts does not depend on `wide`. One part may match as wide text and the next as ASCII, with any
+/// bytes between them.
 pub(super) fn analyze(
     source_text: &str,
     nocase: bool,
@@ -58,7 +58,8 @@ struct Reader<'r> {
     nocase: bool,
     wide: bool,
     depth: usize,
-    /// Preconditions of the parts before the latest split.
+    /// The preconditions of the expression's completed parts. A part ends at a long gap, where libyara splits the
+    /// expression.
     parts: Vec<Precondition>,
     analysis: &'r Analysis<'r>,
 }
@@ -67,7 +68,7 @@ struct Reader<'r> {
 struct Repetition {
     low: usize,
     high: usize,
-    /// Whether libyara splits the expression here if the repeated atom is a dot.
+    /// Whether this repetition, when applied to `.`, forms a gap at which libyara splits the expression.
     splits: bool,
 }
 
@@ -80,11 +81,14 @@ enum Atom {
     Group(Precondition, Option<Vec<Literal>>),
 }
 
-/// Maximum variation in the gap between two pieces. A more variable gap ends the chain.
+/// Maximum difference between the longest and shortest possible gap between two literals of a `Chain`. A more variable
+/// gap ends the chain.
 const MAX_GAP: usize = 64;
-/// Maximum number of pieces per chain. More add little selectivity, and matching recurses once per piece.
+/// Maximum number of literals in a `Chain`. More literals would rule out few additional files, and matching recurses
+/// once per literal.
 pub(super) const MAX_PIECES: usize = 64;
-/// Minimum number of known bytes outside a chain's longest piece. With fewer, the chain is not worth its extra cost.
+/// Minimum number of known bytes that a `Chain` must have in addition to its longest literal. With fewer bytes,
+/// checking the whole chain is not worth the extra cost.
 const MIN_EXTRA_BYTES: usize = 2;
 
 /// Literals separated by bounded gaps. For example, `p\^?o\^?w` is a `p`, then an `o` after 0 or 1 bytes, and so on.
@@ -137,7 +141,7 @@ impl Chain {
 struct Sequence<'p> {
     analysis: &'p Analysis<'p>,
     preconditions: Vec<Precondition>,
-    /// The alternative literals of the current run.
+    /// The literals that the current run of consecutive characters can match.
     alternatives: Vec<Literal>,
     /// Whether `alternatives` describes the whole sequence.
     is_whole: bool,
@@ -165,7 +169,7 @@ impl Sequence<'_> {
         Some(())
     }
 
-    /// Replaces `alternatives` with its cross product with `ends`.
+    /// Replaces `alternatives` with every concatenation of a current alternative and a literal from `ends`.
     fn join(&mut self, ends: &[Literal]) -> Option<()> {
         let mut joined = Vec::with_capacity(self.alternatives.len() * ends.len());
         for (alternative, end) in
@@ -355,7 +359,8 @@ impl Reader<'_> {
         })
     }
 
-    /// Parses a character class after its opening bracket. Returns the bits that all members share.
+    /// Parses a character class after its opening bracket. Returns the class as a masked byte, which keeps only the
+    /// bits that are the same in all of the class's characters.
     fn class(&mut self) -> Option<Atom> {
         let mut members = [false; 256];
         // Whether the class has members that are not in `members`.

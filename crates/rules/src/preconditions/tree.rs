@@ -1,5 +1,5 @@
-//! The expression tree for preconditions. A precondition may accept a file that the rule does not match, but never
-//! rejects a file that the rule matches.
+//! The expression tree for preconditions. Every file that matches a rule satisfies the rule's precondition. Other files
+//! may satisfy the precondition too.
 
 use serde::{Deserialize, Serialize};
 use types::FileTypeConstraint;
@@ -7,7 +7,7 @@ use types::FileTypeConstraint;
 pub(super) use super::literal::Literal;
 use super::value::{Test, Value};
 
-/// A piece of a pattern, with the minimum and maximum gap to the previous piece.
+/// A literal fragment of a pattern, with its minimum and maximum distance from the previous fragment.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Piece {
     pub min_gap: usize,
@@ -45,7 +45,7 @@ pub enum Precondition {
     Imphash([u8; 16]),
     /// A PE file exports a function with exactly this name.
     Exports(u32),
-    /// The precondition holds for a string variable, evaluated as if it were the file.
+    /// The inner precondition holds for the value of a string variable, instead of for the file's content.
     Text(TextVariable, Box<Precondition>),
     All(Vec<Precondition>),
     AtLeast(usize, Vec<Precondition>),

@@ -1,4 +1,4 @@
-//! Parses integer expressions over a file's size and bytes, and comparisons between them. The prefilter evaluates them.
+//! Parses integer expressions and comparisons that use a file's size and bytes. Evaluation is left to the prefilter.
 
 use serde::{Deserialize, Serialize};
 use yara_x_parser::cst::SyntaxKind;

@@ -6,7 +6,8 @@ use crate::lexer::{Kind, Lexer, has_unsafe_bytes};
 
 /// Returns the byte range of each top-level statement, from its first token to its last.
 ///
-/// Returns `None` if the source is certainly invalid. Otherwise the source is valid if every statement is.
+/// Returns `None` if the source is certainly invalid. Otherwise, validating each statement is enough to validate the
+/// whole source.
 pub(crate) fn statement_ranges(text: &str) -> Option<Vec<Range<usize>>> {
     if has_unsafe_bytes(text) {
         return None;
@@ -40,8 +41,8 @@ fn end_of_rule(lexer: &mut Lexer<'_>) -> Option<usize> {
     }
 }
 
-/// Returns whether `gap`, which consists of whitespace and comments, has a form feed or vertical tab outside its
-/// comments. The lexer skips those characters, but `yara-x-parser` rejects them.
+/// Returns whether `gap` has a form feed or vertical tab outside comments. Our lexer skips those characters, but
+/// `yara-x-parser` rejects them. `gap` must consist of whitespace and comments.
 fn has_page_breaks(gap: &str) -> bool {
     let mut lexer = Lexer::new(gap);
     gap.bytes().enumerate().any(|(at, byte)| matches!(byte, 0x0b | 0x0c) && lexer.advance_to(at))

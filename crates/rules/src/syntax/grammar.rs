@@ -1,6 +1,6 @@
-//! Recognizes the common forms of a statement. `yara-x-parser` accepts every statement that this grammar accepts.
+//! Recognizes the common forms of a statement. This grammar accepts a subset of what `yara-x-parser` accepts.
 //!
-//! Each method consumes one construct, and returns `None` if the tokens do not continue with it.
+//! Each method consumes one construct, or returns `None` if the next tokens do not form that construct.
 
 use yara_x_parser::cst::SyntaxKind::{self, *};
 
@@ -51,7 +51,7 @@ impl Grammar<'_> {
         self.continues_with(sequence).then(|| self.at += sequence.len())
     }
 
-    /// Consumes a nested construct, or nothing if it fails.
+    /// Tries to parse a nested construct with `construct`. On failure, backtracks to the starting token.
     fn attempt(&mut self, construct: impl FnOnce(&mut Self) -> Option<()>) -> Option<()> {
         if self.depth == MAX_DEPTH {
             self.attempts_left = 0;
@@ -187,7 +187,7 @@ impl Grammar<'_> {
         }
     }
 
-    /// Consumes a quantifier that is a single token, and `of`.
+    /// Consumes a single-token quantifier followed by the keyword `of`.
     fn quantified(&mut self) -> Option<()> {
         (self.eat(QUANTIFIERS) || self.eat(&[INTEGER_LIT])).then(|| self.expect(&[OF_KW]))?
     }

@@ -47,7 +47,7 @@ pub(crate) struct Rule<'a> {
     patterns: Range<usize>,
 }
 
-/// A token. An operator has the kind of its symbol, whatever it means there: `*` is always `ASTERISK`.
+/// A token. An operator's `kind` depends only on its symbol, not on its meaning: `*` is always `ASTERISK`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Word<'a> {
     pub(crate) kind: SyntaxKind,

@@ -113,7 +113,8 @@ fn digits_length(bytes: &[u8]) -> usize {
     bytes.iter().take_while(|byte| byte.is_ascii_digit()).count()
 }
 
-/// Returns the length of a string or regular expression that is closed and certainly fits into libyara's buffer.
+/// Returns the length of the string or regular expression at the start of `bytes`. Returns `None` if it is unclosed or
+/// might exceed libyara's buffer.
 fn quoted_length(bytes: &[u8]) -> Option<usize> {
     end_of_quoted(bytes, 0).ok().filter(|length| *length <= MAX_TEXT_BYTES)
 }

@@ -21,8 +21,8 @@ pub(crate) fn wildcard_prefixes(text: &str) -> Vec<Range<usize>> {
     rule_wildcards(text).iter().map(|Wildcard { prefix, range }| range.start..range.start + prefix.len()).collect()
 }
 
-/// Returns each word and star that is preceded by `(` or `,` and followed by `,` or `)`. The star of a multiplication
-/// is never followed by `,` or `)`.
+/// Finds each `prefix*` in a rule set. A match must come after `(` or `,` and before `,` or `)`. This excludes
+/// multiplications, where `*` is always followed by an operand.
 pub(super) fn rule_wildcards(text: &str) -> Vec<Wildcard<'_>> {
     if !text.contains('*') {
         return Vec::new();

@@ -38,11 +38,12 @@ const BUNDLE: &str = "bundle";
 const SKIP: &str = "skip";
 const MESSAGES: &str = "messages";
 const STATISTICS: &str = "statistics";
-/// Exit code of a compiler that failed to start. It writes the reason to standard output.
+/// Exit code of a compiler process whose setup failed. The process writes the reason to standard output.
 const EXIT_SETUP_FAILED: u8 = 3;
 /// Memory limit of [`check_each_within`] and [`compile_bundle`].
 const MEMORY_LIMIT_BYTES: u64 = 2 << 30;
-/// Maximum response size. It fits millions of errors and bounds the output of a compromised compiler.
+/// Maximum size of a compiler process's response. This is enough for millions of errors, and limits the output of a
+/// compromised compiler.
 const MAX_RESPONSE_BYTES: u64 = 512 << 20;
 
 #[derive(Debug, thiserror::Error)]
@@ -197,7 +198,8 @@ fn call<Q: Serialize, A: DeserializeOwned>(operation: &str, request: &Q) -> Resu
     call_within(operation, request, None)
 }
 
-/// Starts a compiler and blocks until it responds, so that the thread that spawned the compiler outlives the compiler.
+/// Starts a compiler process, sends it `request`, and blocks until it responds. Blocking keeps the calling thread
+/// alive, which matters because the kernel kills the compiler when that thread exits.
 fn call_within<Q: Serialize, A: DeserializeOwned>(
     operation: &str,
     request: &Q,

@@ -7,8 +7,8 @@ use std::{fs::File, io, os::unix::fs::FileExt as _};
 
 use rustix::fs::fstat;
 
-/// Maximum size of content whose length is unknown. Such content cannot be mapped and must be held in memory, and it
-/// may be endless.
+/// Maximum number of bytes read from a file whose real size is unknown. Such a file cannot be memory-mapped, so it must
+/// be copied into memory. It may also be endless.
 pub const MAX_UNSIZED_BYTES: usize = 64 << 20;
 const PAGE_BYTES: usize = 4096;
 /// Length of the read that probes for the end of a file. Some kernel files accept only reads whose length is a multiple
@@ -44,10 +44,10 @@ pub fn read_to_end<'b>(file: &File, size: u64, buffer: &'b mut Vec<u8>) -> io::R
     }
 }
 
-/// Returns whether the content ends before or after `size`, the size that the file reported.
+/// Returns whether the file's real length differs from `size`, the size that the file system reported.
 ///
-/// Returns `false` if the file now reports a different size. In that case the file was modified, and the earlier size
-/// was not wrong.
+/// Returns `false` if the reported size has changed since then, because that indicates a modified file rather than a
+/// wrong size.
 pub fn has_wrong_size(file: &File, size: u64) -> io::Result<bool> {
     let has_byte = |offset| read_at(file, &mut [0; PROBE_BYTES], offset).map(|read| read > 0);
     let ends_at_size = !has_byte(size)? && (size == 0 || has_byte(size - 1)?);

@@ -1,4 +1,5 @@
-//! Logs each notice about a missing sandbox feature only once, although every scanner prints the notices at startup.
+//! Deduplicates notices about missing sandbox features. Every scanner prints these notices at startup, but each notice
+//! is logged only once.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -10,7 +11,8 @@ pub(crate) const NO_LANDLOCK: &str =
 static LOGGED: [(&str, AtomicBool); 2] =
     [(NO_NAMESPACES, AtomicBool::new(false)), (NO_LANDLOCK, AtomicBool::new(false))];
 
-/// Returns whether `line` is a known notice, and logs it the first time.
+/// Returns whether `line` is a notice about a missing sandbox feature. Logs each such notice only the first time that
+/// it is seen.
 pub(crate) fn log_once(line: &str) -> bool {
     let notice = LOGGED.iter().find(|(notice, _)| *notice == line);
     if notice.is_some_and(|(_, is_logged)| !is_logged.swap(true, Ordering::Relaxed)) {

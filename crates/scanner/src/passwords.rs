@@ -12,11 +12,13 @@ use serde::{Deserialize, Serialize};
 
 /// The password with which malware samples are customarily exchanged.
 const DEFAULT_PASSWORD: &[u8] = b"infected";
-/// Maximum number of passwords in a file. Every one of them may have to be tried on an archive.
+/// Maximum number of passwords in a password file. The number is limited because an encrypted archive may require
+/// trying every password.
 pub const MAX_PASSWORDS: usize = 1_000;
 const MAX_FILE_BYTES: u64 = 1 << 20;
 
-/// A list of passwords that starts with `infected`. Its `Debug` output shows only their number.
+/// A list of archive passwords. The first password is always `infected`. The `Debug` output shows only the number of
+/// passwords.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Passwords(Vec<Vec<u8>>);
 

@@ -27,9 +27,9 @@ use crate::{
 
 /// First argument that selects scanner mode.
 const SUBCOMMAND: &str = "scanner";
-/// First argument of a scanner that is already in its own namespaces.
+/// The first command-line argument of a scanner process that already runs in its own Linux namespaces.
 const ISOLATED_SUBCOMMAND: &str = "scanner-alone";
-/// Second argument of a scanner, followed by `=` and a number.
+/// The flag that sets a scanner's memory limit. It is the second command-line argument, in the form `FLAG=NUMBER`.
 pub(crate) const MEMORY_FLAG: &str = "--memory-limit-bytes";
 /// glibc tunables that keep freed memory in the process. Compiling a small program uses megabytes of memory for about 1
 /// ms. If that memory were returned, the kernel would have to zero it again for every compilation.
@@ -41,14 +41,14 @@ pub(crate) const MALLOC_TUNABLES: &str =
 /// Configuration for starting scanners.
 #[derive(Clone, Debug)]
 pub struct Launcher {
-    /// The program that implements the hidden subcommand, normally the current one.
+    /// The executable to run with the hidden `scanner` subcommand. Normally this is the current executable.
     pub executable: PathBuf,
     /// The name shown in process listings.
     pub name: &'static str,
     pub sandbox: Sandbox,
     pub file_timeout: Duration,
     pub settings: Settings,
-    /// Whether to use the prefilter, so that each file is scanned only with units that may match it.
+    /// Whether to use the prefilter, which skips the units that cannot match a file.
     pub prefilter: bool,
 }
 
@@ -113,7 +113,7 @@ pub(crate) struct Process {
     last_line: String,
 }
 
-/// Maximum number of lines logged per scanner, so that a compromised one cannot flood the log.
+/// Maximum number of standard error lines logged per scanner, so that a compromised scanner cannot flood the log.
 const MAX_LINES: usize = 100;
 /// Maximum number of characters logged per line.
 const MAX_LINE_CHARS: usize = 500;
@@ -183,7 +183,7 @@ impl Process {
         Ok(())
     }
 
-    /// Reads standard error once. Call this only when it is readable or closed.
+    /// Performs one read from the scanner's standard error. Call this only when that pipe is readable or closed.
     fn read_stderr(&mut self) {
         let Some(stderr) = &self.stderr else { return };
         let mut buffer = [0; 4096];

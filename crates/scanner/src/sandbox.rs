@@ -1,5 +1,5 @@
-//! The sandbox for processes that handle untrusted files or rules. They can only compute, read the descriptors they
-//! receive, and respond.
+//! The sandbox for processes that handle untrusted files or rules. A sandboxed process can only compute, read from the
+//! file descriptors that it receives, and send responses.
 //!
 //! There are 4 layers: `no_new_privs`, resource limits, Landlock (no paths or ports) and a seccomp allowlist. System
 //! calls outside the allowlist fail with `EPERM` instead of killing the process, so that a newer libc can fall back to
@@ -46,7 +46,8 @@ pub struct Sandbox {
     pub memory_limit_bytes: u64,
 }
 
-/// Maximum number of open descriptors: up to 4 batches in the socket and inbox, plus the scanner's own.
+/// Maximum number of open file descriptors in a scanner. This allows for 4 queued batches of files, plus 16 descriptors
+/// for the scanner itself.
 const MAX_OPEN_FILES: u64 = 4 * MAX_FILES_PER_BATCH as u64 + 16;
 
 impl Sandbox {
@@ -120,9 +121,11 @@ fn deny_clone3_filter() -> Result<BpfProgram, seccompiler::BackendError> {
 
 /// Builds the seccomp filter for the calling process.
 ///
-/// `newfstatat` and `statx` are rejected: both resolve a path even with `AT_EMPTY_PATH`, a filter cannot see whether
-/// the path is empty, and Landlock does not restrict them. `File::metadata` and the `fstat` of some glibc versions
-/// use them, so sandboxed code calls `rustix::fs::fstat`.
+/// The filter rejects `newfstatat` and `statx`, because they could be used to probe paths. Both calls accept a path
+/// even with `AT_EMPTY_PATH`. seccomp cannot check that the path is empty, and Landlock does not restrict these calls.
+///
+/// Sandboxed code must use `rustix::fs::fstat`, because `File::metadata` and the `fstat` of some glibc versions make
+/// the rejected calls.
 fn syscall_filter(mode: Mode) -> Result<BpfProgram, seccompiler::BackendError> {
     let masked_eq = |argument, mask, value| {
         SeccompCondition::new(argument, SeccompCmpArgLen::Dword, SeccompCmpOp::MaskedEq(mask), value)

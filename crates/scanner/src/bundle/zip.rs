@@ -10,7 +10,8 @@ const LIMITS: ArchiveLimits = ArchiveLimits { max_depth: 1, max_members: 100_000
 /// The directory of metadata that macOS adds to archives.
 const MACOS_METADATA: &str = "__MACOSX/";
 
-/// Returns the rule files and the other files. Fails unless every member is readable, so that no rule is lost silently.
+/// Unpacks a ZIP archive, and returns its rule files and its other files separately. Fails if any member is unreadable,
+/// so that no rule is lost silently.
 pub(super) fn unpack(bytes: &[u8]) -> Result<(Contents, Contents), String> {
     let mut members = members(bytes)?;
     members.retain(|_, content| !is_link(content));

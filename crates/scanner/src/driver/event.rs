@@ -6,7 +6,7 @@ use supervision::{ExitCause, RetryDecision};
 
 use crate::wire::{CompileFailure, FalseNegative, ProgramId, ScanOutcome, UnitCost};
 
-/// A reply from a scanner, or its unexpected exit. `T` is the context of a file.
+/// A reply from a scanner, or the scanner's unexpected exit. `T` is the data that the caller attached to each file.
 #[derive(Debug)]
 pub enum Event<T> {
     /// The scanner finished compiling a program. The program is usable only if there are no failures.
@@ -22,8 +22,9 @@ pub enum Event<T> {
 pub struct ScannedFile<T> {
     pub context: T,
     pub outcome: ScanOutcome,
-    /// Units that match the file although the prefilter skipped them. The `outcome` field includes their hits. Callers
-    /// must still report these units, because the prefilter may have wrongly skipped them for other files too.
+    /// Prefilter false negatives: units that were skipped but do match the file. `outcome` already includes the hits of
+    /// these units. Callers must still report the units, because the prefilter may have wrongly skipped them for other
+    /// files too.
     pub false_negatives: Vec<FalseNegative>,
 }
 

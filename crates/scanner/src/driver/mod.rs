@@ -45,13 +45,13 @@ pub struct ScanInput<T> {
     pub index_percent: Option<u8>,
 }
 
-/// The supervisor's side of one scanner. `T` is the context of a file.
+/// Controls one scanner process from the parent process. `T` is the data that the caller attaches to each file.
 ///
 /// Uses blocking I/O. Call [`Driver::start`] on a thread that outlives the scanner, and finish with [`Driver::stop`] or
 /// [`Driver::abort`].
 #[derive(Debug)]
 pub struct Driver<T> {
-    /// Maximum time for which one call blocks, so that the caller can notice cancellation.
+    /// Maximum time for which a method of the driver blocks, so that the caller can notice cancellation.
     poll_interval: Duration,
     /// The instant from which all times passed to `lifecycle` are measured.
     created_at: Instant,
@@ -112,12 +112,14 @@ impl<T> Driver<T> {
         self.in_flight.is_empty() && self.loading.is_none()
     }
 
-    /// Returns whether scanners keep failing. If no file is to blame, scanners probably cannot run on this machine.
+    /// Returns whether the scanner keeps failing after restarts. Unless a file caused the failures, scanners probably
+    /// cannot run on this machine.
     pub fn is_crash_looping(&self) -> bool {
         self.lifecycle.consecutive_failures() >= MAX_CONSECUTIVE_FAILURES
     }
 
-    /// Returns whether fewer than `max_batches` batches are in flight, and none is an isolated retry.
+    /// Returns whether another batch may be sent. Returns `false` if `max_batches` batches are in flight, or if a file
+    /// is being retried alone after a crash.
     pub fn has_capacity(&self, max_batches: usize) -> bool {
         let is_isolated = self.in_flight.front().is_some_and(|file| file.is_isolated);
         !is_isolated && self.in_flight.iter().filter(|file| file.starts_batch).count() < max_batches
@@ -128,15 +130,15 @@ impl<T> Driver<T> {
         self.in_flight.iter().map(|file| &file.context)
     }
 
-    /// Returns the last file that the scanner started, unless its result has been received.
+    /// Returns the file that the scanner started most recently, or `None` if that file's result has already arrived.
     pub fn current_file(&mut self) -> Option<&T> {
         let last_started = self.running.as_mut()?.process.progress.last();
         self.in_flight.iter().find(|file| file.sequence == last_started).map(|file| &file.context)
     }
 
-    /// Starts a scanner, which has no programs loaded. The driver must not already have a running scanner.
+    /// Starts a new scanner process, with no rules loaded. No scanner may be running yet.
     ///
-    /// During restart backoff, sleeps for at most the poll interval and returns `false`.
+    /// If the restart backoff has not elapsed, sleeps for at most the poll interval and returns `false` instead.
     pub fn start(&mut self, launcher: &Launcher) -> Result<bool, ProcessError> {
         if !self.record(LifecycleEvent::WorkAvailable).contains(&Action::Start) {
             std::thread::sleep(self.poll_timeout());
@@ -193,7 +195,7 @@ impl<T> Driver<T> {
         self.queue(&Request::Scan { program, files }, descriptors)
     }
 
-    /// Sends queued requests and, unless the scanner is idle, waits for at most the poll interval for a reply.
+    /// Sends the queued requests. If a reply is outstanding, then waits up to the poll interval for the reply.
     ///
     /// Afterwards, call [`Driver::next_event`] until it returns `None`.
     pub fn wait(&mut self) {
@@ -203,7 +205,8 @@ impl<T> Driver<T> {
         *is_broken |= waited.is_err();
     }
 
-    /// Returns the next event, if any. Kills the scanner if it hangs, and blocks only to reap a dead one.
+    /// Returns the next event, if any. Kills the scanner if it has hung. This method blocks only while reaping a dead
+    /// scanner.
     pub fn next_event(&mut self) -> Option<Event<T>> {
         loop {
             let running = self.running.as_mut()?;
@@ -240,14 +243,13 @@ impl<T> Driver<T> {
         self.reap();
     }
 
-    /// Queues a request. If queueing fails, kills the scanner, which would otherwise continue without having received
-    /// the request.
+    /// Queues a request. If queueing fails, kills the scanner so that it does not keep running after missing a request.
     fn queue(&mut self, request: &Request, descriptors: Vec<Arc<File>>) -> Result<(), wire::Error> {
         let Some(Running { process, .. }) = &mut self.running else { return Ok(()) };
         process.connection.queue(request, descriptors).inspect_err(|_| process.kill())
     }
 
-    /// Pairs results with their files, which are then no longer in flight.
+    /// Pairs each result with its file, and removes those files from `in_flight`.
     fn complete(&mut self, results: Vec<FileResult>, mut false_negatives: Vec<FalseNegative>) -> Vec<ScannedFile<T>> {
         let mut files = Vec::with_capacity(results.len().min(self.in_flight.len()));
         for FileResult { sequence, outcome } in results {

@@ -1,4 +1,5 @@
-//! Computes the result of an inspection from a file's content. It parses archives, so it must run in the sandbox.
+//! Examines a file's content to answer an inspection request. This module parses archives, so it must run in the
+//! sandbox.
 
 use std::ops::{
     ControlFlow::{Break, Continue},
@@ -34,7 +35,8 @@ struct Examiner<'r> {
 }
 
 impl Examiner<'_> {
-    /// Describes the first member with this hash. Names need not be unique, so they cannot identify a member.
+    /// Describes the first archive member with the given SHA-256. Members are identified by hash because their names
+    /// need not be unique.
     fn find_member(&self, bytes: &[u8], sha256: Digest) -> Outcome {
         let mut found = None;
         let report = self.unpack(bytes, &self.request.name, &mut |path, content| {

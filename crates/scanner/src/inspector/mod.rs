@@ -38,17 +38,18 @@ use crate::{
 
 /// First argument that selects inspector mode.
 pub(crate) const SUBCOMMAND: &str = "--inspect-file";
-/// First argument of an inspector that is already in its own namespaces.
+/// The first command-line argument of an inspector process that already runs in its own Linux namespaces.
 pub(crate) const ISOLATED_SUBCOMMAND: &str = "--inspect-file-alone";
-/// Maximum response size. It is several times the largest valid one, and bounds the output of a compromised process.
+/// Maximum size of an inspector's response, which limits the output of a compromised process. The limit is several
+/// times the size of the largest valid response.
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
-/// Time that the process gets beyond [`Request::time_limit`], to start, hash the file and respond.
+/// Extra time allowed on top of [`Request::time_limit`] for the inspector process to start, hash the file and respond.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);
 
 /// The parts of a file to report.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Request {
-    /// The SHA-256 that the file must have. Nothing is unpacked or reported otherwise.
+    /// The expected SHA-256 of the file. If the hash differs, nothing is unpacked or reported.
     pub sha256: Digest,
     /// The last component of the file's path. The single member of a compressed file is named after it.
     pub name: String,
@@ -79,7 +80,7 @@ pub enum Outcome {
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Report {
     pub size: u64,
-    /// The bytes of each requested window, up to the end of the content.
+    /// The bytes of each requested range. Ranges are cut off at the end of the content.
     pub windows: Vec<Vec<u8>>,
     pub details: Option<Details>,
 }

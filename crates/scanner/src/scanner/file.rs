@@ -1,4 +1,5 @@
-//! Reads or maps one file, scans it and its members, and hashes and indexes it if requested.
+//! Scans one file and its archive members, after reading or memory-mapping the file. Also hashes and indexes the file
+//! if requested.
 
 use std::{fs::File, os::unix::fs::FileExt, time::Duration};
 

@@ -15,23 +15,24 @@ use crate::{
     wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
 };
 
-/// Once the hits in one stored file exceed this size, each further hit keeps only its first match.
+/// Total size of an archive's hits above which details are dropped. Each further hit keeps only its first pattern
+/// match.
 const DETAILED_HIT_BYTES: usize = 8 << 20;
-/// Size of the hits in one stored file at which unpacking stops. This is enough for about 50,000 findings, and leaves
-/// room in a reply for the other files of the batch and for member hashes.
+/// Total size of an archive's hits at which unpacking stops. This is enough for about 50,000 findings. The limit leaves
+/// room in the scanner's reply for member hashes and for the other files in the batch.
 const MAX_HIT_BYTES: usize = 32 << 20;
 
-/// A stored file whose members are to be scanned.
+/// A top-level file whose archive members are to be scanned.
 pub(super) struct Container<'a> {
     pub(super) path: &'a [u8],
     pub(super) owner: &'a str,
     pub(super) unpack: &'a Unpack,
     pub(super) passwords: &'a Passwords,
-    /// The deadline for the stored file and all its members.
+    /// The deadline for scanning the top-level file and all its members.
     pub(super) deadline: Instant,
 }
 
-/// The results for a stored file so far.
+/// The results collected so far for a top-level file and its members.
 pub(super) struct Results {
     pub(super) hits: Vec<Hit>,
     pub(super) rule_failures: Vec<RuleFailure>,

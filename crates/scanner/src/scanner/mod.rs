@@ -171,7 +171,7 @@ struct ScanContext {
     file_timeout: Duration,
     reporting: Reporting,
     trace: Option<wire::Trace>,
-    /// For files small enough to be read instead of mapped.
+    /// Read buffer for small files. Larger files are memory-mapped instead.
     buffer: Vec<u8>,
     signatures: content_index::Builder,
     users: UserNames,

@@ -8,9 +8,9 @@ use types::Digest;
 pub(super) struct Indexer<'a> {
     pub(super) builder: &'a mut Builder,
     pub(super) percent: u8,
-    /// The size in the manifest, which queries use as `filesize`.
+    /// The file's size according to the segment's manifest. Index queries use this value as `filesize`.
     pub(super) size: u64,
-    /// The end of the file's timeout. Indexing uses only the time that the scan has left over.
+    /// The deadline for both scanning and indexing the file. Indexing gets only the time that remains after the scan.
     pub(super) deadline: Instant,
 }
 

@@ -22,8 +22,8 @@ impl Tracer {
         Ok(Self { rules, options: TraceOptions { console: *console, module_fields: *module_fields } })
     }
 
-    /// Adds trace output to the outcome of a scan. If the trace fails, the file's outcome becomes a failure, unless the
-    /// outcome already reports an error.
+    /// Adds trace output (console messages and module data) to the outcome of a scan. If tracing fails, the outcome
+    /// becomes a failure. An earlier error in the outcome is kept.
     pub(super) fn add_output(&self, outcome: &mut ScanOutcome, file: &File, reporting: Reporting, timeout: Duration) {
         let ScanOutcome::Scanned { size, output, rule_failures, .. } = outcome else { return };
         // `File::metadata` calls `statx`, which the sandbox rejects.

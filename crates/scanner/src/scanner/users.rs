@@ -25,7 +25,8 @@ impl UserNames {
         Self(names)
     }
 
-    /// Returns the user name, or the UID if it has no name. Empty if there is no owner: see [`crate::wire::owner_of`].
+    /// Returns the user name for the UID `owner`, or the UID as text if the name is unknown. Returns an empty string if
+    /// the file has no owner: see [`crate::wire::owner_of`].
     pub(super) fn name_of(&self, owner: Option<u32>) -> String {
         let Some(owner) = owner else { return String::new() };
         self.0.get(&owner).cloned().unwrap_or_else(|| owner.to_string())

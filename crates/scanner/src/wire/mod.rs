@@ -32,14 +32,15 @@ use crate::Passwords;
 /// are just as fast as larger ones.
 pub const MAX_FILES_PER_BATCH: usize = 64;
 
-/// Maximum total file size per message, so that results for large files do not wait for other files.
+/// Maximum total size of the files in one batch. The limit keeps a large file's result from being delayed by other
+/// files in the same batch.
 pub const MAX_BYTES_PER_BATCH: u64 = 2 << 20;
 
 /// Maximum frame size. A larger frame is a bug: rulesets are at most 16 MiB each, and a job fits in a gRPC message.
 const MAX_FRAME_BYTES: usize = 1 << 30;
 
-/// Maximum reply size. It is 100 times the size of the results that thousands of rules produce for one file, but small
-/// enough that a compromised scanner cannot exhaust the worker's memory.
+/// Maximum size of a scanner's reply. The limit keeps a compromised scanner from exhausting the worker's memory. One
+/// file scanned with thousands of rules produces about 1% of this size.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
 /// Result size above which a scanner replies before it has finished the batch.
@@ -59,7 +60,7 @@ pub enum Request {
     Load {
         program: ProgramId,
         parts: Vec<LoadPart>,
-        /// Whether to use the prefilter, so that each file is scanned only with units that may match it.
+        /// Whether to use the prefilter, which skips the units that cannot match a file.
         prefilter: bool,
     },
     /// Sets the passwords for the files that follow.
@@ -76,7 +77,8 @@ pub enum Request {
 /// libyara limits and reporting options for a scanner. Hunts use the default.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct Settings {
-    /// Whether the caller checks that the rules compile. The scanner then compiles a rule only when a file needs it.
+    /// Whether the caller takes responsibility for checking that the rules compile. If so, the scanner compiles each
+    /// rule lazily, on first use.
     pub rules_are_checked: bool,
     pub stack_slots: Option<u32>,
     pub patterns_per_rule: Option<u32>,
@@ -112,7 +114,8 @@ pub struct FileToScan {
     pub enrichment: Option<EnrichmentVars>,
     /// The settings for unpacking the file if it is an archive. `None` disables unpacking.
     pub unpack: Option<Unpack>,
-    /// Requests a signature for the content index, with a bitmap of this percentage of the file's size.
+    /// If set, the scanner also builds the file's content index entry. The value is the size of the entry's bitmap, as
+    /// a percentage of the file's size.
     pub index_percent: Option<u8>,
     /// UID of the owner, or `None` for a bucket object. The scanner cannot see the host's UIDs itself.
     pub owner: Option<u32>,
@@ -195,11 +198,11 @@ pub struct FalseNegative {
     pub part: usize,
     pub unit: Digest,
     pub rule: String,
-    /// The file that revealed the false negative.
+    /// The sequence number of the file that revealed the false negative.
     pub sequence: u64,
 }
 
-/// A part that failed to compile. The remaining parts compile without it.
+/// A ruleset (part) that failed to compile. The program's other parts can be compiled without this part.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CompileFailure {
     pub part: usize,
@@ -227,7 +230,8 @@ pub enum ScanOutcome {
         /// The output of the trace that [`Settings::trace`] requested.
         #[serde(with = "engine::as_bytes")]
         output: Vec<u8>,
-        /// The encoded [`content_index::Signature`]. Empty unless one was requested and could be built in time.
+        /// The file's encoded [`content_index::Signature`]. Empty if indexing was not requested or did not finish in
+        /// time.
         #[serde(with = "engine::as_bytes")]
         signature: Vec<u8>,
     },
@@ -246,7 +250,7 @@ pub struct RuleFailure {
     pub unit: Digest,
     pub rule: String,
     pub reason: String,
-    /// The exception that becomes the file's outcome if none of the other rules matches the file.
+    /// The outcome to record for the file if no other rule matches.
     pub exception: Exception,
 }
 

@@ -7,14 +7,15 @@ use rustix::{
     io::{Errno, fcntl_dupfd_cloexec, read, write},
 };
 
-/// A shared counter of started files, from which the supervisor determines the file that a scanner crashed on.
+/// A shared counter of the files that a scanner has started. After a crash, the supervisor reads the counter to
+/// identify the file that was being scanned.
 ///
-/// It is an `eventfd`, so it costs one system call per file and causes no wakeups. Reporting over the socket would
-/// either wake the supervisor for every file or identify only the batch.
+/// The counter is an `eventfd`, so it costs one system call per file and causes no wakeups. Reporting over the socket
+/// would either wake the supervisor for every file or identify only the batch.
 #[derive(Debug)]
 pub struct Progress {
     counter: OwnedFd,
-    /// Sequence number of the last file that this end knows was started. Initially 0.
+    /// Sequence number of the most recently started file, as far as this process knows. Initially 0.
     last: u64,
 }
 

@@ -174,8 +174,8 @@ impl BlockingConnection {
 struct Outgoing {
     bytes: Vec<u8>,
     sent: usize,
-    /// The descriptors to send with the frame's first byte. They are shared with the caller, which checks each file
-    /// after it has been scanned.
+    /// The file descriptors to send with the frame's first byte. The caller also keeps a reference to each file, in
+    /// order to check the file after the scan.
     descriptors: Vec<Arc<File>>,
 }
 
@@ -187,8 +187,8 @@ pub enum Received<T> {
     Closed,
 }
 
-/// The supervisor's end of the socket. Writes never block, because a blocking write could deadlock with a scanner that
-/// is itself blocked while sending results.
+/// The supervisor's end of the socket, which uses non-blocking writes. A blocking write could deadlock if the scanner
+/// were blocked on sending results at the same time.
 #[derive(Debug)]
 pub struct Connection {
     socket: OwnedFd,
@@ -202,7 +202,7 @@ impl Connection {
         Self { socket, inbox: Inbox::new(max_reply_bytes), outbox: VecDeque::new() }
     }
 
-    /// Queues a frame for sending. The caller's limit on batches in flight bounds the queue.
+    /// Queues a frame for sending. The queue stays bounded because the caller limits the number of batches in flight.
     pub fn queue<T: Serialize>(&mut self, value: &T, descriptors: Vec<Arc<File>>) -> Result<(), Error> {
         self.outbox.push_back(Outgoing { bytes: encode(value, MAX_FRAME_BYTES)?, sent: 0, descriptors });
         Ok(())

@@ -8,7 +8,7 @@ use types::{ArchiveLimits, ArchiveReport, Digest};
 use super::EnrichmentVars;
 use crate::Passwords;
 
-/// Maximum number of [`Unpacked::member_hashes`], which then take 17 MB of a reply.
+/// Maximum number of [`Unpacked::member_hashes`]. This many hashes take 17 MB in a reply.
 pub const MAX_MEMBER_HASHES: usize = 500_000;
 
 /// How to unpack a file if it is an archive.
@@ -17,13 +17,13 @@ pub struct Unpack {
     pub limits: ArchiveLimits,
     /// Size limit for each member, in bytes.
     pub max_member_bytes: u64,
-    /// The passwords to try. They are sent in a separate request, and only when they differ from those of the previous
-    /// file.
+    /// The passwords to try. They are sent to the scanner in a separate request, and only when the list changes from
+    /// one file to the next.
     #[serde(skip)]
     pub passwords: Arc<Passwords>,
     /// Whether to return [`Unpacked::member_hashes`].
     pub hash_members: bool,
-    /// Enrichment data by the SHA-256 of a member. Other members get the defaults.
+    /// Enrichment data for archive members, keyed by SHA-256. Members without an entry get the default values.
     pub member_enrichment: BTreeMap<Digest, EnrichmentVars>,
 }
 

@@ -12,10 +12,10 @@ use crate::{VersionId, manifest};
 pub struct Announcement {
     pub format: u32,
     pub epoch: u64,
-    /// A random ID chosen when the object is created. If the object is lost and recreated, the epoch restarts under a
-    /// new lineage. Within one lineage, a lower epoch means a stale copy.
+    /// A random ID that is chosen when `announced.json` is created. If the file is lost and recreated, it gets a new ID
+    /// and `epoch` restarts. If two copies have the same ID, the copy with the lower epoch is stale.
     pub lineage: Option<String>,
-    /// The version to serve, unless one is pinned.
+    /// The dataset version to serve, unless `pin` is set.
     pub version: Option<VersionId>,
     /// The preferred rollback target.
     pub previous: Option<VersionId>,
@@ -109,16 +109,16 @@ impl Announcement {
         self.bad.get(&version)
     }
 
-    /// Removes the pin and returns the version that was pinned. The announced version, which is never bad, is served
-    /// again.
+    /// Removes the pin and returns the version that was pinned. Servers then return to the announced version, which is
+    /// never marked bad.
     pub fn unpin(&mut self) -> Result<VersionId, ChangeError> {
         self.pin.take().ok_or(ChangeError::NotPinned)
     }
 
-    /// Marks the announced version bad and announces the version in the field `previous`. If that version is missing or
-    /// bad, announces the newest good version in `existing` that is older than the announced version.
+    /// Rolls back by marking the announced version bad and announcing `previous` instead.
     ///
-    /// Returns the bad version and the newly announced one.
+    /// If `previous` is missing or bad, the replacement comes from `existing`: the newest good version that is older
+    /// than the announced version. Returns the version that was marked bad and its replacement.
     pub fn roll_back(
         &mut self,
         existing: &[VersionId],

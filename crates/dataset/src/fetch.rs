@@ -120,7 +120,7 @@ impl FetchError {
         matches!(self, Self::Write { source, .. } if matches!(source.kind(), StorageFull | QuotaExceeded))
     }
 
-    /// Returns whether the partial download can be resumed. It cannot if the shard does not exist, the manifest's
+    /// Returns whether the partial download can be resumed. Returns `false` if the shard does not exist, the manifest's
     /// digests are inconsistent, or a local write failed.
     pub fn is_resumable(&self) -> bool {
         match self {
@@ -279,7 +279,7 @@ impl FetchFile<'_> {
         layout::file(self.version, self.shard, &self.file.name)
     }
 
-    /// Returns the local copy of a chunk if it matches its digest.
+    /// Reads a chunk from the local file, and returns it if it has the expected digest.
     async fn read_local(
         &self,
         target: Arc<File>,
@@ -340,7 +340,7 @@ impl FetchFile<'_> {
 }
 
 /// Returns a task that prepares `dir` for a download. The task creates a directory for each shard, and removes all
-/// files that do not belong to the shards.
+/// unrelated files.
 fn clear(dir: PathBuf, shards: &[&ShardEntry]) -> impl FnOnce() -> io::Result<()> + Send + use<> {
     let shards = shards.iter().map(|shard| {
         let names: BTreeSet<String> = shard.files.iter().map(|file| file.name.clone()).collect();

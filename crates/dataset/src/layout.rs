@@ -21,7 +21,7 @@ pub(crate) fn file(version: VersionId, shard: u16, name: &str) -> String {
     format!("{VERSIONS}/{version}/{}/{name}", shard_dir_name(shard))
 }
 
-/// Returns the key that permanently reserves a sequence number for one builder.
+/// Returns the key of the object that permanently reserves a version's sequence number for one build.
 pub(crate) fn sequence(sequence: u32) -> String {
     format!("sequences/{sequence:06}.json")
 }
@@ -30,8 +30,8 @@ pub(crate) const SEQUENCES: &str = "sequences";
 /// Prefix of the markers for versions that are being removed.
 pub(crate) const REMOVED: &str = "removed";
 
-/// Returns the key of a version's removal marker. Pruning writes the marker before it deletes the manifest, and deletes
-/// the marker after the last file.
+/// Returns the key of the object that marks a dataset version as being removed. Pruning first writes this marker, then
+/// deletes the manifest and the files, and deletes the marker last.
 pub(crate) fn removal_marker(version: VersionId) -> String {
     format!("{REMOVED}/{version}.json")
 }
@@ -46,8 +46,8 @@ pub(crate) fn build(id: &str) -> String {
     format!("{BUILDS}/{id}")
 }
 
-/// Returns the prefix of one attempt's files. Each attempt has its own prefix, because several machines may build the
-/// same shard.
+/// Returns the key prefix for the files from one attempt to build a shard. Each attempt has its own prefix, because
+/// several machines may build the same shard.
 pub(crate) fn attempt(id: &str, shard: u16, attempt: &str) -> String {
     format!("{BUILDS}/{id}/{}/{attempt}", shard_dir_name(shard))
 }
@@ -56,18 +56,20 @@ pub(crate) fn part_file(id: &str, shard: u16, attempt: &str, name: &str) -> Stri
     format!("{BUILDS}/{id}/{}/{attempt}/{name}", shard_dir_name(shard))
 }
 
-/// Returns the key of a shard's completion record, written by the first machine that uploads all its files.
+/// Returns the key of a shard's completion record. The first machine to upload all of the shard's files writes the
+/// record.
 pub(crate) fn part(id: &str, shard: u16) -> String {
     format!("{BUILDS}/{id}/{}.json", shard_dir_name(shard))
 }
 
-/// Returns the key of a build's finish plan. The first attempt to finish the build stores its choices there, such as
-/// the sequence number, so that retries reuse them.
+/// Returns the key of the object that stores the manifest values chosen for a build, such as the sequence number. The
+/// first attempt to finish the build writes the object, and retries reuse the values.
 pub(crate) fn finish_plan(id: &str) -> String {
     format!("{BUILDS}/{id}/finish.json")
 }
 
-/// Returns the key that records which version a build produced. It outlives the build's other objects.
+/// Returns the key of the object that records which dataset version a build produced. This object is kept when the
+/// build's other objects are deleted.
 pub(crate) fn finished(id: &str) -> String {
     format!("finished/{id}.json")
 }

@@ -4,10 +4,9 @@ use std::{cell::Cell, convert::Infallible, io, sync::mpsc, thread, time::Duratio
 
 use tokio::sync::oneshot;
 
-/// Bytes that a low-priority thread processes between sleeps: about 0.2 ms of hashing or copying.
+/// Number of bytes that a low-priority thread processes between sleeps: about 0.2 ms of hashing or copying.
 ///
-/// The sleeps are needed because, regardless of its nice value, a running thread keeps its core for several
-/// milliseconds unless it sleeps.
+/// Without the sleeps, the thread would keep its core for several milliseconds at a time, regardless of its nice value.
 const SLICE_BYTES: usize = 256 << 10;
 /// The shortest possible sleep, used to yield the core.
 const YIELD_SLEEP: Duration = Duration::from_nanos(1);

@@ -1,4 +1,5 @@
-//! The manifest, which describes one version. It is written last and validated on every read.
+//! The manifest, which describes one dataset version. A build writes the manifest after all other files. Every read of
+//! a manifest validates it.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +11,7 @@ use crate::{ContentDigest, MAX_SHARDS, SlotRange, VersionId};
 
 /// The format version that this release reads and writes.
 pub const FORMAT: u32 = 1;
-/// Size of the chunks that are hashed separately, so that an error can locate the corruption.
+/// Size in bytes of a file chunk. Each chunk is hashed separately, so that an error can report where a file is corrupt.
 pub const CHUNK_BYTES: u64 = 4 << 20;
 /// Maximum manifest size. The manifest for 2 TiB of data is about 36 MB.
 pub const MAX_MANIFEST_BYTES: u64 = 256 << 20;
@@ -30,7 +31,8 @@ pub struct Manifest {
     pub created_at_ms: Timestamp,
     pub builder: Builder,
     pub source: Source,
-    /// The prefix that clients prepend to a stored key in lookups. It is included when computing the hash slot.
+    /// The prefix that clients prepend to a stored key in lookups. A key's hash slot is computed with the prefix
+    /// included.
     pub key_prefix: String,
     pub keys: u64,
     /// Total size of keys and values in bytes.
@@ -101,7 +103,8 @@ pub enum Error {
 impl Manifest {
     /// Parses and validates the manifest that is stored under `version`.
     pub fn parse(bytes: &[u8], version: VersionId) -> Result<Self, Error> {
-        /// The format number alone. It is parsed first, because a newer format may have a different structure.
+        /// A manifest's format number, without the other fields. The number is parsed first, because a newer format may
+        /// have a different structure.
         #[derive(Deserialize)]
         struct Versioned {
             format: u32,

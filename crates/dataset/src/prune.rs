@@ -20,8 +20,8 @@ use crate::{Announcement, Repository, VersionId, layout, repository::Error};
 pub struct RetentionPolicy {
     /// Number of newest versions to keep, regardless of the other rules.
     pub newest: usize,
-    /// Additional versions to keep, such as versions that are still in use although the announcement does not mention
-    /// them.
+    /// Additional dataset versions to keep. For example, a version may still be in use although `announced.json` does
+    /// not mention it.
     pub protected: BTreeSet<VersionId>,
     /// Grace period for unfinished builds, measured from their start.
     pub build_grace_period: Duration,
@@ -50,11 +50,11 @@ pub enum RemovalReason {
 #[derive(Clone, Copy, Debug)]
 struct StoredVersion {
     version: VersionId,
-    /// Whether its manifest exists.
+    /// Whether the version's manifest exists.
     exists: bool,
-    /// Whether it has a removal marker.
+    /// Whether a prune has marked the version as being removed.
     has_marker: bool,
-    /// When its build began, if known.
+    /// Start time of the version's build, if known.
     started_at: Option<Timestamp>,
 }
 
@@ -88,10 +88,10 @@ impl Repository {
         Ok(removals)
     }
 
-    /// Removes one version, resuming any earlier attempt.
+    /// Removes one dataset version, resuming any interrupted removal.
     ///
-    /// Returns `false` if the version must be kept, because it has since been announced or pinned or its build has
-    /// finished.
+    /// Returns `false` and keeps the version if it was announced, pinned or completed by its build after being selected
+    /// for removal.
     pub async fn remove(&self, removal: &Removal) -> Result<bool, Error> {
         let (version, store) = (removal.version, self.store());
         let (marker, manifest) = (layout::removal_marker(version), layout::manifest(version));

@@ -8,8 +8,8 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-/// Maximum delay that the limiter makes up for by allowing later reads to start early. On busy cores every sleep
-/// overruns, so without catching up the configured rate would never be reached.
+/// Maximum amount of lost time that the rate limiter recovers by starting later reads early. On busy cores, every sleep
+/// lasts longer than requested. Without this recovery, reads would never reach the configured rate.
 const MAX_CATCH_UP: Duration = Duration::from_millis(20);
 
 /// A limit in bytes per second for downloads or background reads. Clones share one limit.
@@ -36,8 +36,8 @@ impl RateLimit {
         }
     }
 
-    /// Accounts for `bytes` that were already read and returns how long to sleep. Use it in callers that cannot wait
-    /// asynchronously.
+    /// Counts `bytes` that were already read against the rate limit, and returns how long to sleep. Intended for
+    /// callers that cannot wait asynchronously.
     pub fn pause_after(&self, bytes: u64) -> Duration {
         self.pause_at(Instant::now(), bytes)
     }

@@ -14,8 +14,8 @@ use crate::{
     random::random_id,
 };
 
-/// Maximum number of compare-and-swap attempts. Each conflict means that another writer succeeded, and the number of
-/// concurrent writers is far below this limit.
+/// Maximum number of compare-and-swap attempts for one update. An attempt fails only when another writer succeeds.
+/// There are far fewer concurrent writers than this, so the limit should never be reached.
 const MAX_CONFLICTS: u32 = 1000;
 
 /// One dataset in object storage. Cheap to clone.
@@ -76,8 +76,8 @@ impl Repository {
         Ok(Self { store, name: Name::new(last).ok() })
     }
 
-    /// Returns the last segment of the URL, if it is a valid dataset name. Each manifest records the name it was built
-    /// under.
+    /// Returns the last path segment of the URL, if that segment is a valid dataset name. Each manifest separately
+    /// records the dataset name that its build used.
     pub fn name(&self) -> Option<&Name> {
         self.name.as_ref()
     }
@@ -162,8 +162,8 @@ impl Repository {
         Ok(bad)
     }
 
-    /// Checks that a version still exists, since a concurrent prune may remove it while it is being announced or
-    /// pinned.
+    /// Checks that a dataset version still exists. A concurrent prune may have removed the version while it was being
+    /// announced or pinned.
     async fn ensure_exists(&self, version: VersionId) -> Result<(), Error> {
         match self.store.size(&layout::manifest(version)).await? {
             Some(_) => Ok(()),
@@ -240,8 +240,8 @@ impl Repository {
         Some(self.store.local_path(layout::ANNOUNCEMENT)?.parent()?.to_owned())
     }
 
-    /// Returns the directory of a shard in a local repository, where it can be opened in place. Returns `None` for a
-    /// remote one.
+    /// Returns the directory of a shard in a local repository, so that the shard can be opened without a download.
+    /// Returns `None` for a remote repository.
     pub fn local_shard(&self, version: VersionId, shard: u16) -> Option<PathBuf> {
         self.store.local_path(&layout::shard(version, shard))
     }

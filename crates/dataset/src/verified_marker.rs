@@ -1,7 +1,7 @@
-//! The `verified.json` marker, which records the verified files of a local version so that a restart need not hash them
-//! again.
+//! The `verified.json` marker, which records the verified files of a downloaded dataset version. After a restart, the
+//! server need not hash those files again.
 //!
-//! It stores each file's size, modification time and inode. It is a cache, not tamper protection: a change that
+//! The marker stores each file's size, modification time and inode. It is a cache, not tamper protection: a change that
 //! preserves all three goes undetected.
 
 use std::{collections::BTreeMap, fs, io, os::unix::fs::MetadataExt as _, path::Path};

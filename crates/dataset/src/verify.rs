@@ -16,8 +16,8 @@ use crate::{
     manifest::{CHUNK_BYTES, FileEntry, ShardEntry},
 };
 
-/// Maximum number of records between progress callbacks. With the byte limit below, a step takes about 0.1 ms of CPU
-/// time.
+/// Maximum number of records to verify between progress callbacks. Together with the byte limit below, this keeps the
+/// callbacks about 0.1 ms of CPU time apart.
 const RECORDS_PER_STEP: u64 = 256;
 const BYTES_PER_STEP: u64 = 128 << 10;
 
@@ -124,9 +124,10 @@ fn check_file(path: &Path, expected: &FileEntry, on_progress: OnProgress<'_>) ->
     }
 }
 
-/// Reads every record with RocksDB checksums enabled, and checks the count, size, digest and hash slots.
+/// Reads every record with RocksDB checksums enabled. Checks the record count, total size, content digest and hash
+/// slots against the manifest.
 ///
-/// If the shard has locator tables, also checks that every record can be found through those tables.
+/// If the shard has locators (hash tables of record positions), also checks that they find every record.
 pub fn content(dir: &Path, key_prefix: &str, shard: &ShardEntry, on_progress: OnProgress<'_>) -> Result<(), Error> {
     // A small private cache is enough, because each record is read once.
     let read_mode = ReadMode::Cached(shard::BlockCache::new(8 << 20));

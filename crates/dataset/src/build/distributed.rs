@@ -37,7 +37,7 @@ pub struct BuildIdError {
     text: String,
 }
 
-/// The record of a finished build.
+/// The stored record of which dataset version a distributed build produced.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct Finished {
     pub(super) version: VersionId,
@@ -96,7 +96,8 @@ impl Build {
         Ok(Part { source_bytes_read, ..part })
     }
 
-    /// Returns the shard if an earlier attempt has built it. Fails if that attempt had a different input.
+    /// Returns the shard's completion record if an earlier attempt has already built the shard. Fails if the earlier
+    /// attempt used a different source or different options.
     async fn existing_part(&self, shard: u16, id: &BuildId, repository: &Repository) -> Result<Option<Part>, Error> {
         if let Some(part) = read_part(repository.store(), id, shard).await? {
             return self.check_part(id, &part).map(|()| Some(part));

@@ -23,8 +23,8 @@ use crate::{ContentDigest, Manifest, Repository, VersionId, layout, manifest::Bu
 /// downloaded and uploaded again. There, 8 concurrent copies need about 320 MiB.
 const MAX_REQUESTS: usize = 8;
 
-/// The manifest values, such as the sequence number, that the first call of [`Build::finish`] chose for a build. The
-/// rest of the manifest is deterministic.
+/// The manifest values that could differ between attempts to finish a build, such as the sequence number. The first
+/// call of [`Build::finish`] stores these values, so that retries write the same manifest.
 #[derive(Debug, Serialize, Deserialize)]
 struct FinishPlan {
     sequence: u32,
@@ -34,10 +34,11 @@ struct FinishPlan {
 }
 
 impl Build {
-    /// Assembles the uploaded shards into a version. Repeated calls return the same version.
+    /// Assembles the uploaded shards into a dataset version. Repeated calls return the same version.
     ///
-    /// Returns [`Error::PartMissing`] if a shard has not been built, and another error if the shards differ in their
-    /// parameters or source. If the source must be stable, the shards must also match [`Build::listing`].
+    /// Returns [`Error::PartMissing`] if a shard has not been built. Also fails if the shards were built with different
+    /// options or from different sources. If the source must stay unchanged during the build, the shards must also have
+    /// been built from [`Build::listing`].
     pub async fn finish(self, id: &BuildId, repository: &Repository) -> Result<Built, Error> {
         self.check_options()?;
         let should_announce = self.announce;
@@ -80,7 +81,7 @@ impl Build {
         Ok(manifest)
     }
 
-    /// Reads the record of each shard, and checks it against this step's parameters.
+    /// Reads the completion record of each shard. Checks that each shard was built with the same options as `self`.
     async fn read_parts(&self, store: &Store, id: &BuildId) -> Result<Vec<Part>, Error> {
         let read = |shard| async move {
             let missing = || Error::PartMissing { build: id.clone(), shard, total: self.shards };
@@ -90,7 +91,7 @@ impl Build {
         stream::iter(0..self.shards).map(read).buffered(MAX_REQUESTS).try_collect().await
     }
 
-    /// Allocates a sequence number, or reuses the one from an earlier attempt.
+    /// Chooses the new version's sequence number, or reuses the choice of an earlier attempt to finish the build.
     async fn plan_finish(
         &self,
         id: &BuildId,
@@ -120,8 +121,8 @@ impl Build {
     }
 }
 
-/// Copies the files of the parts into a version. After an error, it starts no more copies and waits for those in
-/// flight.
+/// Copies the uploaded shard files into the directory of `version`. After an error, starts no more copies and waits for
+/// the running copies to end.
 async fn copy_files(store: &Store, id: &BuildId, parts: &[Part], version: VersionId) -> Result<(), Error> {
     let mut keys = Vec::new();
     for Part { entry, attempt, .. } in parts {

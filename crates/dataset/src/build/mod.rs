@@ -73,13 +73,13 @@ pub struct Build {
     pub on_duplicate: OnDuplicate,
     /// Approximate memory budget in bytes for buffered rows and writer state. At least [`MIN_MEMORY`] is used.
     ///
-    /// The budget is exceeded if a single row is larger than it. If the budget per core is small, shards are split into
-    /// smaller files.
+    /// A single very large row can exceed the budget. If the budget per core is small, shards are split into smaller
+    /// files.
     pub memory: usize,
-    /// Directory for sorted runs and shards, which need about twice the size of the keys and values.
+    /// Directory for temporary sort files and shards. They need about twice the size of the keys and values.
     ///
-    /// Defaults to the dataset's directory if it is local, so that finished files can be linked instead of copied, and
-    /// to the system's temporary directory otherwise.
+    /// For a local dataset, the default is the dataset's directory, so that finished files can be linked instead of
+    /// copied. Otherwise, the default is the system's temporary directory.
     pub temp_dir: Option<PathBuf>,
     pub announce: bool,
     pub builder: Builder,
@@ -221,7 +221,7 @@ impl Build {
     }
 }
 
-/// Runs `work`, dropping it if `stop` completes first. Do not use it for work that writes to the dataset.
+/// Runs `work`, and drops it if `stop` completes first. Do not use this function for work that writes to the dataset.
 async fn cancellable<T>(
     stop: Pin<&mut impl Future<Output = ()>>,
     work: impl Future<Output = Result<T, Error>>,

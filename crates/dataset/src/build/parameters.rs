@@ -8,10 +8,11 @@ use types::Digest;
 
 use super::{Build, Listing, OnDuplicate, Value};
 
-/// The options that determine how keys are divided among shards. A version whose shards disagree on them is corrupt.
+/// The build options that determine how keys are divided among shards. All shards of a dataset version must use the
+/// same values, or the version would be corrupt.
 const LAYOUT_OPTIONS: [&str; 3] = ["partitioned", "shards", "prefix"];
 
-/// The value of each option by its name on the command line. Absent options are null.
+/// The values of the build options, keyed by command-line name. Options that are not set are null.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Parameters(BTreeMap<String, serde_json::Value>);
 
@@ -52,15 +53,16 @@ impl Build {
         self.listing.as_ref().and_then(Listing::fingerprint)
     }
 
-    /// Returns the digest of the parameters and the source's listing, or `None` if the source has no fingerprint.
+    /// Returns a digest of the build options and the source's file listing, or `None` if the listing has no
+    /// fingerprint.
     pub(super) fn input_digest(&self) -> Option<Digest> {
         Some(self.parameters().input_digest(self.fingerprint()?))
     }
 
-    /// Compares this step's parameters with those of an earlier step.
+    /// Checks that this step of a distributed build has the same options as an earlier step.
     ///
-    /// For an unpartitioned build, only [`LAYOUT_OPTIONS`] are compared. That is enough, because such a build also
-    /// checks that all steps read the same rows.
+    /// For an unpartitioned source, only [`LAYOUT_OPTIONS`] are compared. The other options need no comparison, because
+    /// a separate check confirms that all steps read the same rows.
     pub(super) fn check_parameters(&self, earlier: &Parameters) -> Result<(), ParameterMismatch> {
         let describe = |value: &serde_json::Value| match value {
             serde_json::Value::Null | serde_json::Value::Bool(false) => "not set".to_owned(),

@@ -15,12 +15,14 @@ pub struct Part {
     pub entry: ShardEntry,
     /// Number of source rows in this shard, including dropped duplicates.
     pub rows: u64,
-    /// Total size of the source files that this call read. It is 0 if the shard already existed.
+    /// Total size of the source files that were read by the call that returned this value. 0 if the shard already
+    /// existed.
     #[serde(skip)]
     pub source_bytes_read: u64,
     /// Digest of all rows of an unpartitioned source, as this machine read them.
     pub(super) source: Option<ContentDigest>,
-    /// The attempt that wrote the files. Two attempts at the same shard do not produce identical bytes.
+    /// The ID of the build attempt that wrote the shard's files. Attempts must be told apart, because building the same
+    /// shard twice does not produce identical bytes.
     pub(super) attempt: String,
     pub(super) parameters: Option<Parameters>,
     /// The fingerprint of the listing of the whole source.
@@ -37,7 +39,7 @@ pub(super) struct Partition {
 }
 
 impl Build {
-    /// Returns the record of a shard that this build wrote.
+    /// Creates the completion record for a shard that this build wrote.
     pub(super) fn new_part(&self, entry: ShardEntry, rows: u64, attempt: String) -> Part {
         let files = self.sources_for(Some(entry.index)).map(|(_, source)| source.path.display().to_string());
         let partition =
@@ -46,8 +48,8 @@ impl Build {
         Part { entry, rows, source_bytes_read: 0, source: None, attempt, parameters, fingerprint, partition }
     }
 
-    /// Checks that a stored part was built with the same parameters as this step. If the source must be stable, also
-    /// checks that the part was built from the same listing.
+    /// Checks that a completed shard was built with the same options as `self`. If the source must stay unchanged
+    /// during the build, also compares the source's file listing.
     pub(super) fn check_part(&self, id: &BuildId, part: &Part) -> Result<(), Error> {
         let (build, shard) = (id.clone(), part.entry.index);
         match &part.parameters {
@@ -65,7 +67,7 @@ impl Build {
         Ok(())
     }
 
-    /// Checks that the parts together hold each row of one source exactly once.
+    /// Checks that the completed shards come from the same source, and together hold each row exactly once.
     pub(super) fn check_parts(&self, id: &BuildId, parts: &[Part]) -> Result<(), Error> {
         let first_digest = parts.iter().find_map(|part| part.source);
         for part in parts {
@@ -101,7 +103,8 @@ fn check_files_read_once(id: &BuildId, parts: &[Part]) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns the input digest of the parts, or `None` unless all have the same one.
+/// Returns the digest of the options and source listing that all shards were built from. Returns `None` if the shards
+/// differ, or did not record this information.
 pub(super) fn common_input(parts: &[Part]) -> Option<Digest> {
     let mut inputs = parts.iter().map(|part| Some(part.parameters.as_ref()?.input_digest(part.fingerprint?)));
     let first = inputs.next()?;

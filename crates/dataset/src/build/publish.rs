@@ -24,7 +24,7 @@ pub struct Built {
     pub manifest: Manifest,
     /// The outcome of the announcement, or `None` if none was requested.
     pub announced: Option<AnnounceOutcome>,
-    /// Total size of the source files that this call read. It is 0 for [`Build::finish`].
+    /// Total size of the source files that were read. 0 for [`Build::finish`], which reads no source files.
     pub source_bytes_read: u64,
 }
 

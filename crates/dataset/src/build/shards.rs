@@ -22,11 +22,11 @@ use crate::{
 
 /// Number of rows between progress reports.
 const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
-/// Divisor of [`Build::memory`] that gives the writers' combined budget (25%). In-memory rows take almost 50%, and read
-/// buffers for spilled runs take 25%.
+/// The shard writers together may use [`Build::memory`] divided by this number (25%). In-memory rows take almost 50%,
+/// and the buffers for reading sorted rows back from disk take 25%.
 const WRITER_MEMORY_DIVISOR: u64 = 4;
-/// Lower bound on the maximum number of keys per file. Smaller files would save at most about 1.3 MB of memory per
-/// build thread, and the server would need more than that to open the extra files.
+/// Smallest allowed value for the limit on keys per shard file. Smaller files would save at most about 1.3 MB of memory
+/// per build thread. The server would need more memory than that to open the extra files.
 const MIN_FILE_KEYS: u64 = 64 << 10;
 const MIN_FILE_BYTES: u64 = 64 << 20;
 /// Ratio of file size to index size. The index has one entry of about 100 bytes per 4 KiB block.
@@ -37,7 +37,7 @@ const FILE_TO_INDEX_RATIO: u64 = 32;
 pub(super) struct WrittenShards {
     pub(super) shards: Vec<ShardEntry>,
     pub(super) rows: u64,
-    /// See [`Sorted::source`].
+    /// Digest of all source rows, if it was computed. See [`Sorted::source`].
     pub(super) source: Option<ContentDigest>,
     pub(super) source_bytes_read: u64,
 }
@@ -92,7 +92,8 @@ struct WriterBudget {
 }
 
 impl WriterBudget {
-    /// Returns the largest file limits that keep all writers within their share of the memory.
+    /// Returns the limits on keys and bytes per shard file. The limits are as high as each writer's share of the memory
+    /// allows.
     fn layout(&self) -> Layout {
         let number = |number: usize| u64::try_from(number).unwrap_or(u64::MAX);
         let per_writer = number(self.memory) / WRITER_MEMORY_DIVISOR / number(self.threads).max(1);

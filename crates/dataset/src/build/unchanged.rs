@@ -1,7 +1,8 @@
-//! Detects a build that would repeat an earlier one.
+//! Detects that a build has the same input as an earlier build.
 //!
-//! A version's input digest is stored with its sequence number rather than in its manifest. It therefore outlives
-//! pruning, and a rolled-back version is recognized even after its files are gone.
+//! Each build records a digest of its input. The digest is stored in the object that reserves the version's sequence
+//! number, rather than in the manifest. Pruning keeps that object, so the input of a rolled-back version is recognized
+//! even after the version's files are gone.
 
 use std::collections::BTreeSet;
 
@@ -17,19 +18,19 @@ pub struct Unchanged {
     /// The newest version that is not marked bad.
     pub manifest: Manifest,
     pub is_announced: bool,
-    /// Set if the build was skipped because it has the same input as a rolled-back version. Holds that version, which
-    /// differs from the one in `manifest`.
+    /// The rolled-back version that has the same input as this build, if that is why the build was skipped. This is not
+    /// the version in `manifest`.
     pub rolled_back: Option<VersionId>,
 }
 
 impl Build {
     /// Checks whether this build can be skipped, and returns the reason if so.
     ///
-    /// A build can be skipped if its parameters and source listing match either the newest good version, or a
-    /// rolled-back version that is newer than the announced one.
+    /// A build can be skipped if it has the same options and source listing as the newest good version. A match with a
+    /// rolled-back version also counts, if that version is newer than the announced version.
     ///
-    /// Returns `None` if [`Build::announce`] is set and the matching version was never announced. If the build were
-    /// skipped, that data would never be served.
+    /// Returns `None` if [`Build::announce`] is set and the matching version was never announced. Skipping the build
+    /// would then leave the data unserved.
     pub async fn find_unchanged(&self, repository: &Repository) -> Result<Option<Unchanged>, Error> {
         let Some(input) = self.input_digest() else { return Ok(None) };
         let announcement = repository.announcement().await?;
@@ -51,16 +52,17 @@ impl Build {
     }
 }
 
-/// Returns whether the version in `manifest` was built, but neither it nor a newer version has been announced since.
+/// Returns whether neither the version in `manifest` nor any newer version has been announced.
 ///
-/// An older announced version does not prove this, because a user may have announced this version and then gone back.
-/// In that case, `announcement.previous` names this version.
+/// Checking the currently announced version is not enough. A user may have announced the version in `manifest` and then
+/// returned to an older version. `announcement.previous` reveals that case.
 fn was_never_announced(manifest: &Manifest, announcement: &Announcement) -> bool {
     let version = Some(manifest.version);
     announcement.version < version && announcement.previous != version && announcement.target() == manifest.parent
 }
 
-/// Returns the input digest of a version, or `None` if its build recorded none.
+/// Returns the digest of the options and source listing that a version was built from, or `None` if no digest was
+/// recorded.
 pub(super) async fn input_of(repository: &Repository, version: VersionId) -> Result<Option<Digest>, Error> {
     #[derive(Deserialize)]
     struct Reservation {

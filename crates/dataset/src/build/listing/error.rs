@@ -50,8 +50,8 @@ pub enum ListError {
 }
 
 impl ListError {
-    /// Returns the file whose change caused this error, or `None` if the error does not indicate a change. Assumes that
-    /// an earlier listing of the same source succeeded.
+    /// Returns the changed source file that caused this error, or `None` if the error has another cause. Call this only
+    /// if an earlier listing of the same source succeeded.
     pub(super) fn changed_file(&self) -> Option<PathBuf> {
         match self {
             Self::Io { path, source } => (source.kind() == io::ErrorKind::NotFound).then(|| path.clone()),

@@ -53,8 +53,8 @@ pub fn list_files(dir: &Path) -> Result<Vec<PathBuf>, ListError> {
     Ok(Walk::run(dir)?.files)
 }
 
-/// Returns the size and modification time of a regular file. The inode number is left out, because some network file
-/// systems report a different one on each machine.
+/// Returns a regular file's size and modification time, as a string for detecting changes. The inode number is left
+/// out, because on some network file systems it differs between machines.
 fn revision(metadata: &Metadata) -> Option<String> {
     metadata.is_file().then(|| format!("{} {}.{:09}", metadata.len(), metadata.mtime(), metadata.mtime_nsec()))
 }

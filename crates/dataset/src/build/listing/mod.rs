@@ -29,7 +29,7 @@ use super::{Error, Format, PartitionColumn, SourceFile};
 /// The marker that Spark and Hadoop write after all data files.
 const SUCCESS_MARKER: &str = "_SUCCESS";
 
-/// The locations of a source and the way to interpret them.
+/// The paths or URLs of a build's input, and the options for listing them.
 #[derive(Clone, Debug)]
 pub struct SourceSpec {
     /// Local paths or URLs of files and directories, in reading order.
@@ -38,8 +38,8 @@ pub struct SourceSpec {
     pub format: Option<Format>,
     /// The number of shards, if the source is partitioned by shard.
     pub partitions: Option<u16>,
-    /// Whether the source must be stable: no job may be writing to it, and its listing must be the same throughout the
-    /// build, on every machine. A partitioned source must always be stable, regardless of this field.
+    /// Whether the source must be stable. No job may be writing to a stable source, and every machine must see the same
+    /// files throughout the build. A partitioned source must always be stable, regardless of this field.
     pub require_stable: bool,
 }
 
@@ -49,23 +49,24 @@ pub struct Listing {
     spec: SourceSpec,
     /// A digest of the listing, or `None` if any file has no revision (ETag or modification time).
     fingerprint: Option<Digest>,
-    /// The path and revision of each file. Used to report which file changed between two listings.
+    /// The path of each file, with its size and its ETag or modification time. Used to report which file changed
+    /// between two listings.
     revisions: BTreeSet<(PathBuf, String)>,
     /// Directories of Delta or Hudi tables, whose transaction logs are ignored.
     pub tables_with_logs: BTreeSet<PathBuf>,
 }
 
-/// The contents of one location.
+/// The result of listing one path or URL of the source.
 #[derive(Debug, Default)]
 struct Found {
     /// The non-empty data files, sorted by name.
     files: Vec<FoundFile>,
-    /// The canonical path, if the location is local. It is needed because size and modification time alone do not
-    /// identify a file.
+    /// The canonical form of the listed path, or `None` for a remote source. The path is needed because size and
+    /// modification time alone do not identify a file.
     local_root: Option<PathBuf>,
     is_dir: bool,
     has_success_marker: bool,
-    /// A staging directory that holds files.
+    /// A Spark or Hadoop staging directory that still holds uncommitted files, if any.
     uncommitted: Option<PathBuf>,
     tables_with_logs: BTreeSet<PathBuf>,
 }
@@ -74,15 +75,17 @@ struct Found {
 struct FoundFile {
     /// The local path or URL.
     path: PathBuf,
-    /// The path below the location, or the file name if the location is the file itself.
+    /// The file's path relative to the listed directory. If the source names the file directly, this is the file name.
     name: PathBuf,
-    /// The size and the ETag or modification time, or `None` if nothing identifies the content, as for a pipe.
+    /// The file's size and its ETag or modification time, for detecting changes. `None` if these are unavailable, as
+    /// for a pipe.
     revision: Option<String>,
     object: Option<RemoteObject>,
 }
 
 impl SourceSpec {
-    /// Lists the source. Returns its files in the order of the locations, and sorted by name within a directory.
+    /// Lists the source's files. They follow the order of the paths in `from`, and are sorted by name within a
+    /// directory.
     pub async fn list(&self) -> Result<(Vec<SourceFile>, Listing), ListError> {
         let (mut files, mut revisions, mut tables_with_logs) = (Vec::new(), BTreeSet::new(), BTreeSet::new());
         let (mut fields, mut lacks_revision) = (Vec::new(), false);
@@ -110,8 +113,8 @@ impl SourceSpec {
         Ok((files, Listing { spec: self.clone(), fingerprint, revisions, tables_with_logs }))
     }
 
-    /// Returns a data file that is newer than its directory's `_SUCCESS` marker. Only sources that must be stable are
-    /// checked, and the check lists the source again.
+    /// Lists the source again, and returns a data file that is newer than its directory's `_SUCCESS` marker. Skips the
+    /// check if the source may change during the build.
     ///
     /// Such a file may mean that the source is still being copied. However, a finished copy looks the same if the
     /// marker was copied first. The result therefore justifies only a warning, and errors are ignored.
@@ -149,7 +152,8 @@ impl Listing {
         self.fingerprint
     }
 
-    /// Returns whether the source is partitioned or has [`SourceSpec::require_stable`].
+    /// Returns whether the source must stay unchanged during the build. This applies if the source is partitioned or
+    /// [`SourceSpec::require_stable`] is set.
     pub(super) fn must_be_stable(&self) -> bool {
         self.spec.must_be_stable()
     }
@@ -197,7 +201,7 @@ pub fn is_tool_metadata(name: &str) -> bool {
     name.starts_with('.') || (name.starts_with('_') && !name.contains('='))
 }
 
-/// Returns whether a directory name is one in which Spark or Hadoop keeps files until it commits them.
+/// Returns whether `name` is a directory name that Spark or Hadoop uses for uncommitted files.
 fn is_staging_dir(name: &str) -> bool {
     name == "_temporary" || name.starts_with(".spark-staging-")
 }

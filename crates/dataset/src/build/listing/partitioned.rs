@@ -8,7 +8,7 @@ use super::{Found, FoundFile, ListError};
 /// The name of the partition column that holds a row's shard.
 pub(crate) const SHARD_COLUMN: &str = "dragnet_shard";
 
-/// Checks that the job that writes the source has finished.
+/// Checks that the source has been completely written.
 pub(super) fn check_complete(location: &Path, found: &Found) -> Result<(), ListError> {
     if !found.is_dir {
         return Err(ListError::NotADirectory { file: location.to_owned() });

@@ -20,7 +20,7 @@ const MAX_DOWNLOADS: usize = 4;
 /// Number of bytes to collect before writing them to disk.
 const WRITE_BYTES: usize = 1 << 20;
 
-/// A source file in object storage, with the ETag that it had when it was listed.
+/// A source file in object storage, with its ETag at the time of the listing.
 #[derive(Clone, Debug)]
 pub struct RemoteObject {
     store: Store,
@@ -62,7 +62,7 @@ pub(super) async fn find(url: &str) -> Result<Found, ListError> {
     Ok(found)
 }
 
-/// Returns the staging directory that holds the object `key`, if there is one.
+/// Returns the Spark or Hadoop staging directory that holds the object `key`, if any.
 pub(super) fn staging_dir_of(key: &str) -> Option<&str> {
     let mut dirs = key.match_indices('/').map(|(end, _)| &key[..end]);
     dirs.find(|dir| dir.rsplit('/').next().is_some_and(is_staging_dir))
@@ -86,8 +86,8 @@ pub(super) async fn find_newer_than_marker(url: &str) -> Option<PathBuf> {
 
 /// Returns the object at `url`, or `None` if `url` may be a directory.
 ///
-/// Errors are ignored, because credentials for a directory may not allow this request. The listing that follows
-/// reports any problem with the storage.
+/// Errors are ignored, because credentials that are limited to a directory may not allow looking up `url` as an object.
+/// The caller then lists `url`, which reveals any real problem with the storage.
 async fn find_object(url: &str) -> Option<RemoteObject> {
     let (parent, name) = url.rsplit_once('/').filter(|(parent, _)| parent.contains("://"))?;
     let (store, key) = (Store::open_with_env_prefix(parent, ENV_PREFIX).ok()?, percent_decode(name));
@@ -135,7 +135,8 @@ impl RemoteObject {
         FoundFile { path, name: key.into(), revision, object: Some(self) }
     }
 
-    /// Copies the object to `target`. Returns [`Error::SourceChanged`] if its ETag is no longer the listed one.
+    /// Copies the object to `target`. Returns [`Error::SourceChanged`] if the object's ETag has changed since the
+    /// listing.
     async fn download(self, url: PathBuf, target: PathBuf, progress: &(dyn Fn(u64) + Sync)) -> Result<(), Error> {
         let failed = |error| match error {
             store::Error::NotFound { .. } => Error::SourceChanged { file: url.clone() },

@@ -16,8 +16,8 @@ pub(super) struct Arena {
 
 #[derive(Clone, Copy, Debug)]
 struct Entry {
-    /// A copy of the 8 key bytes that the sort is currently comparing. It avoids the CPU cache miss of reading the key
-    /// itself.
+    /// A copy of the 8 key bytes that the sort is currently comparing. The copy avoids the CPU cache miss of reading
+    /// the key itself.
     word: u64,
     offset: usize,
     row: u64,
@@ -26,7 +26,7 @@ struct Entry {
     shard: u16,
 }
 
-/// A row in an arena.
+/// A row in the in-memory sort buffer.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ArenaRow<'a> {
     pub(super) shard: u16,
@@ -44,7 +44,7 @@ impl Arena {
         self.entries.is_empty()
     }
 
-    /// Returns whether another row fits within the limit. An empty arena accepts any row.
+    /// Returns whether another row fits within the buffer's size limit. An empty buffer accepts any row.
     pub(super) fn has_room(&self, key: &[u8], value: &[u8]) -> bool {
         let entries = (self.entries.len() + 1) * size_of::<Entry>();
         self.is_empty() || self.bytes.len() + key.len() + value.len() + entries <= self.limit

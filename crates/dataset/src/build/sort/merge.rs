@@ -51,7 +51,7 @@ pub(super) fn merge(
     Ok(())
 }
 
-/// The current row of one run. The key and value are borrowed from the run's buffer.
+/// The current row of one sorted run in the merge. The key and value are borrowed from the run's buffer.
 struct Head<'a> {
     cursor: Cursor<'a>,
     prefix: u64,

@@ -26,7 +26,8 @@ use arena::Arena;
 pub(super) use merge::Row;
 use run::Run;
 
-/// Maximum number of runs merged at once. Each run needs one buffer per shard being written.
+/// Maximum number of sorted runs that are merged at once. Each run needs one read buffer for every shard that is being
+/// written.
 const MAX_FAN_IN: usize = 128;
 
 /// All rows of the source, in order.
@@ -87,7 +88,7 @@ pub(super) fn sort(
 
 struct Filled {
     rest: Arena,
-    /// Number of rows that were kept. The field `read` also counts the rows that were discarded.
+    /// Number of rows that were kept for sorting. Unlike `read`, this excludes discarded rows.
     rows: u64,
     read: u64,
     source: Option<ContentDigest>,
@@ -95,7 +96,7 @@ struct Filled {
     first_rows: Vec<u64>,
 }
 
-/// Reads the sources into arenas. Returns `None` if the sorter thread has exited.
+/// Reads the source files into in-memory sort buffers (arenas). Returns `None` if the sorter thread has exited.
 fn fill(
     build: &Build,
     only: Option<u16>,
@@ -182,7 +183,7 @@ fn shard_of_slot(shards: u16) -> Vec<u16> {
 }
 
 impl Sorted {
-    /// Merges runs until few enough remain to be merged in one pass.
+    /// Merges sorted runs until at most `MAX_FAN_IN` remain, so that the final merge can read all of them at once.
     fn reduce(&mut self, dir: &Path) -> Result<(), Error> {
         while self.runs.len() > MAX_FAN_IN {
             let batch: Vec<Run> = self.runs.drain(..MAX_FAN_IN).collect();
@@ -194,8 +195,8 @@ impl Sorted {
 
     /// Visits the rows of one shard, ordered by key and then by source order.
     ///
-    /// `threads` is the maximum number of concurrent callers. Their buffers use 25% of the memory in total, which
-    /// leaves another 25% for writing.
+    /// `threads` is the maximum number of concurrent callers. The read buffers of all callers together use 25% of the
+    /// memory budget. Another 25% is left for writing the shards.
     pub(super) fn shard_rows(
         &self,
         shard: u16,

@@ -7,7 +7,7 @@ use arrow_schema::{DataType, TimeUnit};
 
 use super::{json, shredded::Variant, time};
 
-/// The encoding of a column's values, which supplements its Arrow data type.
+/// Type information about a column that its Arrow data type lacks, such as whether 16 bytes are a UUID.
 pub(super) enum Shape {
     /// Encoded according to the Arrow data type.
     Scalar,
@@ -29,7 +29,7 @@ impl Shape {
         matches!(self, Self::Uuid) || (matches!(self, Self::Scalar) && (is_bytes(kind) || is_integer))
     }
 
-    /// Returns whether the values can be used directly, as bytes or as text.
+    /// Returns whether the column holds scalars, which can be stored as bytes or text without conversion to JSON.
     pub(super) fn is_plain(&self, kind: &DataType) -> bool {
         matches!(self, Self::Uuid | Self::Interval) || (matches!(self, Self::Scalar) && *kind != DataType::Null)
     }
@@ -66,8 +66,8 @@ impl Shape {
         }
     }
 
-    /// Writes a value's JSON form without the surrounding quotes. These values never contain characters that need
-    /// escaping.
+    /// Writes a scalar's JSON form without the surrounding quotes. Used only for values that contain no characters to
+    /// escape.
     fn text(&self, array: &ArrayRef, row: usize, out: &mut Vec<u8>) {
         out.clear();
         self.json(array, row, out);
@@ -78,7 +78,7 @@ impl Shape {
     }
 }
 
-/// A column whose values are used directly, as bytes or as text.
+/// A column of scalars, which are stored as bytes or text without conversion to JSON.
 pub(super) enum PlainColumn<'a> {
     Text(&'a StringArray),
     Binary(&'a BinaryArray),

@@ -112,8 +112,8 @@ pub(super) fn read(context: &mut ReadContext<'_>, sink: Sink<'_>) -> Result<(), 
     Ok(())
 }
 
-/// Detects the dialect, and returns it with a reader that starts at the header. The bytes used for detection are not
-/// read again, because the source may be a pipe.
+/// Detects the CSV dialect. Returns the dialect and a reader that starts at the header. The bytes used for detection
+/// are replayed from memory, because the source may be a pipe that cannot be read twice.
 fn normalized(context: &ReadContext<'_>, text: Text) -> (Dialect, impl Read + use<>) {
     let mut text = BufReader::with_capacity(BUFFER, text);
     let mut head = Vec::new();

@@ -6,9 +6,9 @@
 
 use std::io::{self, BufRead};
 
-/// The header is expected within this many bytes.
+/// Maximum number of bytes at the start of a CSV file to search for the header.
 const MAX_HEAD_BYTES: u64 = 1 << 20;
-/// Number of non-comment lines to examine.
+/// Number of non-comment lines to examine when detecting the CSV dialect.
 const SAMPLE_LINES: usize = 20;
 const SEPARATORS: [u8; 3] = [b',', b';', b'\t'];
 /// Lengths of MD5, SHA-1, SHA-256, SHA-384 and SHA-512 in hex digits.
@@ -19,11 +19,11 @@ pub(super) struct Dialect {
     pub(super) separator: u8,
     /// Offset of the header's first column, or of the first row if there is no header.
     pub(super) start: usize,
-    /// `false` for a list of hashes, one per line.
+    /// Whether the file has a header line. `false` for a plain list of hashes, one per line.
     pub(super) has_header: bool,
-    /// The file starts with comments, so later lines may be comments too.
+    /// Whether the file starts with comments. If so, later lines may be comments too.
     pub(super) has_comments: bool,
-    /// Spaces before a field are not part of it.
+    /// Whether spaces before a field are padding rather than data.
     pub(super) is_padded: bool,
 }
 
@@ -74,7 +74,7 @@ impl Dialect {
     }
 }
 
-/// The index of the header among the lines.
+/// The line index of the CSV header, and whether that line is a comment.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Header {
     Plain(usize),
@@ -167,8 +167,8 @@ fn number_sign_is_part_of_name(line: Line<'_>, separator: u8, key: &str, values:
     is_named(line) || !(is_marker || is_named(line.uncommented()))
 }
 
-/// Returns the last comment before the first row if both have the same number of columns. That comment is probably the
-/// header, so an error message can list its columns.
+/// Guesses which comment line is the header, so that an error message can list the file's columns. Picks the last
+/// comment before the first row, provided that both lines have the same number of columns.
 fn commented_header(lines: &[Line<'_>], separator: u8) -> Option<Header> {
     let first_row = lines.iter().position(|line| !line.is_comment())?;
     let (index, width) = (first_row.checked_sub(1)?, lines[first_row].width(separator));

@@ -26,7 +26,7 @@ const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
 /// The raw values of one line, by field name.
 type Object<'a> = BTreeMap<Cow<'a, str>, &'a RawValue>;
 
-/// A parsed line. Detects duplicate fields, for which serde would silently keep the last value.
+/// A parsed JSON line. This type detects duplicate fields, whereas serde would silently keep the last value.
 struct Line<'a> {
     object: Object<'a>,
     /// A field name that occurs more than once.

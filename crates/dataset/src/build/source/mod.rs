@@ -25,8 +25,8 @@ use super::{
     listing::{SHARD_COLUMN, download_dir},
 };
 
-/// Divisor of [`Build::memory`] that gives the budget for decoded rows (5%). That is half of the memory that the sort
-/// arenas leave unused.
+/// Decoded rows may use [`Build::memory`] divided by this number (5%). The sort buffers leave 10% unused, and decoded
+/// rows get half of that.
 const READER_MEMORY_DIVISOR: usize = 20;
 
 /// The format of a source file.
@@ -67,12 +67,13 @@ pub(super) type Sink<'a> = &'a mut dyn FnMut(u64, &[u8], &[u8]) -> Result<(), Er
 pub(super) struct ReadContext<'a> {
     /// The path or URL to use in messages.
     pub(super) file: &'a Path,
-    /// The path to open, which differs from `file` for a download.
+    /// The path to open. For a remote file, this is the downloaded copy.
     local_path: &'a Path,
     is_partitioned: bool,
     pub(super) key: &'a str,
     pub(super) value: &'a Value,
-    /// Partition columns. A column of the same name in the file takes precedence.
+    /// The columns that the file's directory names define, such as `day=2026-12-01/`. A column of the same name in the
+    /// file takes precedence.
     pub(super) partitions: &'a [PartitionColumn],
     /// Memory budget in bytes for rows that are decoded but not yet passed to the sink.
     pub(super) memory: usize,

@@ -27,7 +27,7 @@ enum State {
     FieldStart,
     Unquoted,
     Quoted,
-    /// After a quote in a quoted field, which ends the field unless another quote follows.
+    /// The previous byte was a quote inside a quoted field. That quote ends the field unless a second quote follows.
     Quote,
     /// In spaces after a quoted field.
     Closed,

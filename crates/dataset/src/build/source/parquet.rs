@@ -72,8 +72,8 @@ impl RowGroupSize {
     }
 }
 
-/// Returns the number of rows per batch, at most [`MAX_BATCH_ROWS`]. The number is chosen so that a batch fits in
-/// `limit` bytes, even in the row group with the largest average row size.
+/// Returns the number of rows per batch, at most [`MAX_BATCH_ROWS`]. A batch should fit in `limit` bytes, so the
+/// estimate uses the row group with the largest average row size.
 fn batch_rows(groups: impl Iterator<Item = RowGroupSize>, limit: u64) -> usize {
     let row_bytes = groups.map(|RowGroupSize { rows, bytes }| bytes.div_ceil(rows.max(1))).max().unwrap_or_default();
     usize::try_from(limit / row_bytes.max(1)).map_or(MAX_BATCH_ROWS, |rows| rows.clamp(1, MAX_BATCH_ROWS))
@@ -94,8 +94,8 @@ enum ValueSource {
     Column(usize),
     /// The value of a partition column, or `None` for null.
     Partition(Option<String>),
-    /// A JSON object, given as its field order and the values of the partition columns. The field order's indexes count
-    /// the columns read from the file first, followed by the partition columns.
+    /// A JSON object built from several columns. Holds the order of the object's fields, and the values of the
+    /// partition columns. `FieldOrder` numbers the file's columns first and the partition columns after them.
     Json(FieldOrder, Vec<Option<String>>),
 }
 
@@ -156,7 +156,8 @@ impl RowMapper {
         Ok(Self { key: position(key), columns, selected, value })
     }
 
-    /// Passes a batch to the sink. `row` is the number of earlier rows. Returns the new total.
+    /// Passes each row of `batch` to `sink`. `row` is the number of rows before the batch. Returns the row count
+    /// including the batch.
     fn emit(&self, context: &ReadContext<'_>, sink: Sink<'_>, batch: &RecordBatch, mut row: u64) -> Result<u64, Error> {
         let plain = |index: usize| Some(PlainColumn::new(batch.column(index), self.columns[index].shape.as_ref()?));
         let keys = plain(self.key).expect("its type was checked");

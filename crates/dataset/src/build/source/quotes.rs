@@ -8,8 +8,8 @@ use std::io::{self, Read};
 
 use crate::build::RowError;
 
-/// A reader that fails with a [`RowError`] on invalid quoting. When it fails, the CSV parser's current row is the row
-/// in which the invalid value began.
+/// A reader that fails with a [`RowError`] on invalid CSV quoting. At the time of the failure, the CSV parser is still
+/// on the row where the invalid value began.
 pub(super) struct QuoteValidator<R> {
     inner: R,
     /// The field separator.
@@ -26,7 +26,8 @@ pub(super) struct QuoteValidator<R> {
 enum State {
     Outside,
     Inside,
-    /// After a quote in a quoted value. The next byte determines whether it closes the value or is an escape.
+    /// The previous byte was a quote inside a quoted value. The next byte determines whether that quote closes the
+    /// value or starts an escaped quote.
     Quote,
     Invalid,
 }
@@ -108,7 +109,8 @@ impl<R: Read> Read for QuoteValidator<R> {
 mod tests {
     use super::*;
 
-    /// Returns the output and the error, and checks that they are the same for every read size.
+    /// Reads `text` through the validator, and returns the output and the error. Asserts that every read size gives the
+    /// same result.
     fn read(text: &str) -> (String, String) {
         let all: Vec<_> = (1..=text.len()).map(|read_size| read_by(read_size, text)).collect();
         assert!(all.iter().all(|one| *one == all[0]), "{all:?}");

@@ -35,7 +35,7 @@ pub(super) struct Columns {
 
 pub(super) struct Column {
     pub(super) name: String,
-    /// The Parquet declaration, for messages.
+    /// The column's declaration in the Parquet schema, for use in messages.
     pub(super) declared: String,
     /// The Arrow data type.
     kind: DataType,
@@ -49,13 +49,13 @@ impl Column {
         self.shape.as_ref().is_some_and(|shape| shape.is_key(&self.kind))
     }
 
-    /// Returns whether the values can be used directly, as bytes or as text.
+    /// Returns whether the column holds scalars, which can be stored as bytes or text without conversion to JSON.
     pub(super) fn is_plain(&self) -> bool {
         self.shape.as_ref().is_some_and(|shape| shape.is_plain(&self.kind))
     }
 }
 
-/// Type information about a schema leaf that Arrow does not preserve.
+/// The type information that Arrow loses for a primitive (leaf) column of a Parquet schema.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Leaf {
     Plain,
@@ -100,7 +100,8 @@ impl Columns {
     }
 }
 
-/// Returns a version of the column that Arrow can read, and whether that version preserves the meaning of the values.
+/// Removes type annotations from a column so that Arrow can read it. Returns the simplified type, and whether the
+/// values can still be interpreted correctly.
 fn simplify(column: &TypePtr) -> Result<(TypePtr, bool)> {
     let is_interval = |parquet_type: &Type| parquet_type.get_basic_info().converted_type() == ConvertedType::INTERVAL;
     let without_intervals = strip_annotations(column, &is_interval)?;
@@ -190,7 +191,8 @@ fn correct_field(field: &Field, leaves: &mut Iter<'_, Leaf>) -> Arc<Field> {
     Arc::new(field.clone().with_data_type(kind))
 }
 
-/// Returns the shape of a type, or `None` if it is unsupported. Consumes the type's leaves in both cases.
+/// Returns how values of type `kind` are encoded, or `None` if the type is unsupported. In both cases, advances
+/// `leaves` past the type's primitive columns.
 pub(super) fn shape(kind: &DataType, leaves: &mut Iter<'_, Leaf>) -> Option<Shape> {
     match kind {
         DataType::Struct(fields) => {
@@ -226,7 +228,7 @@ fn variant_metadata_index(fields: &Fields, mut leaves: &[Leaf]) -> Option<usize>
     })
 }
 
-/// Returns the number of leaves in a type.
+/// Returns the number of primitive (leaf) columns in a possibly nested type.
 fn leaf_count(kind: &DataType) -> usize {
     match kind {
         DataType::Struct(fields) => fields.iter().map(|field| leaf_count(field.data_type())).sum(),

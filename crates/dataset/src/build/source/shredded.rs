@@ -26,7 +26,7 @@ pub(super) struct Variant {
     value: Pair,
 }
 
-/// The indexes of `value` and `typed_value` in their group.
+/// The indexes of the fields `value` and `typed_value` within a Parquet group of a shredded VARIANT.
 struct Pair {
     value: Option<usize>,
     typed: Option<(usize, Typed)>,
@@ -39,8 +39,8 @@ enum Typed {
 }
 
 impl Variant {
-    /// Returns the layout of a VARIANT whose metadata field is at index `names`. Consumes the leaves of all fields,
-    /// even if it returns `None`.
+    /// Returns the layout of a VARIANT column. `names` is the index of the metadata field. Always advances `leaves`
+    /// past the primitive columns of all `fields`, even when returning `None`.
     pub(super) fn new(names: usize, fields: &Fields, leaves: &mut Iter<'_, Leaf>) -> Option<Self> {
         Some(Self { names, value: Pair::new(fields, leaves)? })
     }
@@ -78,7 +78,8 @@ impl Pair {
         }
     }
 
-    /// Appends the value. Returns `false` if it is absent, as for a field that this row's object lacks.
+    /// Appends the value in `row` as JSON. Returns `false` if there is no value, for example because this row's object
+    /// lacks the field.
     fn json(&self, names: &[u8], group: &StructArray, row: usize, out: &mut Vec<u8>) -> bool {
         if group.is_null(row) {
             return false;

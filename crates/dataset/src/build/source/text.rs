@@ -112,7 +112,7 @@ impl Read for Text {
 
 type Peeked<R> = Chain<Cursor<Vec<u8>>, R>;
 
-/// Returns the first bytes, and a reader that still yields them.
+/// Reads the first bytes of `reader`. Returns those bytes, and a reader that yields the whole input from the start.
 fn peek<R: Read>(mut reader: R) -> io::Result<(Vec<u8>, Peeked<R>)> {
     let mut head = Vec::new();
     (&mut reader).take(MAGIC_BYTES).read_to_end(&mut head)?;

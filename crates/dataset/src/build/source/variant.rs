@@ -21,8 +21,8 @@ use crate::build::MAX_VALUE_BYTES;
 /// Maximum nesting depth, as a guard against malicious input.
 const MAX_DEPTH: usize = 200;
 
-/// Appends the value as JSON. A value that is invalid in version 1 becomes an object with `metadata` and `value` as hex
-/// strings.
+/// Appends a VARIANT value as JSON. If the value is not valid in version 1 of the encoding, appends an object with
+/// `metadata` and `value` as hex strings.
 pub(super) fn json(metadata: &[u8], value: &[u8], out: &mut Vec<u8>) {
     let start = out.len();
     if Names::new(metadata).and_then(|names| write(&names, value, 0, out)).is_none() {
@@ -146,7 +146,8 @@ impl<'a> Items<'a> {
         Some(Self { count, ids, offsets, offset_size, values })
     }
 
-    /// Returns the bytes from the start of an item onward. Each value encodes its own length.
+    /// Returns all bytes from the start of item `index` onward. The item's end is not needed, because each value
+    /// encodes its own length.
     fn get(&self, index: usize) -> Option<&'a [u8]> {
         self.values.get(number(self.offsets, index * self.offset_size, self.offset_size)?..)
     }
@@ -212,7 +213,7 @@ fn text(bytes: &[u8]) -> Option<&[u8]> {
 mod tests {
     use super::*;
 
-    /// Two names: `a` and `é`.
+    /// VARIANT metadata that holds two field names: `a` and `é`.
     const NAMES: &[u8] = b"\x01\x02\x00\x01\x03a\xc3\xa9";
 
     fn to_json(value: &[u8]) -> String {

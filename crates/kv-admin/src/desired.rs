@@ -1,4 +1,4 @@
-//! Requests that choose the version a server serves.
+//! Requests that tell a key-value server which dataset version to serve.
 
 use std::collections::BTreeMap;
 
@@ -6,39 +6,41 @@ use serde::{Deserialize, Serialize};
 
 use crate::VersionId;
 
-/// Environment variable with the path of the [`DesiredFile`]. If it is set, an owner, such as the operator, chooses the
-/// versions that the server serves.
+/// Environment variable with the path of the [`DesiredFile`]. Setting the variable lets an external controller (the
+/// owner), such as the operator, choose the dataset versions to serve.
 ///
-/// Older servers without this feature ignore an unknown variable, whereas they would reject an unknown flag.
+/// A variable is safe to set for older servers that lack this feature. They ignore an unknown variable, but would
+/// reject an unknown flag.
 pub const DESIRED_FILE_ENV: &str = "DRAGNET_KV_DESIRED_FILE";
 
-/// Environment variable with the server's key in [`Assignment::servers`].
+/// Environment variable with the server's name, which selects its entry in [`Assignment::servers`].
 pub const SERVER_NAME_ENV: &str = "DRAGNET_KV_SERVER_NAME";
 
-/// The versions that one server should serve and prepare.
+/// The dataset version that one server should serve, and the version that it should download in advance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Selection {
-    /// The version to serve. Until it is open, or if it is `None`, the server keeps serving its current version.
+    /// The dataset version to serve. The server keeps serving its current version until the requested version is open.
+    /// `None` also keeps the current version.
     ///
-    /// The JSON field may be `null` but is required, so that a misspelled name is an error.
+    /// The JSON field may be `null` but is required, so that a misspelled field name is an error.
     #[serde(deserialize_with = "Option::deserialize")]
     pub serve: Option<VersionId>,
-    /// A version to download, verify and open without serving it. The server starts on it only after it is serving the
-    /// version in `serve`.
+    /// A dataset version to download, verify and open, but not serve yet. This work starts only after the version in
+    /// `serve` is being served.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prepare: Option<VersionId>,
-    /// A version that a restarted server may serve until the version in `serve` is on its disk. The fallback is used
-    /// only if it is already on disk, and is never downloaded.
+    /// A dataset version that a restarted server may serve while it downloads the version in `serve`. The fallback must
+    /// already be on disk, because it is never downloaded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback: Option<VersionId>,
 }
 
-/// The desired state of one dataset on one server, as written by the server's owner.
+/// The desired state of one dataset on one server. The server's owner, such as the operator, writes it.
 ///
-/// A value replaces the server's current one if it has a higher generation or a different owner.
+/// The server accepts a new desired state if the generation is higher or the owner has changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Desired {
-    /// Identifies the writer. The operator uses the UID of the BatchDataset.
+    /// The ID of the controller that wrote this desired state. The operator uses the UID of the BatchDataset.
     pub owner: String,
     pub generation: u64,
     #[serde(flatten)]
@@ -50,15 +52,16 @@ pub struct Desired {
 pub struct Assignment {
     pub owner: String,
     pub generation: u64,
-    /// The selection of every server that is not in `servers`.
+    /// The dataset versions for every server that has no entry in `servers`.
     #[serde(flatten)]
     pub default: Selection,
-    /// Selections by server name, for example for canaries. An entry replaces the whole default.
+    /// The dataset versions for individual servers, such as canaries, keyed by server name. An entry replaces all
+    /// fields of `default`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub servers: BTreeMap<String, Selection>,
 }
 
-/// The contents of the file that `--desired-file` names: assignments by dataset name.
+/// The contents of the `--desired-file`: the desired state of each dataset, keyed by dataset name.
 pub type DesiredFile = BTreeMap<String, Assignment>;
 
 impl Assignment {
@@ -69,11 +72,13 @@ impl Assignment {
     }
 }
 
-/// A request to switch versions manually. Only a server without an owner accepts it.
+/// A request to switch dataset versions manually. The server rejects the request if an owner, such as the operator,
+/// controls its versions.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct SwitchRequest {
-    /// The version to serve. Default: the pinned, ready or announced version.
+    /// The dataset version to serve. Default: the pinned version, the version that is open and waiting to be served, or
+    /// the announced version.
     pub version: Option<VersionId>,
 }
 

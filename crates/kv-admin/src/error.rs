@@ -22,7 +22,7 @@ pub enum ErrorCode {
     Unauthorized,
     Forbidden,
     UnknownDataset,
-    /// The dataset is an external RocksDB directory.
+    /// The dataset is an external RocksDB directory, so it has no versions.
     Unversioned,
     /// Another version is pinned in object storage.
     Pinned,
@@ -30,14 +30,17 @@ pub enum ErrorCode {
     NothingReady,
     NoPreviousVersion,
     NotOpen,
-    /// The server has an owner, so it rejects manual switches and rollbacks.
+    /// An owner, such as the operator, controls the server's dataset versions. Manual switches and rollbacks are
+    /// therefore rejected.
     Owned,
-    /// The server has no owner, so it rejects desired states.
+    /// The server rejects desired states, because it is not configured to be controlled by an owner such as the
+    /// operator.
     NotOwned,
-    /// The desired state is stale. The server already has a different one from the same owner, with the same or a
-    /// higher generation.
+    /// The desired state is stale. The same owner has already sent a different desired state with the same or a higher
+    /// generation.
     StaleGeneration,
-    /// The manager tried to serve a version that the owner has not selected.
+    /// The version manager tried to serve a dataset version that the server's owner, such as the operator, has not
+    /// selected.
     NotDesired,
     TopologyRejected,
     /// The version does not exist in object storage.
@@ -48,7 +51,7 @@ pub enum ErrorCode {
     /// The server is overloaded, or the request timed out.
     Unavailable,
     Internal,
-    /// An older server sent no code, or a newer server sent one that this release does not know.
+    /// An older server sent no error code, or a newer server sent an unknown code.
     #[default]
     #[serde(other)]
     Unknown,
@@ -65,13 +68,13 @@ pub struct LastError {
     pub code: Option<ErrorCode>,
     /// The error with its causes.
     pub error: String,
-    /// The affected file within the version and the offset in it, if known.
+    /// The affected file of the dataset version, if known. The next field holds the offset in that file.
     pub file: Option<String>,
     pub offset: Option<u64>,
 }
 
 impl LastError {
-    /// Returns whether the failed version does not exist in object storage.
+    /// Returns whether this error means that the dataset version does not exist in object storage.
     pub fn is_version_missing(&self) -> bool {
         match (self.code, self.version, &self.file) {
             (Some(code), ..) => code == ErrorCode::VersionNotFound,

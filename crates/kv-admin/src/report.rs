@@ -11,22 +11,23 @@ use crate::{Kind, LastError, Millis, VersionId};
 #[serde(default)]
 pub struct Report {
     pub state: State,
-    /// The version that `state` refers to, if it is not the served one.
+    /// The dataset version that `state` refers to, if it differs from the version being served.
     pub version: Option<VersionId>,
-    /// The next version, if it is open and warm but not served yet.
+    /// The next dataset version, if it is open and loaded into the page cache but not served yet.
     pub ready: Option<VersionId>,
     #[serde(flatten)]
     pub announcement: Announcement,
-    /// Time of the last successful poll, or `None` if there has been none since the manager started.
+    /// Time at which the version manager last read the announcement from object storage, or `None` if no read has
+    /// succeeded since startup.
     pub announcement_read_at_ms: Option<Millis>,
-    /// Start time of the manager. Until the manager first reports, this is the time at which the server began waiting
-    /// for the manager.
+    /// Start time of the version manager. Before the manager's first report, holds the time at which the server began
+    /// waiting for that report.
     pub managed_since_ms: Option<Millis>,
     /// Progress of the current download.
     pub progress: Option<Progress>,
-    /// Time of the next retry of a failed version.
+    /// Time of the next attempt to load a dataset version that failed.
     pub retry_at_ms: Option<Millis>,
-    /// The most recent error. Kept until a version at least as new as the failed one is served.
+    /// The most recent error. It is cleared once the server serves the dataset version that failed, or a newer version.
     pub last_error: Option<LastError>,
     pub counters: Counters,
 }
@@ -36,7 +37,8 @@ pub struct Report {
 #[serde(default)]
 pub struct Announcement {
     pub epoch: u64,
-    /// Identifies the announcement's history, to distinguish a recreated announcement from a stale copy.
+    /// A random ID that changes when the announcement is lost and recreated. A recreated announcement and a stale copy
+    /// can both have a lower epoch, and this ID tells them apart.
     pub lineage: Option<String>,
     pub announced: Option<VersionId>,
     pub announced_previous: Option<VersionId>,
@@ -49,7 +51,8 @@ pub struct Announcement {
 pub enum State {
     /// The target version is being served.
     Serving,
-    /// The next version awaits a manual switch or the owner's selection.
+    /// The next dataset version is open. It will be served after a manual switch, or when the server's owner (such as
+    /// the operator) selects it.
     Ready,
     Downloading,
     Verifying,
@@ -62,7 +65,7 @@ pub enum State {
     NothingAllowed,
     /// An external RocksDB directory, which is not managed.
     Fixed,
-    /// The server's owner has not selected a version.
+    /// The server's owner, such as the operator, has not selected a dataset version.
     AwaitingOwner,
     /// No manager has reported yet, or a newer server reported a state that this release does not know.
     #[default]
@@ -94,7 +97,7 @@ pub struct Progress {
     pub total: u64,
 }
 
-/// Counts since the manager started.
+/// Event counters of the version manager, counted since it started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Counters {

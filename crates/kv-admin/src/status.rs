@@ -31,40 +31,45 @@ pub struct Status {
     pub keys: u64,
     /// Size in bytes of the served keys and their values. For an external directory, this is the size of its files.
     pub bytes: u64,
-    /// Memory used by the locators of all open versions: current, previous and next.
+    /// Memory used by locators (hash tables of record positions) across all open dataset versions: current, previous
+    /// and next.
     pub locator_bytes: u64,
     pub switches: u64,
     pub rollbacks: u64,
 }
 
-/// The server's open versions, and the requests (manual overrides or the owner's desired state) that select which one
-/// to serve.
+/// The dataset versions that a server has open, and the requests that select the version to serve. A request is either
+/// a manual override or a desired state from an owner such as the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Observed {
     pub serving: Option<VersionId>,
-    /// The version served before `serving`. Kept open so that a rollback is a single pointer store.
+    /// The dataset version that was served before `serving`. It stays open, so that a rollback only has to swap a
+    /// pointer.
     pub previous: Option<VersionId>,
     /// All versions that are open and warm, including `serving` and `previous`.
     pub opened: BTreeSet<VersionId>,
-    /// Closed versions that a reader still holds.
+    /// Dataset versions that have been closed but are still in use by a reader.
     pub readers: BTreeSet<VersionId>,
-    /// The version last served, which is persisted so that the server can return to it after a restart.
+    /// The dataset version that was last served. Persisted so that the server can serve the same version after a
+    /// restart.
     pub last_served: Option<VersionId>,
     pub order: Option<ManualOverride>,
     /// Versions that this server was rolled back from.
     pub rolled_back: BTreeSet<VersionId>,
-    /// Whether an owner, such as the operator, selects the version instead of the announcement. Older servers without
-    /// this feature report `false`.
+    /// Whether an owner, such as the operator, selects the dataset version to serve. If not, the server follows the
+    /// announcement. Older servers without this feature report `false`.
     pub owned: bool,
-    /// The latest desired state from the owner, or `None` if the server has not received one.
+    /// The latest desired state from the server's owner, such as the operator. `None` until the first desired state
+    /// arrives.
     pub desired: Option<Desired>,
     /// Time at which the selection in `desired` last changed. Versions that failed before this time are retried without
     /// backoff.
     pub desired_at_ms: Option<Millis>,
 }
 
-/// A manual override of the version to serve. It lasts until the announcement's epoch changes.
+/// A manual override of the dataset version to serve. The override ends when the announcement is next updated, which
+/// changes its epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManualOverride {
     pub version: VersionId,
@@ -87,8 +92,8 @@ impl Status {
         Some(Duration::from_millis(now.saturating_sub(self.serving_created_at_ms?)))
     }
 
-    /// Returns the last error if it concerns `version`. Returns `None` if the owner changed the selection after the
-    /// error occurred.
+    /// Returns the last error if it concerns `version`. Ignores an error from before the latest change to the desired
+    /// versions.
     pub fn failure_of(&self, version: VersionId) -> Option<&LastError> {
         let is_current = |error: &LastError| self.observed.desired_at_ms.is_none_or(|at| at <= error.at_ms);
         self.report.last_error.as_ref().filter(|error| error.version == Some(version) && is_current(error))

@@ -116,13 +116,14 @@ impl<'a> Reply<'a> {
     }
 
     /// Writes the header of a push message of `length` elements. Requires RESP3, because a RESP2 client would mistake
-    /// it for a reply.
+    /// the message for a reply.
     pub fn push(&mut self, length: usize) {
         debug_assert_eq!(self.protocol, Protocol::Resp3, "push messages require RESP3");
         self.length(b'>', length);
     }
 
-    /// Appends replies that are already encoded, for example because their count was not known in advance.
+    /// Appends replies that are already encoded. Useful when the number of elements, which an array header needs, is
+    /// known only after encoding them.
     pub fn frames(&mut self, frames: &[u8]) {
         self.out.extend_from_slice(frames);
     }

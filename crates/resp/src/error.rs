@@ -25,8 +25,8 @@ pub enum Error {
 }
 
 impl Error {
-    /// Returns the error reply, starting with its code. Unlike the `Display` text, it contains the offending byte
-    /// verbatim.
+    /// Returns the Redis error reply, starting with the error code. Unlike the `Display` text, the reply contains the
+    /// offending byte verbatim.
     pub fn reply(&self) -> Vec<u8> {
         match self {
             Self::NotABulk(byte) => [b"ERR Protocol error: expected '$', got '", &[*byte][..], b"'"].concat(),

@@ -72,7 +72,7 @@ impl Framer {
         self.outstanding == 0 && self.state == State::Type
     }
 
-    /// Consumes at least one byte of `input`, which must not be empty, and returns the count.
+    /// Consumes at least one byte of `input`, and returns the number of bytes consumed. `input` must not be empty.
     fn step(&mut self, input: &[u8]) -> Result<usize, FrameError> {
         let byte = input[0];
         let (state, consumed) = match self.state {

@@ -1,7 +1,7 @@
-//! Fast path that parses a GET as client libraries encode it, for looking ahead in a pipeline.
+//! A fast parser for GET requests in the form that client libraries send. Used to look ahead in a pipeline.
 //!
-//! This is a second parser of untrusted input, so it accepts only one form of request, and must parse that form exactly
-//! as [`Decoder`](crate::Decoder) does. A property test and the fuzz target check that.
+//! This is a second parser of untrusted input, so it accepts only one form of request. It must parse that form exactly
+//! as [`Decoder`](crate::Decoder) does. A property test and the fuzz target check that the two parsers agree.
 
 use std::ops::Range;
 

@@ -29,7 +29,8 @@ pub fn glob_matches(pattern: &[u8], text: &[u8], ignore_case: bool) -> bool {
     pattern[p..].iter().all(|byte| *byte == b'*')
 }
 
-/// Returns the literal prefix of `pattern`, so that an ordered scan can seek to it.
+/// Returns the part of `pattern` before the first special character. A scan of sorted keys can seek directly to this
+/// prefix.
 pub fn literal_prefix(pattern: &[u8]) -> &[u8] {
     let end = pattern.iter().position(|byte| matches!(byte, b'*' | b'?' | b'[' | b'\\')).unwrap_or(pattern.len());
     &pattern[..end]

@@ -38,7 +38,7 @@ pub struct Decoder {
     remaining: Option<usize>,
     /// Offset to resume from, relative to the start of the request.
     offset: usize,
-    /// Length of the argument that starts at `offset`. Set once its header is read.
+    /// Length of the argument that starts at `offset`. Set once the argument's header is read.
     bulk: Option<usize>,
     spans: Vec<Span>,
     /// The unquoted arguments of an inline command.

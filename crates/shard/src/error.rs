@@ -21,10 +21,11 @@ pub enum Error {
     Read { dir: PathBuf, source: Cause },
     #[error("failed to read {}", file.display())]
     File { file: PathBuf, source: io::Error },
-    /// A locator passes its checksum but disagrees with the records. `offset` is a position in the record file.
+    /// A locator (a hash table of record positions) has a valid checksum but disagrees with the records. `offset` is a
+    /// position in the SST file.
     #[error("locator {} is inconsistent for key {}{}: {reason}", table.display(), key.escape_ascii(), offset_suffix(*offset))]
     LocatorMismatch { table: PathBuf, key: Vec<u8>, offset: Option<u64>, reason: &'static str },
-    /// A locator has more entries than there are records.
+    /// A locator (a hash table of record positions) has more entries than its SST file has records.
     #[error("locator {} has {entries} entries for {records} records", table.display())]
     LocatorExtraEntries { table: PathBuf, entries: u64, records: u64 },
 }
@@ -34,8 +35,8 @@ fn offset_suffix(offset: Option<u64>) -> String {
 }
 
 impl Error {
-    /// Returns whether this is an I/O error, such as a disk failure or too many open files, which does not imply
-    /// corrupt data.
+    /// Returns whether this is an I/O error, such as a disk failure or too many open files. Such errors do not imply
+    /// that the data is corrupt.
     pub fn is_io(&self) -> bool {
         match self {
             Self::File { .. } => true,

@@ -23,8 +23,8 @@ pub struct Layout {
     /// of keys.
     ///
     /// Both limits bound the writer's memory. The file size bounds the memory for the index, which has one key per
-    /// block. The key count bounds the rest (see [`crate::Writer::BYTES_PER_KEY`]). Low limits have a cost too: many
-    /// small files open more slowly than a few large ones.
+    /// block. The key count bounds the writer's other memory (see [`crate::Writer::BYTES_PER_KEY`]). Low limits have a
+    /// cost too: many small files open more slowly than a few large ones.
     pub file_bytes: u64,
     pub file_keys: u64,
 }
@@ -51,7 +51,8 @@ pub enum Filter {
     Bloom {
         bits_per_key: f64,
     },
-    /// 30% smaller than an equivalent Bloom filter, but 4 times slower to build and 20% slower to query.
+    /// A Ribbon filter. It is 30% smaller than an equivalent Bloom filter, but 4 times slower to build and 20% slower
+    /// to query.
     Ribbon {
         bloom_equivalent_bits_per_key: f64,
     },
@@ -108,8 +109,8 @@ impl Default for WriteOptions {
 #[derive(Clone, Debug)]
 pub struct OpenOptions {
     pub read_mode: ReadMode,
-    /// Whether to verify a block's checksum when it is read. Useful for files that have not been verified. A
-    /// [`ReadMode::Mapped`] shard has no block cache, so it would verify on every read.
+    /// Whether to verify the checksum of each block that is read. Useful for files that have not been verified. This is
+    /// costly with [`ReadMode::Mapped`], which has no block cache and so verifies a block again on every read.
     pub verify_checksums: bool,
     /// Number of files to open in parallel.
     pub opening_threads: u8,
@@ -121,7 +122,7 @@ impl Default for OpenOptions {
     }
 }
 
-/// The read mode of a shard.
+/// Selects whether a shard is memory-mapped or read through a block cache.
 #[derive(Clone, Debug)]
 pub enum ReadMode {
     /// For shards that fit in memory. Files are memory-mapped, the page cache is the only cache, and reads need no

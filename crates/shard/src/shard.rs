@@ -15,19 +15,20 @@ use crate::{
 
 /// Readahead in bytes for full scans. Large enough to keep reads sequential on a spinning or remote disk.
 const SCAN_READAHEAD: usize = 2 << 20;
-/// Values of this size or larger must be read on a thread that may block. Matches the limit of a locator's 16-bit
-/// lengths.
+/// Size in bytes from which a value must be read on a thread that may block. The threshold matches the range of the
+/// 16-bit length field in a locator entry.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
-/// Number of keys per MultiGet call. RocksDB overlaps at most this many lookups. It also keeps all values of a call in
-/// memory until they are read, even if they exceed the cache limit.
+/// Number of keys per call to RocksDB's MultiGet. RocksDB processes at most this many lookups together. Larger batches
+/// would also use more memory, because all values of a call stay in memory until they are read, even beyond the cache
+/// limit.
 const MULTI_GET_BATCH: usize = 32;
 
 /// A read-only shard. Any number of threads may read it concurrently.
 pub struct Shard {
     dir: PathBuf,
     database: DB,
-    /// Hash tables that give lookups a fast path. Loaded only if the shard fits in memory, because they would otherwise
-    /// take memory away from cached records.
+    /// Hash tables of record positions, which speed up lookups. Loaded only if the shard fits in memory. For a larger
+    /// shard, the memory is better spent on caching records.
     locator: Option<Locator>,
     options: OpenOptions,
     read_options: ReadOptions,
@@ -54,9 +55,9 @@ pub enum InMemory<R> {
 pub struct MemoryUse {
     /// Indexes and filters. For a [`ReadMode::Mapped`] shard these are mapped pages, but RocksDB still counts them.
     pub tables: u64,
-    /// Locator tables.
+    /// Memory used by locators (hash tables of record positions).
     pub locators: u64,
-    /// The whole block cache, which other shards may share, or 0 if there is none.
+    /// Memory used by the whole block cache, which other shards may share. 0 if the shard has no block cache.
     pub block_cache: u64,
 }
 
@@ -125,7 +126,7 @@ impl Shard {
         }
     }
 
-    /// Like [`Shard::get`], but reads only from memory, and only values below 64 KiB, which are quick to copy.
+    /// Like [`Shard::get`], but reads only from memory. Skips values of 64 KiB or more, which are slow to copy.
     ///
     /// With [`ReadMode::Mapped`] and no locators, this may still block on a page fault. Use
     /// [`Shard::resident_fraction`] to check that the pages are resident.
@@ -145,16 +146,16 @@ impl Shard {
         }
     }
 
-    /// Looks up the keys in order, and calls `read` with each key's index and its value, if any. Stops when `read`
-    /// returns `Break`.
+    /// Looks up the keys in order, and calls `read` with each key's index and value, if any. Stops when `read` returns
+    /// `Break`.
     ///
     /// This is cheaper than repeated calls to [`Shard::get`], because keys in the same block share a search. At most 32
     /// values are held in memory at a time.
     ///
-    /// If `may_block` is false, this method reads only from memory, like [`Shard::get_in_memory`], and stops at the
-    /// first key that needs the disk, possibly after calling `read` for earlier keys. If `may_block` is false and the
-    /// mode is [`ReadMode::Cached`], it stops before the first key, because RocksDB's MultiGet does not distinguish
-    /// uncached keys from missing ones.
+    /// If `may_block` is false, this method reads only from memory, like [`Shard::get_in_memory`]. It stops at the
+    /// first key that needs the disk, so `read` may already have been called for earlier keys. With
+    /// [`ReadMode::Cached`], a non-blocking call reads no keys at all, because RocksDB's MultiGet cannot tell an
+    /// uncached key from a missing key.
     pub fn multi_get(
         &self,
         keys: &[&[u8]],
@@ -239,7 +240,8 @@ impl Shard {
         Ok(ControlFlow::Continue(()))
     }
 
-    /// Returns a checker that compares scanned records with locator lookups, regardless of how this shard was opened.
+    /// Returns a checker for the shard's locators (hash tables of record positions). The checker works even if the
+    /// shard was opened without loading the locators.
     pub fn locator_checker(&self) -> LocatorChecker {
         // Lookups use locators only if the key count is exact.
         let files = if self.keys_are_exact { record_files(&self.files, &self.sizes) } else { Vec::new() };
@@ -251,8 +253,8 @@ impl Shard {
         self.keys
     }
 
-    /// Returns whether the key count is exact. It is an estimate if an external directory may contain overwritten or
-    /// deleted keys.
+    /// Returns whether the key count is exact. The count is only an estimate for a RocksDB directory from another
+    /// program that may contain overwritten or deleted keys.
     pub fn keys_are_exact(&self) -> bool {
         self.keys_are_exact
     }

@@ -1,7 +1,7 @@
-//! Loads a shard's files into the page cache and estimates how much of them is resident.
+//! Loads a shard's files into the page cache, and estimates the fraction that is cached.
 //!
-//! Newly written or downloaded files may not be in memory, which would slow down the first reads after a server
-//! switches to the shard.
+//! Newly written or downloaded files may not be in memory. Without preloading, the first reads after a server switches
+//! to the shard would be slow.
 
 use std::{
     fs::File,
@@ -21,7 +21,8 @@ use crate::{Error, Shard};
 /// Bytes to read between calls to the `throttle` callback. Reading one chunk takes under 0.1 ms of CPU if it is already
 /// cached.
 const CHUNK_BYTES: usize = 128 << 10;
-/// Number of pages to sample across all files. The estimate's error is almost always below 3%.
+/// Number of pages to sample when estimating how much of a shard is in the page cache. The estimate's error is almost
+/// always below 3%.
 const SAMPLES: u64 = 2048;
 /// Number of samples between calls to the `throttle` callback. One batch takes about 50 µs of CPU.
 const SAMPLES_PER_BATCH: u32 = 64;

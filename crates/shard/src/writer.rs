@@ -9,19 +9,20 @@ use rocksdb::{DB, IngestExternalFileOptions, SstFileWriter};
 
 use crate::{Compression, Error, WriteOptions, locator};
 
-/// Directory for files that await ingestion. It is inside the shard, so that ingestion can move them.
+/// Directory for SST files that RocksDB has not ingested yet. It is inside the shard's directory, so that RocksDB can
+/// move the files instead of copying them.
 const STAGING: &str = ".staging";
 
 /// Writes a new shard from records in strictly ascending bytewise key order.
 ///
-/// Uses about [`Writer::BYTES_PER_KEY`] bytes per key of one file, plus one block. If dropped without
-/// [`Writer::finish`], it leaves an incomplete directory that the caller must remove.
+/// Memory use is about [`Writer::BYTES_PER_KEY`] bytes for each key in the current SST file, plus one block. Dropping
+/// the writer without [`Writer::finish`] leaves an incomplete directory that the caller must remove.
 pub struct Writer<'a> {
     dir: PathBuf,
     options: &'a WriteOptions,
     current: Option<OpenFile<'a>>,
     staged: Vec<PathBuf>,
-    /// Whether every staged file has a locator table.
+    /// Whether every SST file written so far has a locator (a hash table of record positions).
     has_locators: bool,
     last_key: Vec<u8>,
     written: Written,
@@ -131,7 +132,7 @@ impl<'a> Writer<'a> {
         Ok(())
     }
 
-    /// Renames each table to match its record file, which RocksDB renumbered during ingestion.
+    /// Renames each locator file to match its SST file, because RocksDB renumbers SST files when it ingests them.
     fn rename_locators(&self, database: &DB, staged: &[PathBuf]) -> Result<(), Error> {
         let mut live = database.live_files().map_err(|source| self.write_error(source))?;
         live.sort_by(|a, b| a.start_key.cmp(&b.start_key));

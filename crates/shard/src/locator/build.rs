@@ -1,4 +1,4 @@
-//! Builds the locator table of a new record file by parsing its blocks.
+//! Builds the locator (a hash table of record positions) for a new SST file by parsing the file's blocks.
 
 use std::{
     fs::{self, File},
@@ -17,15 +17,17 @@ use super::{
 const TRAILER_BYTES: usize = 5;
 /// Flag in a block's footer that indicates a hash index.
 const HASH_INDEX_FLAG: u32 = 1 << 31;
-/// Upper bound on the size of a block's hash index in bytes. Only blocks of up to about 250 records have one.
+/// Upper bound on the size of a block's hash index in bytes. RocksDB adds a hash index only to blocks of up to about
+/// 250 records.
 const MAX_HASH_INDEX_BYTES: usize = 1024;
 /// Number of hash table slots for every 3 keys. At this load, a hit takes about 2 probes and a miss about 6, within 1
 /// or 2 cache lines.
 const SLOTS_PER_3_KEYS: u64 = 4;
 
-/// Writes the locator table for `file` into the same directory. `keys` is the number of records in the file.
+/// Writes the locator (a hash table of record positions) next to the SST file `file`. `keys` is the number of records
+/// in the file.
 ///
-/// Returns `false` and writes nothing if the file's layout is unexpected; lookups then use RocksDB. Reads the file once
+/// Returns `false` and writes nothing if the file's layout is unexpected. Lookups then use RocksDB. Reads the file once
 /// and uses about 11 bytes of memory per key.
 pub(crate) fn build(file: &Path, keys: u64) -> io::Result<bool> {
     let Some(table) = Builder::new(file, keys)?.index_blocks()? else {
@@ -74,7 +76,7 @@ impl Builder {
         })
     }
 
-    /// Indexes all blocks. Returns `None` if the layout is unexpected.
+    /// Adds the records of all blocks to the hash table. Returns `None` if the file's block layout is unexpected.
     fn index_blocks(mut self) -> io::Result<Option<Self>> {
         while self.indexed < self.keys {
             if self.index_block()?.is_none() {

@@ -1,7 +1,8 @@
-//! Verifies locator tables against the records. A verification scan reads the records without using the tables.
+//! Verifies locators (hash tables of record positions) against a shard's records.
 //!
-//! A table can have a valid checksum and match its file, yet omit a key or point to the wrong record. Lookups would
-//! then report the key as missing. To detect this, every scanned record is also looked up here.
+//! A locator can have a valid checksum and belong to the right file, yet omit a key or point to the wrong record.
+//! Lookups would then report the key as missing. A scan of the records would not notice, because scans do not use
+//! locators. This module therefore looks up every scanned record through its locator.
 
 use std::{io, path::PathBuf};
 
@@ -10,12 +11,12 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{EXTENSION, RecordFile, Slot, Table, build::PeekReader, open_table, read_slots, record, warn_unused};
 use crate::Error;
 
-/// A checker for the tables of a shard. Holds one table in memory at a time.
+/// Checks a shard's locators (hash tables of record positions). Holds the locator of one SST file in memory at a time,
+/// which takes about 11 bytes per key.
 ///
-/// Uses about 11 bytes per key of one file. Costs 2 cache misses per key and a second read of the files from the page
-/// cache.
+/// The check costs 2 CPU cache misses per key, and reads the SST files a second time from the page cache.
 pub struct LocatorChecker {
-    /// Tables ordered by smallest key. Empty if lookups do not use them.
+    /// The locator tables, ordered by their smallest key. Empty if the shard's lookups do not use locators.
     tables: Vec<TableInfo>,
     current: Option<(usize, LoadedTable)>,
 }
@@ -33,7 +34,7 @@ struct LoadedTable {
     found: u64,
 }
 
-/// The result of a table lookup.
+/// The result of looking up a key in a locator table.
 enum Lookup<'a> {
     Missing,
     Record {
@@ -47,18 +48,19 @@ enum Lookup<'a> {
 }
 
 impl LocatorChecker {
-    /// Creates a checker for all `files` of a shard. If any file lacks a table, lookups ignore all the tables, so the
-    /// checker checks nothing.
+    /// Creates a checker for all `files` of a shard. If any file lacks a locator table, the checker does nothing,
+    /// because lookups in such a shard ignore all locators.
     pub(crate) fn new(files: &[RecordFile<'_>]) -> Self {
         let mut tables: Vec<_> = files.iter().map(TableInfo::new).collect::<Option<_>>().unwrap_or_default();
         tables.sort_by(|a, b| a.smallest_key.cmp(&b.smallest_key));
         Self { tables, current: None }
     }
 
-    /// Checks that a lookup of `key` returns `expected`. Pass keys in ascending order, so that each table is read once.
+    /// Checks that looking up `key` through its locator table returns `expected`. Pass keys in ascending order, so that
+    /// each table is read once.
     ///
-    /// Fails with [`Error::LocatorMismatch`] if the lookup returns anything else, or with
-    /// [`Error::LocatorExtraEntries`] if the previous table has entries that were never checked.
+    /// Fails with [`Error::LocatorMismatch`] if the lookup returns anything else. On moving to the next table, fails
+    /// with [`Error::LocatorExtraEntries`] if the previous table has unchecked entries.
     pub fn check(&mut self, key: &[u8], expected: Option<&[u8]>) -> Result<(), Error> {
         let after = self.tables.partition_point(|table| table.smallest_key.as_slice() <= key);
         let Some(index) = after.checked_sub(1) else {
@@ -174,7 +176,7 @@ impl LoadedTable {
     }
 }
 
-/// Seeks to a slot's offset and returns the length of the record there.
+/// Seeks to the record that `slot` points to, and returns the record's length.
 fn record_length(slot: Slot, reader: &mut PeekReader) -> io::Result<Option<usize>> {
     reader.seek(slot.offset());
     match slot.length() {

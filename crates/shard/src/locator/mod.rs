@@ -30,14 +30,14 @@ use xxhash_rust::xxh3::{Xxh3, xxh3_64};
 pub(crate) use build::build;
 pub use check::LocatorChecker;
 
-/// File extension of the table next to each record file.
+/// File extension of a locator table, which is stored next to its SST file.
 pub(crate) const EXTENSION: &str = "locator";
 /// Magic bytes at the start of a table. The last digit is the format version.
 const MAGIC: [u8; 8] = *b"DRAGLOC1";
 /// Maximum size in bytes of a record that is read into a stack buffer.
 const MAX_STACK_RECORD_BYTES: usize = 1024;
 
-/// The tables of a shard, in key order.
+/// The hash tables that map a shard's keys to record positions. There is one table per SST file, in key order.
 pub(crate) struct Locator(Vec<Table>);
 
 struct Table {
@@ -47,9 +47,10 @@ struct Table {
     slots: Vec<Slot>,
 }
 
-/// A table entry: 32 bits of offset, 16 of length and 16 of the key's hash.
+/// A hash table entry: the record's file offset (32 bits), the record's length (16 bits), and 16 bits of the key's
+/// hash.
 ///
-/// A length of [`Slot::LONG`] means that the length must be read from the record. The value 0 marks an empty slot,
+/// A length of [`Slot::LONG`] means that the real length must be read from the record. The value 0 marks an empty slot,
 /// because no record has length 0.
 #[derive(Clone, Copy)]
 struct Slot(u64);
@@ -72,10 +73,10 @@ pub(crate) enum LookupError {
 }
 
 impl Locator {
-    /// Loads the tables of all `files`, reading about 11 bytes per key.
+    /// Loads the locator tables of all `files`, reading about 11 bytes per key.
     ///
-    /// Returns `None` if a table is missing or does not match its file, or if the file system lacks non-blocking reads.
-    /// Lookups must then use RocksDB.
+    /// Returns `None` if a table is missing or does not match its SST file. Also returns `None` if the file system
+    /// lacks non-blocking reads. Lookups must then use RocksDB.
     pub(crate) fn load(files: &[RecordFile<'_>]) -> Option<Self> {
         let mut tables: Vec<_> = files.iter().map(load_table).collect::<Option<_>>()?;
         tables.sort_by(|a, b| a.smallest_key.cmp(&b.smallest_key));
@@ -101,7 +102,7 @@ impl Locator {
         }
     }
 
-    /// Prefetches the slots of `keys` into the CPU cache, so that their cache misses overlap.
+    /// Prefetches the hash table slots of `keys` into the CPU cache, so that the memory accesses run in parallel.
     pub(crate) fn prefetch(&self, keys: &[&[u8]]) {
         for key in keys {
             if let Some(table) = self.table_for(key) {
@@ -245,10 +246,10 @@ fn supports_nonblocking_reads(file: &File) -> bool {
     matches!(read, Ok(_) | Err(Errno::AGAIN | Errno::INTR))
 }
 
-/// The header of a table file.
+/// The header of a locator file.
 ///
-/// Its fields are the magic, the record file's size and key count, the slot count, the XXH3 of the slots, the length of
-/// the smallest key (2 bytes), and that key. Numbers are little-endian.
+/// The fields are, in order: the magic bytes, the SST file's size and key count, the slot count, the XXH3 hash of the
+/// slots, the length of the smallest key (2 bytes), and the smallest key. Numbers are little-endian.
 struct Header {
     file_bytes: u64,
     keys: u64,
@@ -350,8 +351,8 @@ fn read_slots(mut table: File, header: Header, file: &RecordFile<'_>) -> io::Res
     Ok(Table { path: file.path.to_owned(), records: open_for_lookups(file.path)?, smallest_key, slots: read })
 }
 
-/// Opens a record file with `O_NOATIME`. Without that flag, the kernel updates the file's access time once a day, and
-/// the lookup that triggers the update waits for the file system's journal.
+/// Opens an SST file with `O_NOATIME`. Without that flag, the kernel would update the file's access time once a day.
+/// The lookup that triggers the update would have to wait for the file system's journal.
 fn open_for_lookups(path: &Path) -> io::Result<File> {
     match rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOATIME, Mode::empty()) {
         Ok(file) => Ok(file.into()),

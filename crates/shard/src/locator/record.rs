@@ -7,12 +7,13 @@ use std::ops::Range;
 
 /// Maximum size of a record header: 3 varints of up to 5 bytes.
 pub(super) const MAX_HEADER_BYTES: usize = 15;
-/// Key suffix in files written for ingestion: sequence number 0, type 1 (value).
+/// The 8 bytes that RocksDB appends to each key in an SST file written for ingestion: sequence number 0 and type 1
+/// (value).
 pub(super) const KEY_SUFFIX: [u8; 8] = [1, 0, 0, 0, 0, 0, 0, 0];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordHeader {
-    /// Size of the 3 varints in bytes.
+    /// Size in bytes of the record header, which consists of 3 varints.
     pub(super) bytes: usize,
     /// Size of the key in bytes, including `KEY_SUFFIX`.
     pub(super) key: usize,
@@ -30,7 +31,8 @@ pub(super) struct Parts {
     pub(super) value: Range<usize>,
 }
 
-/// Parses a record header. Returns `None` unless `bytes` starts with the header of a record that has its full key.
+/// Parses the record header at the start of `bytes`. Returns `None` if the header is invalid or the record uses key
+/// prefix compression.
 pub(super) fn parse_header(bytes: &[u8]) -> Option<RecordHeader> {
     if bytes.first() != Some(&0) {
         return None;

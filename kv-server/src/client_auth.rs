@@ -50,7 +50,7 @@ pub enum Error {
 #[derive(Debug)]
 pub struct AuthConfig {
     files: Files,
-    /// The local accounts that may connect. `None`: any client may.
+    /// The local operating system accounts that may connect. `None` allows any client.
     accounts: Option<Accounts>,
     users: ArcSwap<Users>,
     tls: Option<ArcSwap<Tls>>,
@@ -107,7 +107,8 @@ impl AuthConfig {
         self.files != Files::default()
     }
 
-    /// Reloads the files. If one is invalid, keeps the current values and logs the error once.
+    /// Reloads the password and certificate files. If a file is invalid, keeps the current values and logs the error
+    /// once.
     pub(crate) fn reload(&self) {
         let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
         match self.try_reload() {
@@ -251,8 +252,8 @@ impl Users {
                 .all(|((name, user), (other, other_user))| name == other && user.passwords == other_user.passwords)
     }
 
-    /// Keeps the logins from the previous user list, `before`, for users that still exist. Ends the logins of removed
-    /// users, as Redis does.
+    /// Carries over logins from the previous user list, `before`. Users that still exist stay logged in. Removed users
+    /// are logged out, as in Redis.
     fn inherit_logins(mut self, before: &Self) -> Self {
         for (name, User { login, .. }) in &before.0 {
             match self.0.get_mut(name) {

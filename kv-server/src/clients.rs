@@ -21,7 +21,7 @@ pub struct Client {
     pub(crate) local: SocketAddr,
     connected_at: u64,
     pub(crate) fd: i32,
-    /// Unix time of its last command.
+    /// Unix time of the client's last command.
     active_at: AtomicU64,
     db: AtomicU32,
     last_command: AtomicU32,

@@ -1,8 +1,10 @@
-//! Maps `SCAN` cursors to positions in key order.
+//! A bounded table that maps each `SCAN` cursor to the position at which the scan resumes.
 //!
-//! A cursor is a hash of its position, so repeated scans use no extra memory and all threads compute the same cursor.
-//! When the table is full, it first evicts positions that every scan has moved past, and then positions that a scan may
-//! still need. Within each group, the least recently used position is evicted first. An unknown cursor is an error,
+//! A cursor is a hash of its position. Repeated scans therefore use no extra memory, and all threads compute the same
+//! cursor.
+//!
+//! A full table first evicts the positions that every scan has moved past. Only then does it evict positions that a
+//! scan may still need. Within each group, the least recently used position goes first. An unknown cursor is an error,
 //! because an empty reply would look like the end of the scan.
 
 use std::{
@@ -15,15 +17,15 @@ use dataset::SlotRange;
 
 /// Memory limit for all cursors. Enough for about 40,000 concurrent scans with 256-byte keys.
 const MAX_BYTES: usize = 16 << 20;
-/// Memory per position in bytes, excluding its key.
+/// Memory in bytes for one stored `SCAN` position, excluding the key.
 const OVERHEAD: usize = 160;
 
 /// The position of a scan: the last key returned and its location.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Position {
     pub(crate) dataset: usize,
-    /// Hash slot range of the shard that holds the key. A shard index would not work, because the next version may have
-    /// a different shard count.
+    /// Hash slot range of the shard that holds the key. A shard index would not work, because the server may switch to
+    /// a dataset version with a different shard count during the scan.
     pub(crate) slots: SlotRange,
     /// The last key, without the dataset's prefix.
     pub(crate) after: Box<[u8]>,
@@ -49,7 +51,8 @@ struct Entry {
     rank: Rank,
 }
 
-/// Eviction rank: whether a scan may still need the cursor, and its last use.
+/// The sort key for evicting `SCAN` cursors: whether a scan may still need the cursor, and when the cursor was last
+/// used.
 type Rank = (bool, u64);
 
 impl Cursors {

@@ -1,7 +1,7 @@
-//! Non-blocking logging for event loops, which a full stderr pipe would otherwise stall.
+//! Non-blocking logging for event loops. Logging directly would stall a loop whenever the stderr pipe is full.
 //!
-//! Events go through a bounded queue to a dedicated thread. They are dropped and counted if the queue is full or the
-//! rate limit is exceeded, so that a misbehaving client cannot fill the disk with logs.
+//! Events go through a bounded queue to a dedicated thread. Events are dropped and counted if the queue is full or the
+//! rate limit is exceeded. A misbehaving client therefore cannot fill the disk with logs.
 
 use std::{
     net::SocketAddr,

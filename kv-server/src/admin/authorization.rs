@@ -34,14 +34,14 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The admin token, which callers send as `Authorization: Bearer <token>`.
 ///
-/// It is never printed. It can be rotated by rewriting its file, as Kubernetes does when a Secret changes.
+/// The token is never printed. To rotate the token, rewrite its file, as Kubernetes does when a Secret changes.
 #[derive(Clone)]
 pub struct Token(Arc<Shared>);
 
 struct Shared {
     path: PathBuf,
     token: Mutex<Arc<str>>,
-    /// Time of the last reload. Locked during a reload.
+    /// Time at which the token file was last reloaded. The lock is held during a reload.
     reloaded_at: Arc<sync::Mutex<Option<Instant>>>,
 }
 

@@ -37,11 +37,12 @@ pub struct Admin {
     pub managed: Arc<Datasets>,
     /// Renders the process's own counters in the Prometheus text format, without the `# EOF` line. Does not block.
     pub metrics: Box<dyn Fn() -> String + Send + Sync>,
-    /// Renders the version metrics. May block on the lock of an `OpenVersions`.
+    /// Renders the metrics about dataset versions. May block on the lock of an `OpenVersions`.
     pub version_metrics: Box<dyn Fn() -> String + Send + Sync>,
-    /// Returns the reason if the server is not ready. The route checks the datasets separately.
+    /// Checks whether the server is ready, and returns the reason if not. The `/readyz` handler separately checks that
+    /// every dataset is served.
     pub ready: Box<dyn Fn() -> Result<(), String> + Send + Sync>,
-    /// Applies a topology. Returns the resulting epoch, or the reason for rejecting it.
+    /// Applies a cluster topology. Returns the resulting epoch, or the reason that the topology was rejected.
     pub topology: ApplyTopology,
     pub token: Option<Token>,
 }

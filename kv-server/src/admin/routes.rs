@@ -31,17 +31,19 @@ const MAX_BODY_BYTES: usize = 1 << 20;
 /// Timeout for a request, including its body. Switch and rollback requests return earlier; see `SWITCH_TIMEOUT`.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Timeout for a sidecar instruction. Opening and warming a version may read all of it.
+/// Timeout for a request from the version manager in the sidecar. It is long because opening a dataset version may load
+/// all of the data into the page cache.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// Time that a switch or rollback request waits for the version to be served before it returns `202 Accepted`.
+/// Maximum time that a switch or rollback request waits for the dataset version to be served. After this time, the
+/// response is `202 Accepted`.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time that a scrape waits for the version metrics. Prometheus's default scrape timeout is 10 s.
 const VERSION_METRICS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum number of concurrent blocking calls, each on its own thread. A call counts until it returns, even if its
-/// client has disconnected.
+/// Maximum number of concurrent blocking calls, each on its own thread. A call counts toward the limit until it
+/// returns, even if the HTTP client has disconnected.
 pub(super) const MAX_BLOCKING_CALLS: usize = 64;
 static BLOCKING_PERMITS: Semaphore = Semaphore::const_new(MAX_BLOCKING_CALLS);
 
@@ -66,7 +68,7 @@ pub(super) fn router(admin: Admin, authorizer: Authorizer) -> Router {
 
 type Shared = State<Arc<Admin>>;
 
-/// Runs `work` on a blocking thread, because it may wait for an `OpenVersions` or its disk.
+/// Runs `work` on a blocking thread, because `work` may wait for the disk or for the lock of an `OpenVersions`.
 async fn run_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, ApiError> {
     let busy = |_| ApiError::new(ErrorCode::Unavailable, "too many concurrent requests");
     let permit = BLOCKING_PERMITS.try_acquire().map_err(busy)?;

@@ -59,14 +59,14 @@ pub enum Error {
     DuplicateRoute { first: String, second: String },
 }
 
-/// The datasets being served. Shared by all threads; only switching takes a lock.
+/// The datasets being served. Shared by all threads. Only switching a dataset's version takes a lock.
 pub struct Catalog {
     specs: Vec<DatasetSpec>,
     selection: ShardSelection,
     memory: MemoryBudget,
     serving: ArcSwap<Serving>,
     generation: AtomicU64,
-    /// Held while a new snapshot is derived from the current one.
+    /// Serializes version switches. Held while a new `Serving` snapshot is derived from the current snapshot.
     switching: Mutex<()>,
     listeners: Mutex<Vec<Box<dyn Fn() + Send + Sync>>>,
 }
@@ -136,7 +136,7 @@ impl Catalog {
         Ok(replaced)
     }
 
-    /// Returns the current snapshot.
+    /// Returns a snapshot of the dataset versions that are being served.
     pub fn serving(&self) -> Arc<Serving> {
         self.serving.load_full()
     }
@@ -146,7 +146,8 @@ impl Catalog {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Registers `listener` to be called after each switch, on the switching thread.
+    /// Registers `listener` to be called after each switch of a dataset version. The call runs on the thread that made
+    /// the switch.
     pub fn on_change(&self, listener: impl Fn() + Send + Sync + 'static) {
         self.listeners.lock().unwrap_or_else(PoisonError::into_inner).push(Box::new(listener));
     }

@@ -2,10 +2,11 @@
 
 use shard::{BlockCache, ReadMode};
 
-/// Percentage of the budget available for mapped records. The rest is for connections, other versions' indexes and the
-/// OS.
+/// Percentage of the server's memory budget that memory-mapped shards may use. The rest is for connections, the indexes
+/// of other dataset versions, and the OS.
 const MAPPED_PERCENT: u64 = 75;
-/// Percentage of the budget for the block cache, if one is needed. The rest is left to the page cache.
+/// Percentage of the server's memory budget for RocksDB's block cache, if a block cache is needed. The rest is left to
+/// the page cache.
 const CACHE_PERCENT: u64 = 30;
 
 /// The server's memory budget, shared by all versions.
@@ -26,8 +27,8 @@ impl MemoryBudget {
         self.budget
     }
 
-    /// Chooses the read mode for a version. `bytes` is the size of that version, and `other_bytes` is the total size of
-    /// the versions that other datasets serve.
+    /// Chooses whether a dataset version is memory-mapped or read through the block cache. `bytes` is the size of that
+    /// version. `other_bytes` is the total size of the other datasets' served versions.
     ///
     /// The version being replaced is not counted, because its pages are evicted first after the switch.
     pub(super) fn read_mode(&self, bytes: u64, other_bytes: u64) -> ReadMode {

@@ -35,7 +35,8 @@ pub enum Route<'a> {
     NoDataset,
 }
 
-/// For each database, the key prefix and index of each of its datasets, sorted with the longest prefix first.
+/// The table that routes keys to datasets. For each Redis database, holds pairs of key prefix and dataset index,
+/// longest prefix first.
 struct Routes(Vec<Vec<(Vec<u8>, usize)>>);
 
 impl Serving {
@@ -63,7 +64,7 @@ impl Serving {
         (next, replaced)
     }
 
-    /// Returns a counter that increases by 1 with each switch.
+    /// Returns a counter that increases by 1 each time a dataset switches versions.
     pub fn generation(&self) -> u64 {
         self.generation
     }

@@ -16,7 +16,7 @@ use shard::{InMemory, OpenOptions, ReadMode, Shard};
 
 use super::MemoryBudget;
 
-/// Minimum fraction of a mapped shard's pages that must be resident for event loops to read it directly.
+/// Minimum fraction of a memory-mapped shard that must be in the page cache before event loops read the shard directly.
 ///
 /// At 0.999, 1 read in 1,000 blocks for 0.1 ms, which does not affect the p99 latency.
 const MIN_RESIDENT_FRACTION: f64 = 0.999;
@@ -65,8 +65,8 @@ pub struct Version {
     parts: Vec<Part>,
     keys: u64,
     bytes: u64,
-    /// Number of shadowed keys, computed on first use. A key is shadowed if it matches another dataset's longer prefix,
-    /// so that requests for it go to that dataset.
+    /// Number of shadowed keys, computed on first use. A key is shadowed if it also matches the longer prefix of
+    /// another dataset. Requests for such a key go to the other dataset.
     shadowed: OnceLock<u64>,
 }
 
@@ -78,7 +78,7 @@ pub struct Part {
     shard: Option<Shard>,
     /// Number of keys, or 0 if this server does not hold the shard.
     keys: u64,
-    /// Whether reads rarely block on the disk, and so may run on an event loop.
+    /// Whether reads of this shard may run on an event loop. True if they rarely block on the disk.
     is_nonblocking: AtomicBool,
     /// Key counts by hash slot. Computed on first use, which scans every key.
     by_slot: OnceLock<Box<[u32]>>,
@@ -159,9 +159,9 @@ impl Version {
         self.keys
     }
 
-    /// Returns the number of keys shadowed by another dataset's longer prefix.
+    /// Returns the number of keys that clients cannot reach because the keys match another dataset's longer prefix.
     ///
-    /// The result of `count` is cached, because prefixes do not change while the server runs.
+    /// `count` computes the number. The result is cached, because prefixes do not change while the server runs.
     pub fn shadowed(&self, count: impl FnOnce() -> Result<u64, shard::Error>) -> Result<u64, shard::Error> {
         match self.shadowed.get() {
             Some(shadowed) => Ok(*shadowed),
@@ -179,7 +179,7 @@ impl Version {
         self.bytes
     }
 
-    /// Returns all parts in hash slot order, including those that this server does not hold.
+    /// Returns all shards in hash slot order, including the shards that this server does not hold.
     pub fn parts(&self) -> &[Part] {
         &self.parts
     }
@@ -189,7 +189,7 @@ impl Version {
         self.parts.iter().filter_map(Part::shard)
     }
 
-    /// Returns the part that contains `key`. The key must include its prefix, which affects the hash slot.
+    /// Returns the shard that `key` belongs to. The key must include the dataset's prefix, which affects the hash slot.
     #[inline]
     pub fn part_for(&self, key: &[u8]) -> &Part {
         match &self.parts[..] {
@@ -201,16 +201,16 @@ impl Version {
         }
     }
 
-    /// Returns the part that contains `slot` and all later parts.
+    /// Returns the shard that covers hash slot `slot`, followed by all later shards.
     pub fn parts_from(&self, slot: u16) -> &[Part] {
         &self.parts[self.parts.partition_point(|part| part.slots.last < slot)..]
     }
 
-    /// Rechecks which mapped shards are resident enough for event loops to read. Returns `false` if the residency of
-    /// any shard could not be measured.
+    /// Measures how much of each memory-mapped shard is in the page cache, to decide whether event loops may read the
+    /// shard directly. Returns `false` if any shard could not be measured.
     ///
-    /// Call this periodically and after warming, because pages can be evicted. It costs 1 to 2 ms of CPU per shard.
-    /// `throttle` is called between steps and may sleep or cancel the check.
+    /// Call this periodically and after warming, because pages can be evicted. The check costs 1 to 2 ms of CPU per
+    /// shard. `throttle` is called between steps and may sleep or cancel the check.
     pub fn check_residency(&self, mut throttle: impl FnMut() -> ControlFlow<()>) -> bool {
         let mut all_checked = true;
         for part in &self.parts {
@@ -243,11 +243,11 @@ impl Part {
         self.keys
     }
 
-    /// Counts the keys in a hash slot for which the callback `is_counted` returns true. Keys are hashed with `prefix`
+    /// Counts the keys in a hash slot, skipping keys that `is_counted` rejects. Keys are hashed with `prefix`
     /// prepended.
     ///
-    /// The first call scans every key, which may take minutes, and caches the counts, so `prefix` and `is_counted` must
-    /// be the same in every call. Returns `None` while another thread is scanning.
+    /// The first call scans every key and may take minutes. The counts are then cached, so `prefix` and `is_counted`
+    /// must be the same in every call. Returns `None` while another thread is scanning.
     pub fn keys_in_slot(
         &self,
         prefix: &[u8],

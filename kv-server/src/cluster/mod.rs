@@ -1,7 +1,7 @@
 //! The cluster topology, which assigns hash slots to nodes.
 //!
-//! Nodes do not communicate with each other. The topology is read from a file or pushed over HTTP, and only a newer
-//! epoch replaces it.
+//! Nodes do not communicate with each other. The topology is read from a file or pushed over HTTP. A new topology must
+//! have a higher epoch than the current topology.
 
 use std::{
     path::{Path, PathBuf},
@@ -29,7 +29,7 @@ pub struct TopologySpec {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Node {
-    /// 40 hex digits, stored in lowercase.
+    /// The node ID: 40 hex digits, stored in lowercase.
     pub id: String,
     /// A stable host name that survives replacement of the machine.
     pub host: String,
@@ -67,7 +67,7 @@ pub struct Topology {
     pub(crate) epoch: u64,
     pub(crate) nodes: Vec<Node>,
     me: usize,
-    /// Index of this node's primary, or of this node if it is a primary.
+    /// Index of the primary that this node replicates. If this node is a primary, its own index.
     primary: usize,
     /// Index of the node that owns each hash slot, or `UNASSIGNED`.
     owners: Box<[u16]>,

@@ -6,7 +6,8 @@ use resp::{Request, parse_integer};
 
 use super::{Flow, Lane, c_string, executor::Context};
 
-/// Maximum length in bytes of a connection or library name. Redis has no limit, but these are stored per connection.
+/// Maximum length in bytes of a connection name or client library name. Redis has no such limit, but the names use
+/// memory for every connection.
 const MAX_NAME_BYTES: usize = 1024;
 
 pub(super) fn id(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
@@ -52,7 +53,8 @@ pub(super) fn setinfo(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     context.ok()
 }
 
-/// Validates a name. It must not contain characters that would end a field or line of `CLIENT LIST`.
+/// Validates a name that a client sets. Rejects characters that would end a field or line in the output of
+/// `CLIENT LIST`.
 pub(super) fn validate_name(label: &str, word: &[u8]) -> Result<(), String> {
     if !word.iter().all(|byte| (b'!'..=b'~').contains(byte)) {
         return Err(format!("ERR {label} cannot contain spaces, newlines or special characters."));

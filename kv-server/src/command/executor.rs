@@ -14,11 +14,11 @@ use crate::{
     shared::Shared,
 };
 
-/// Output size in bytes at which a connection stops executing requests until the output is sent. An event loop also
-/// hands larger replies to the read pool.
+/// Size in bytes of buffered output at which a connection pauses its requests until the output is sent. An event loop
+/// also hands a request to the read pool if the reply would exceed this size.
 ///
-/// It is large enough to make full use of one write on an idle connection, and small enough that 1,000 slow readers
-/// hold little memory.
+/// The value is large enough to make full use of one socket write on an idle connection. It is also small enough that
+/// 1,000 slow clients hold little memory.
 pub(super) const OUTPUT_FLUSH_BYTES: usize = 256 * 1024;
 
 /// Per-thread state for executing commands.
@@ -30,7 +30,7 @@ pub struct Executor {
     stats: Arc<Stats>,
     tally: Tally,
     get_batch: GetBatch,
-    /// Command number of GET, used to count batched GETs.
+    /// The index of GET in the list of commands, used to count batched GETs in the metrics.
     get_command: usize,
 }
 
@@ -98,10 +98,11 @@ impl Context<'_> {
         Flow::Done
     }
 
-    /// Returns the size limit for a multi-value reply on this thread, and the `Flow` to return if it is exceeded.
+    /// Returns the size limit for a multi-value reply on this thread, and the `Flow` that a command must return if its
+    /// reply is larger.
     ///
-    /// The limit is `--output-limit`, or less on an event loop, where copying a large reply would delay other
-    /// connections.
+    /// The limit is normally `--output-limit`. Event loops have a lower limit, because copying a large reply there
+    /// would delay other connections.
     pub(crate) fn reply_limit(&self) -> (usize, Flow) {
         match self.shared.settings.output_limit {
             limit if self.may_block || limit <= OUTPUT_FLUSH_BYTES => (limit, Flow::OutputLimit),
@@ -109,15 +110,15 @@ impl Context<'_> {
         }
     }
 
-    /// Checks the size of the reply that begins at offset `start` of the output. If it exceeds
-    /// [`Context::reply_limit`], returns the `Flow` with which the command must stop.
+    /// Checks the size of the reply that begins at offset `start` of the output. If the reply exceeds
+    /// [`Context::reply_limit`], returns a `Flow` that the command must return immediately.
     pub(crate) fn check_reply_limit(&self, start: usize) -> Option<Flow> {
         let (max, overflow) = self.reply_limit();
         (self.out.len() - start > max).then_some(overflow)
     }
 
-    /// Returns the `Flow` that moves the request to a thread in the lane `needed`. Returns `None` if the current thread
-    /// can already run requests of that lane.
+    /// Checks whether the request must move to another kind of thread. Returns the `Flow` that moves the request to a
+    /// thread of kind `needed`, or `None` if the current thread is suitable.
     pub(crate) fn require_lane(&self, needed: Lane) -> Option<Flow> {
         let flow = if needed == Lane::ScanPool { Flow::NeedsScan } else { Flow::NeedsDisk };
         (self.lane < needed).then_some(flow)
@@ -208,7 +209,8 @@ impl Executor {
         }
     }
 
-    /// Loads the current versions and topology, and uses them until the next call. Returns [`Serving::generation`].
+    /// Takes a snapshot of the served dataset versions and the cluster topology. Commands use the snapshot until the
+    /// next call. Returns [`Serving::generation`].
     pub fn refresh(&mut self) -> u64 {
         let catalog = &self.shared.catalog;
         let serving = self.serving.get_or_insert_with(|| catalog.serving());
@@ -221,8 +223,8 @@ impl Executor {
         serving.generation()
     }
 
-    /// Releases the versions until the next [`Executor::refresh`]. An idle thread would otherwise keep closed versions,
-    /// and their files, alive.
+    /// Drops the snapshot of the served dataset versions until the next [`Executor::refresh`]. Otherwise, an idle
+    /// thread would keep old versions and their files open.
     pub fn release(&mut self) {
         self.serving = None;
     }
@@ -235,8 +237,8 @@ impl Executor {
         &self.stats
     }
 
-    /// Executes the requests in `input`, stopping at the first request that cannot run in the given lane. Appends
-    /// complete replies to `out` in order.
+    /// Executes the requests in `input`, and appends their replies to `out` in order. `lane` is the kind of thread that
+    /// is calling. Stops at the first request that cannot run on such a thread.
     pub fn run(
         &mut self,
         lane: Lane,
@@ -332,7 +334,7 @@ impl Executor {
     }
 
     /// Records metrics for the requests executed since the last call. `received_at` is when the server first noticed
-    /// them, and `started` is when execution began.
+    /// the requests, and `started` is when execution began.
     pub fn end_batch(&mut self, session: &Session, received_at: Instant, started: Instant, now: Instant) {
         let Some(last) = self.tally.last() else { return };
         let resp3 = session.protocol == Protocol::Resp3;

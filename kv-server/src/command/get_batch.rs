@@ -13,13 +13,13 @@ use crate::{catalog::Serving, cluster::Topology, metrics::Tally};
 
 /// Maximum number of keys in a batch. Larger batches are no faster and delay the first reply.
 const MAX_BATCH: usize = 32;
-/// Minimum number of keys in a batch. Below this, the setup costs as much as batching saves.
+/// Minimum number of GETs to execute as a batch. With fewer, setting up the batch costs as much time as it saves.
 const MIN_BATCH: usize = 4;
 
 /// Positions of the GETs at the start of an input buffer. Reused across batches.
 #[derive(Debug, Default)]
 pub(super) struct GetBatch {
-    /// The range of each key, and the offset just past its request.
+    /// For each GET, the byte range of the key and the end offset of the request.
     gets: Vec<(Range<usize>, usize)>,
 }
 
@@ -78,7 +78,8 @@ impl GetBatch {
         Some(BatchResult { requests, consumed })
     }
 
-    /// Finds the GETs at the start of `input` whose keys this node serves, and returns their number.
+    /// Finds the consecutive GETs at the start of `input`, and returns their count. Stops at the first key that this
+    /// cluster node does not serve.
     fn find_gets(&mut self, input: &[u8], is_local: impl Fn(&[u8]) -> bool) -> usize {
         self.gets.clear();
         let mut at = 0;

@@ -13,7 +13,8 @@ use crate::shared::REDIS_VERSION;
 
 type Section = fn(&Context<'_>, &mut String);
 
-/// Each section's name, whether it is included by default, and its writer.
+/// The sections of `INFO`. Each entry holds the name, whether the section is included by default, and the function that
+/// writes the section.
 const SECTIONS: &[(&str, bool, Section)] = &[
     ("Server", true, server),
     ("Clients", true, clients),
@@ -124,8 +125,8 @@ fn stats(context: &Context<'_>, text: &mut String) {
     line(text, "total_error_replies", totals.errors);
 }
 
-/// Writes the replication section. The role is `master` unless this node is a cluster replica, because clients with
-/// default settings do not send requests to a `slave`.
+/// Writes the replication section of `INFO`. Only a cluster replica reports the role `slave`. All other nodes report
+/// `master`, because by default clients send no requests to a `slave`.
 fn replication(context: &Context<'_>, text: &mut String) {
     let replica = context.topology.is_some_and(|topology| topology.is_replica());
     line(text, "role", if replica { "slave" } else { "master" });

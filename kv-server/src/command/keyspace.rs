@@ -18,11 +18,10 @@ use crate::{
 pub(super) const MAX_SCANNED_KEYS: usize = 1_000_000;
 /// Maximum effective `COUNT` of a `SCAN`.
 const MAX_COUNT: usize = 100_000;
-/// Largest `COUNT` for which a `SCAN` is scheduled as an ordinary read.
+/// Largest `COUNT` for which a `SCAN` is scheduled as an ordinary read, rather than as a long-running scan.
 const SMALL_COUNT: usize = 1000;
-/// Maximum number of steps in which `RANDOMKEY` narrows down to a key. Each step picks one more byte of the key at
-/// random and takes about 20 seeks. Even if keys consist only of the digits 0 and 1, 30 steps are enough for 1 billion
-/// keys.
+/// Maximum number of steps that `RANDOMKEY` takes to choose a key. Each step picks one more byte of the key at random
+/// and takes about 20 seeks. 30 steps are enough for 1 billion keys, even if the keys contain only the digits 0 and 1.
 const MAX_CHOICES: usize = 64;
 const PATTERN_TOO_LONG: &str = "ERR the pattern is longer than 1024 bytes";
 /// Default `COUNT` of a `SCAN`, as in Redis.
@@ -43,9 +42,10 @@ pub(super) fn dbsize(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-/// Checks whether this thread can get the key counts, which need a one-time scan for shadowed keys.
+/// Checks whether the datasets' keys can be counted on this thread. The count excludes keys that another dataset's
+/// longer prefix hides, and finding those keys takes a one-time scan.
 ///
-/// Returns `None` if that scan is already done or may run on this thread. Otherwise returns the `Flow` that moves the
+/// Returns `None` if no scan is needed or this thread may run the scan. Otherwise, returns the `Flow` that moves the
 /// request to a suitable thread.
 fn require_key_counts(context: &Context<'_>, views: &[DatasetView<'_>]) -> Option<Flow> {
     let are_counted = |view: &DatasetView<'_>| view.shadowing.is_empty() || view.version.is_shadowed_cached();
@@ -57,7 +57,7 @@ pub(super) fn require_all_key_counts(context: &Context<'_>) -> Option<Flow> {
     (0..context.serving.databases()).find_map(|db| require_key_counts(context, &open_views(context.serving, db)))
 }
 
-/// Returns the number of visible keys in a database's open datasets.
+/// Returns the number of keys in a database's open datasets. Excludes keys that another dataset's longer prefix hides.
 pub(super) fn open_keys(serving: &Serving, db: usize) -> u64 {
     // Ignore read errors here. They are reported when a client reads from the shard.
     open_views(serving, db).iter().map(|view| view.keys().unwrap_or(view.version.keys())).sum()
@@ -68,14 +68,15 @@ struct DatasetView<'a> {
     prefix: &'a [u8],
     dataset: usize,
     version: &'a Version,
-    /// Prefixes of the stored keys that other datasets shadow, longest first.
+    /// The prefixes under which this dataset's keys are hidden (shadowed) by other datasets, longest first.
     ///
-    /// For example, if this dataset has the prefix `a:` and another has `a:b:`, this list contains `b:`. Requests for
-    /// stored keys that start with `b:` go to the other dataset.
+    /// For example, if this dataset has the prefix `a:` and another dataset has `a:b:`, this list contains `b:`.
+    /// Requests for stored keys that start with `b:` go to the other dataset.
     shadowing: Vec<&'a [u8]>,
 }
 
-/// Returns the datasets of a database. Fails if one is not open yet, because a partial result would look complete.
+/// Returns the datasets of a database. Fails if any dataset is not open yet, because the client would mistake a partial
+/// result for a complete one.
 fn dataset_views<'a>(serving: &'a Serving, db: usize) -> Result<Vec<DatasetView<'a>>, &'static str> {
     let is_open = serving.in_database(db).all(|(.., slot)| slot.current.is_some());
     if is_open { Ok(open_views(serving, db)) } else { Err(LOADING) }
@@ -92,12 +93,13 @@ fn open_views(serving: &Serving, db: usize) -> Vec<DatasetView<'_>> {
 }
 
 impl<'a> DatasetView<'a> {
-    /// Returns the entry of `shadowing` that the stored key starts with, or `None` if the key is not shadowed.
+    /// Returns the prefix in `shadowing` that `key` starts with, or `None` if no other dataset hides the key.
     fn shadowed_by(&self, key: &[u8]) -> Option<&'a [u8]> {
         self.shadowing.iter().copied().find(|longer| key.starts_with(longer))
     }
 
-    /// Returns the number of visible keys. Scans the shadowed keys once per version.
+    /// Returns the number of keys, excluding keys that another dataset's longer prefix hides. The hidden keys are
+    /// counted by a scan, once per dataset version.
     fn keys(&self) -> Result<u64, shard::Error> {
         let shadowed = if self.shadowing.is_empty() { 0 } else { self.version.shadowed(|| self.count_shadowed())? };
         Ok(self.version.keys().saturating_sub(shadowed)) // the key count may be an underestimate
@@ -228,7 +230,8 @@ fn scan_options(request: Request<'_>) -> Result<ScanOptions<'_>, &'static str> {
     Ok(options)
 }
 
-/// Parses a cursor like C's `strtoul`, which Redis uses only here: a sign is allowed, and the empty string is 0.
+/// Parses a `SCAN` cursor. Redis parses cursors, unlike other integers, with C's `strtoul`. A sign is therefore
+/// allowed, and the empty string means 0.
 fn parse_cursor(text: &[u8]) -> Option<u64> {
     let (negative, digits) = match text {
         [] => return Some(0),
@@ -380,7 +383,7 @@ fn random_key_in(view: &DatasetView<'_>, shard: &shard::Shard) -> Result<Option<
     Ok(Some(chosen))
 }
 
-/// Returns the first visible key at or after `from`.
+/// Returns the first key at or after `from`, skipping keys that another dataset's longer prefix hides.
 fn first_from(view: &DatasetView<'_>, shard: &shard::Shard, from: &[u8]) -> Result<Option<Vec<u8>>, shard::Error> {
     let mut from = from.to_vec();
     loop {

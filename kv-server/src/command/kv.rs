@@ -4,7 +4,8 @@ use resp::{Reply, Request};
 
 use super::{Flow, Lane, executor::Context};
 
-/// Replies with a dataset's current version, or null if it has none. The name is optional if there is only one dataset.
+/// Handles `KV.VERSION`. Replies with the version that a dataset serves, or null if no version is served. The client
+/// may omit the dataset name if there is only one dataset.
 pub(super) fn version(context: &mut Context<'_>, request: Request<'_>) -> Flow {
     let specs = context.shared.catalog.specs();
     let index = match (request.len(), request.get(1)) {

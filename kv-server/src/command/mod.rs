@@ -35,30 +35,32 @@ pub use session::{Session, Tracking};
 
 use executor::Context;
 
-/// Maximum length of a glob pattern in bytes. Redis has no limit, but matching costs O(pattern × key) for each of up to
-/// 1 million keys.
+/// Maximum length of a glob pattern in bytes. Redis has no such limit. This server needs one because a pattern may be
+/// matched against 1 million keys, at a cost of O(pattern × key) each.
 const MAX_PATTERN_BYTES: usize = 1024;
 
-/// Maximum number of arguments for a request on an event loop, where each lookup delays other connections by up to 1
-/// µs.
+/// Maximum number of arguments for a request that runs on an event loop. Each key lookup delays the loop's other
+/// connections by up to 1 µs.
 const MAX_EVENT_LOOP_ARGUMENTS: usize = 1024;
-/// Maximum number of arguments for an ordinary read. At 0.1 ms per key from disk, larger requests take over 1 s.
+/// Maximum number of arguments for an ordinary read. Larger requests are scheduled like scans, because they take over 1
+/// s at 0.1 ms per key from disk.
 const MAX_READ_POOL_ARGUMENTS: usize = 16 * 1024;
 
-/// The kind of thread that a request runs on. Each lane can also run the requests of the lanes that are declared before
-/// it.
+/// The kind of thread that a request runs on. The variants are ordered: each kind of thread can also run the requests
+/// that are meant for earlier variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
-    /// No blocking: the thread is an event loop.
+    /// An event loop, which must not block.
     EventLoop,
-    /// Reads may block on the disk.
+    /// A pool thread whose reads may block on the disk.
     ReadPool,
-    /// The request may take 1 s or more, such as a scan over 1 million keys.
+    /// A pool thread that may spend 1 s or more on a request, such as a scan of 1 million keys.
     ScanPool,
 }
 
 impl Lane {
-    /// Returns the minimum lane for a request with `count` arguments, regardless of its command.
+    /// Returns the kind of thread that a request with `count` arguments needs. The command itself may need a slower
+    /// kind.
     fn for_argument_count(count: usize) -> Self {
         match count {
             _ if count <= MAX_EVENT_LOOP_ARGUMENTS => Self::EventLoop,
@@ -209,7 +211,8 @@ impl Keys {
     }
 }
 
-/// Returns the request's command and its number, or the text of the error reply.
+/// Returns the request's command and the command's index in `names()`. For an unknown command, returns the text of the
+/// error reply.
 pub(crate) fn lookup(request: Request<'_>) -> Result<(&'static Command, usize), Vec<u8>> {
     let Some((command, number)) = indexed(request.name()) else { return Err(unknown_command(request)) };
     if command.subcommands.is_empty() || request.len() < 2 {
@@ -235,7 +238,7 @@ pub(crate) fn all() -> &'static [Command] {
     table::TABLE
 }
 
-/// Returns the command names, indexed by the numbers that [`lookup`] returns. Subcommands follow their container.
+/// Returns the command names, indexed by the numbers that [`lookup`] returns. Subcommands follow their parent command.
 pub(crate) fn names() -> &'static [&'static str] {
     static NAMES: LazyLock<Vec<&'static str>> = LazyLock::new(|| flattened().map(|command| command.name).collect());
     &NAMES

@@ -16,7 +16,7 @@ pub struct Session {
     /// The authenticated user.
     login: Option<Arc<Login>>,
     pub(crate) db: usize,
-    /// Whether the client sent `READONLY`, which allows a replica to serve its reads.
+    /// Whether the client sent `READONLY`, which allows the client to read from a replica.
     pub(crate) reads_from_replicas: bool,
     /// Whether `CLIENT REPLY OFF` is in effect.
     pub(crate) replies_off: bool,
@@ -30,7 +30,8 @@ pub struct Session {
     pub(crate) no_touch: bool,
 }
 
-/// `CLIENT TRACKING` settings. A version switch invalidates a tracking client's whole cache.
+/// A client's `CLIENT TRACKING` settings. With tracking on, the client's whole cache is invalidated when a dataset
+/// switches versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tracking {
     pub(crate) broadcast: bool,

@@ -1,5 +1,5 @@
-//! `CLIENT TRACKING`, for client-side caching. Versions are immutable, so the only invalidation is a full flush after a
-//! switch.
+//! `CLIENT TRACKING`, for client-side caching. Dataset versions are immutable, so keys are never invalidated
+//! individually. Instead, a switch to another version invalidates all keys.
 
 use resp::{Request, parse_integer};
 
@@ -8,7 +8,7 @@ use super::{Flow, Tracking, c_string, executor::Context};
 /// Maximum number of tracking prefixes per connection. Prefixes do not affect invalidation, and are stored only to
 /// report them back to the client.
 const MAX_PREFIXES: usize = 64;
-/// Maximum total size of a connection's prefixes, equal to the maximum key length.
+/// Maximum total size in bytes of a connection's `CLIENT TRACKING` prefixes. Equal to the maximum key length.
 const MAX_PREFIX_BYTES: usize = 64 << 10;
 
 pub(super) fn tracking(context: &mut Context<'_>, request: Request<'_>) -> Flow {
@@ -66,7 +66,7 @@ pub(super) fn tracking(context: &mut Context<'_>, request: Request<'_>) -> Flow 
     context.ok()
 }
 
-/// Returns an error reply if one of the connection's prefixes starts with another of its prefixes.
+/// Returns an error reply if two of the connection's tracking prefixes overlap, meaning that one starts with the other.
 fn overlap(requested: &[Vec<u8>], current: Option<&Tracking>) -> Option<Vec<u8>> {
     let existing = current.map_or(&[][..], |current| &current.prefixes);
     requested.iter().enumerate().find_map(|(index, prefix)| {

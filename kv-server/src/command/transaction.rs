@@ -29,10 +29,11 @@ impl Transaction {
         self.aborted = true;
     }
 
-    /// Returns the lane needed to run the whole transaction.
+    /// Returns the kind of thread that can run the whole transaction.
     ///
-    /// The lane must be chosen up front, because moving to a slower lane reruns the transaction from the start. That is
-    /// unsafe once a request such as `SELECT` has changed the connection state that earlier requests depend on.
+    /// The thread must be chosen up front, because moving to another thread reruns the transaction from the start. A
+    /// rerun can give wrong results. For example, after a `SELECT` has run, the requests before the `SELECT` would read
+    /// from the wrong database.
     fn lane(&self) -> Lane {
         let by_command = match (self.may_scan, self.has_keyless) {
             (true, _) => Lane::ScanPool,

@@ -30,8 +30,8 @@ use crate::{
 /// Length of a node ID in hex digits, as in Redis Cluster.
 const NODE_ID_DIGITS: usize = 40;
 
-/// Memory budget if neither the machine's memory nor the cgroup limit is readable. A small cache is slow, but an
-/// oversized one gets the process killed.
+/// Default memory budget if neither the machine's memory size nor the cgroup limit can be read. The value is low
+/// because a small cache is merely slow, whereas an oversized cache gets the process killed.
 const FALLBACK_MEMORY: u64 = 1 << 30;
 
 /// Serve read-only datasets over the Redis protocol
@@ -96,7 +96,7 @@ pub struct Args {
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = parse::positive_duration)]
     pub stall_timeout: Duration,
 
-    /// Maximum buffered output per connection. A single value may exceed it
+    /// Maximum buffered output per connection. A single value may exceed this limit
     #[arg(long, value_name = "BYTES", default_value = "64MiB", value_parser = parse::positive_size)]
     pub output_limit: u64,
 
@@ -109,8 +109,8 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_KV_USERS", value_name = "DIR")]
     pub users: Option<PathBuf>,
 
-    /// Accept only local clients on both ports. Allows this user, root, and the group of DIR if it has read access to
-    /// DIR
+    /// Accept only local clients on both ports. Allows the server's user and root. Also allows DIR's group if that
+    /// group can read DIR
     #[arg(long, alias = "accounts-of", value_name = "DIR")]
     pub local_auth: Option<PathBuf>,
 
@@ -204,10 +204,10 @@ pub struct ManageArgs {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum ManagerMode {
-    /// Run it in the server's process
+    /// Run the version manager in the server's process
     #[value(alias = "inside")]
     InProcess,
-    /// Leave it to a `kv-server manage` process that shares the data directory
+    /// Rely on a separate `kv-server manage` process that shares the data directory
     #[value(alias = "beside")]
     Sidecar,
 }
@@ -268,7 +268,8 @@ pub struct Config {
     pub cluster_node: Option<String>,
     pub announce: Option<(String, u16)>,
     pub shards: ShardSelection,
-    /// Set if an owner selects the versions to serve.
+    /// The `--desired-file` settings. Set if an external controller (the owner), such as the operator, selects the
+    /// dataset versions to serve.
     pub owner: Option<OwnerConfig>,
     pub manager: ManagerMode,
     pub versions: manage::Config,
@@ -453,7 +454,8 @@ fn host_and_port(text: String) -> Result<(String, u16), Error> {
     parts.ok_or(Error::Announce { text })
 }
 
-/// Parses a node ID. `name:NAME` derives the ID from a name, so that the author of the topology can compute it too.
+/// Parses a cluster node ID. The form `name:NAME` derives the ID from a name, so that the program that writes the
+/// topology can compute the same ID.
 fn node_id(text: &str) -> Result<String, Error> {
     if let Some(name) = text.strip_prefix("name:").filter(|name| !name.is_empty()) {
         return Ok(Digest::of(name.as_bytes()).to_string()[..NODE_ID_DIGITS].to_owned());

@@ -1,7 +1,7 @@
-//! Reads the file in which the server's owner stores the desired state of each dataset.
+//! Reads the `--desired-file`, in which the server's owner (such as the operator) selects the version of each dataset.
 //!
-//! The file lets a server start correctly while its owner is down. If the file is missing or invalid, the persisted
-//! desired state stays in effect.
+//! The file lets a server start correctly while the owner is down. If the file is missing or invalid, the server keeps
+//! the desired state that it last saved.
 
 use std::{
     fs::File,
@@ -15,14 +15,14 @@ use tracing::warn;
 
 use super::Datasets;
 
-/// Maximum size of the file. A ConfigMap holds at most 1 MiB.
+/// Maximum size of the `--desired-file` in bytes. This is ample, because a ConfigMap holds at most 1 MiB.
 const MAX_BYTES: u64 = 4 << 20;
 
-/// The source of an owned server's desired states.
+/// Settings for reading the desired dataset versions from the server's owner, such as the operator.
 #[derive(Clone, Debug)]
 pub struct OwnerConfig {
     pub file: PathBuf,
-    /// The server's key in the file's per-server selections.
+    /// The name under which the `--desired-file` lists this server.
     pub server_name: Option<String>,
 }
 
@@ -36,10 +36,11 @@ enum Error {
     Invalid(#[from] serde_json::Error),
 }
 
-/// Applies the file each time that its contents change.
+/// Reads the `--desired-file`, and applies it whenever the contents change.
 pub struct DesiredFileReader {
     config: OwnerConfig,
-    /// The result of the last read, so that each change is applied or logged once.
+    /// The result of the previous read of the file. Kept so that unchanged contents are not applied again, and an
+    /// unchanged error is not logged again.
     last: Option<Result<DesiredFile, String>>,
 }
 
@@ -48,7 +49,7 @@ impl DesiredFileReader {
         Self { config, last: None }
     }
 
-    /// Reads the file and applies it to `datasets` if it has changed. May block on the disk.
+    /// Reads the `--desired-file`. If the contents have changed, applies them to `datasets`. May block on the disk.
     pub fn reload(&mut self, datasets: &Datasets) {
         let read = self.read().map_err(|error| chain(&error));
         if self.last.as_ref() == Some(&read) {

@@ -141,7 +141,8 @@ impl DatasetDir {
         sync_dir(&self.dir)
     }
 
-    /// Moves a partial download aside, if there is one. Pass the returned directory to [`remove_slowly`].
+    /// Renames the partial download of `version`, if any, in preparation for deletion. Pass the returned directory to
+    /// [`remove_slowly`].
     pub(crate) fn set_download_aside(&self, version: VersionId) -> Result<Option<PathBuf>, Error> {
         let from = self.download(version);
         match from.exists() {
@@ -150,7 +151,8 @@ impl DatasetDir {
         }
     }
 
-    /// Moves a version aside, so that it is no longer listed. Pass the returned directory to [`remove_slowly`].
+    /// Renames the directory of `version` in preparation for deletion, so that the version is no longer listed. Pass
+    /// the returned directory to [`remove_slowly`].
     pub(crate) fn set_aside(&self, version: VersionId) -> Result<PathBuf, Error> {
         self.move_aside(&self.version(version), version)
     }

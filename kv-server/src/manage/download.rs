@@ -1,8 +1,9 @@
-//! Downloads one version from object storage. The version appears on disk only when it is complete and verified.
+//! Downloads one dataset version from object storage. The version's final directory appears only when the download is
+//! complete and verified.
 //!
 //! Each chunk is checked against its SHA-256 on arrival, so corruption is reported early, with the file and offset.
-//! Afterwards, all records are compared with the manifest, which could itself be wrong. Interrupted downloads are
-//! resumed.
+//! Matching hashes do not prove that the rest of the manifest is right, so all records are then compared with the
+//! manifest too. Interrupted downloads are resumed.
 
 use std::sync::{
     Arc,
@@ -40,7 +41,8 @@ pub(crate) struct Download {
     pub(crate) total_bytes: Arc<AtomicU64>,
     /// Total bytes fetched from storage, across all versions.
     pub(crate) fetched_bytes: Arc<AtomicU64>,
-    /// A one-time signal: the download cancels this token when the transfer is complete and verification starts.
+    /// Signals that the transfer is complete and verification has started. Cancelling the token only sends this signal
+    /// and does not stop any work.
     pub(crate) verifying: CancellationToken,
 }
 
@@ -94,10 +96,10 @@ impl Download {
         read.map_err(|source| Error::Manifest { version, source })
     }
 
-    /// Checks that this server would still hold all of its current hash slots in the new version.
+    /// Checks that this server would still hold all of its current hash slots in the new dataset version.
     ///
-    /// If the shard count changes, the same shard number covers different keys, and clients would not be told of the
-    /// change.
+    /// If the shard count changes, the same shard number covers different slots. Clients would not learn of the change,
+    /// and would ask this server for keys that it no longer holds.
     fn check_slot_coverage(&self, manifest: &Manifest, shards: &[&ShardEntry]) -> Result<(), Error> {
         let (ShardSelection::Only(_), Some(served)) = (&self.config.shards, self.served) else { return Ok(()) };
         let Ok(before) = read_manifest(&self.dataset_dir.version(served), served) else { return Ok(()) };
@@ -123,7 +125,7 @@ impl Download {
     }
 }
 
-/// Returns the version's shards that this server holds. Fails if there are none.
+/// Returns the shards in `manifest` that this server is configured to hold. Fails if there are none.
 fn selected_shards<'a>(manifest: &'a Manifest, config: &'a Config) -> Result<Vec<&'a ShardEntry>, Error> {
     let held: Vec<_> = verify::selected_shards(manifest, &config.shards).collect();
     match held.is_empty() {

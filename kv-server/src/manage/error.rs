@@ -102,7 +102,7 @@ impl Error {
         }
     }
 
-    /// Returns the machine-readable cause, if the error has one that is more specific than its kind.
+    /// Returns the machine-readable error code, or `None` if no code is more specific than the error's `Kind`.
     pub(crate) fn code(&self) -> Option<ErrorCode> {
         match self {
             Self::Manifest { source: dataset::Error::NoVersion { .. }, .. } => Some(ErrorCode::VersionNotFound),

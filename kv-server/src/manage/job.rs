@@ -19,7 +19,8 @@ pub(super) struct Job {
     pub(super) cancel: CancellationToken,
     pub(super) done_bytes: Arc<AtomicU64>,
     pub(super) total_bytes: Arc<AtomicU64>,
-    /// A one-time signal: a download cancels this token when its transfer is complete.
+    /// Signals that a download's transfer is complete. Cancelling the token only sends this signal and does not stop
+    /// any work.
     pub(super) verifying: CancellationToken,
 }
 

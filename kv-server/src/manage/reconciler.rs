@@ -79,9 +79,10 @@ pub(crate) struct DatasetReconciler {
     config: Arc<Config>,
     persisted: PersistedState,
     local: Local,
-    /// Versions verified by this process whose verification record could not be written to disk.
+    /// Dataset versions that this process has verified, but without being able to save the result in `verified.json`.
     unrecorded: BTreeSet<VersionId>,
-    /// Whether a download has been abandoned for a later version since the last switch.
+    /// Whether a download has been cancelled in favour of a newer dataset version. Reset when the server switches
+    /// versions.
     abandoned_download: bool,
     report: Report,
     tasks: JoinSet<TaskResult>,
@@ -267,8 +268,8 @@ impl DatasetReconciler {
         false
     }
 
-    /// Records the error if a step failed, and returns whether the step succeeded. The caller stops after a failure, so
-    /// that a failing step is not retried in a tight loop.
+    /// Records the error if a step failed, and returns whether the step succeeded. After a failure the caller must
+    /// stop, or it would retry the step in a tight loop.
     fn record_result(&mut self, version: VersionId, result: Result<(), Error>) -> bool {
         result.map_err(|error| self.fail(Some(version), &error)).is_ok()
     }
@@ -416,8 +417,8 @@ impl DatasetReconciler {
         }
     }
 
-    /// Returns the announcement that was just read, or an error if it is older than the last known announcement.
-    /// Announcements never go backwards.
+    /// Returns the announcement `read`, or an error if `read` is older than `last_known`. Announcements only move
+    /// forward, so an older one must be a stale copy.
     fn reject_stale(&self, read: Announcement, last_known: &Announcement) -> Result<Announcement, Error> {
         let url = || self.storage.url().to_owned();
         match read.epoch {

@@ -14,7 +14,8 @@ use super::decide::Failure;
 pub struct BackoffPolicy {
     /// Backoff for object storage failures, which are usually transient and cheap to retry.
     pub storage: Backoff,
-    /// Backoff for all other failures, which are likely to recur and may need a full download to retry.
+    /// Backoff for failures that are not caused by object storage. Such failures are likely to recur, and a retry may
+    /// need a full download.
     pub other: Backoff,
 }
 
@@ -82,8 +83,8 @@ impl Failures {
         self.0.remove(&version).is_some()
     }
 
-    /// Clears storage failures, so that the affected versions are retried at once after a restart or when storage
-    /// recovers.
+    /// Forgets the failures that object storage caused, so that the affected dataset versions are retried at once.
+    /// Called after a restart and when storage recovers.
     pub(crate) fn clear_storage_failures(&mut self) {
         self.0.retain(|_, failed| failed.error.kind != Kind::Storage);
     }

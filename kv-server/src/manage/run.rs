@@ -1,4 +1,5 @@
-//! Runs the version manager, and starts a server from local versions when its manager is a sidecar.
+//! Runs the version manager. If the manager is a sidecar, this module also lets the server start from the dataset
+//! versions on disk without waiting for the sidecar.
 
 use std::{collections::BTreeMap, io, path::Path, sync::Arc};
 
@@ -52,8 +53,8 @@ impl Manager {
         Ok(Self { reconcilers: reconcilers.collect::<Result<_, _>>()?, _lock: lock })
     }
 
-    /// Creates a sidecar manager for a server on this machine that uses the same data directory. `datasets` maps each
-    /// dataset's name to its URL.
+    /// Creates a version manager that runs as a sidecar. The server must be on this machine and use the same data
+    /// directory. `datasets` maps each dataset's name to its URL.
     pub fn sidecar(
         server: &Url,
         token: Option<Token>,
@@ -116,9 +117,10 @@ pub fn run(
     Ok(())
 }
 
-/// Starts serving local versions without waiting for the sidecar manager, which may be down.
+/// Starts serving the dataset versions on disk without waiting for the sidecar manager, which may be down.
 ///
-/// Each dataset serves its target version or the best allowed alternative. No versions are downloaded or deleted.
+/// Each dataset serves its selected version, or else the best allowed version on disk. No versions are downloaded or
+/// deleted.
 pub async fn start_without_manager(managed: &Datasets, shards: &ShardSelection, policy: Policy) {
     for open_versions in managed.iter() {
         start(open_versions, shards, policy).await;

@@ -1,5 +1,5 @@
-//! The server that a manager controls: it runs either in the manager's process or in another process on the same
-//! machine.
+//! The version manager's handle to the server that it controls. The server runs either in the same process or in
+//! another process on the same machine.
 
 use std::sync::Arc;
 
@@ -60,8 +60,8 @@ impl Server {
         }
     }
 
-    /// Waits for a manual switch, rollback or new desired state. In a sidecar this never completes, and the manager
-    /// notices such requests when it next polls the server.
+    /// Waits for a manual switch, a rollback or a new desired state. Never completes in a sidecar, which instead
+    /// notices such requests by polling the server.
     pub(crate) async fn wait_for_request(&self) {
         match self {
             Self::InProcess(versions) => versions.wait_for_request().await,

@@ -13,7 +13,8 @@ use crate::admin::Token;
 /// Timeout for all requests except opening a version. The server answers these requests from memory.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Timeout for opening and warming, which may read a whole version. Slightly longer than the server's own timeout.
+/// Timeout for a request to open a dataset version, which may load all of the version's data into memory. Slightly
+/// longer than the server's own timeout.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(31 * 60);
 
 /// A client for one dataset of a server.

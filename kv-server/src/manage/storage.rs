@@ -1,5 +1,5 @@
-//! Lazily opens a dataset's object storage, which may be unavailable at startup, typically because a directory is
-//! mounted later.
+//! Opens a dataset's object storage lazily, because the storage may be unavailable at startup. A typical cause is a
+//! directory that is mounted later.
 
 use std::sync::Arc;
 
@@ -18,7 +18,8 @@ struct Inner {
 }
 
 impl Storage {
-    /// Creates a handle. Fails only if the URL is invalid; after any other error, opening is retried on use.
+    /// Creates a handle to the storage at `url`. Fails only if the URL is invalid. If the storage cannot be opened for
+    /// another reason, the next use tries again.
     pub(crate) fn new(url: &str) -> Result<Self, Error> {
         let opened = match Repository::open(url) {
             Ok(repository) => OnceCell::new_with(Some(repository)),

@@ -1,7 +1,8 @@
-//! Throttles work on a new version while another is served, using a low-priority thread and a rate limit.
+//! Throttles the preparation of a new dataset version while another version is served. Uses a low-priority thread and a
+//! rate limit.
 //!
-//! Verifying and warming read every byte. At full speed, this work would take a core and memory bandwidth away from
-//! request handling.
+//! Verifying a version and loading it into memory both read every byte. At full speed, this work would take a core and
+//! memory bandwidth away from request handling.
 
 use std::{io, num::NonZeroU64, ops::ControlFlow, thread, time::Duration};
 

@@ -1,4 +1,5 @@
-//! Verifies local versions against their manifests: fully once, and afterwards by file size and modification time.
+//! Verifies downloaded dataset versions against their manifests. The first check reads all data. Later checks compare
+//! only file metadata, such as size and modification time.
 
 use std::{
     fs, io,
@@ -12,7 +13,7 @@ use tracing::warn;
 use super::{disk, error::Error, open_versions::read_manifest, throttle::Throttle};
 use crate::catalog::ShardSelection;
 
-/// Returns the version's shards that this server holds.
+/// Returns the shards in a manifest that this server is configured to hold.
 pub(crate) fn selected_shards<'a>(
     manifest: &'a Manifest,
     selection: &'a ShardSelection,
@@ -81,7 +82,8 @@ pub(crate) fn is_verified(dir: &Path, version: VersionId, selection: &ShardSelec
     verified_marker::is_current(dir, &manifest, selected_shards(&manifest, selection)).unwrap_or(false)
 }
 
-/// Deletes the verification record, so that the version is verified again before it is next opened.
+/// Deletes a dataset version's `verified.json` marker, which forces a new verification before the version is next
+/// opened.
 pub(crate) fn remove_marker(dir: &Path) -> Result<(), Error> {
     let marker = dir.join(verified_marker::FILE);
     match fs::remove_file(&marker) {

@@ -1,11 +1,13 @@
 //! Request and connection metrics for Prometheus.
 //!
-//! Each thread updates its own counters, without locks or shared cache lines, and a scrape sums them.
+//! Each thread updates its own counters, without locks or shared cache lines. A scrape sums the counters.
 //!
-//! A request's time is its batch's execution time divided by the number of requests, because 2 clock reads per request
-//! would cost more than a lookup. This average shows the cost of a command, not its latency. Latency is measured per
-//! batch, from when the server notices the batch until the server replies, including time in queues and in the read
-//! pool.
+//! Requests are not timed individually, because 2 clock reads would cost more than a lookup. Instead, the execution
+//! time of a batch of pipelined requests is divided evenly among them. This average shows the cost of a command, not
+//! its latency.
+//!
+//! Latency is measured per batch, from when the server notices the batch until the server replies. Latency includes the
+//! time in queues and in the read pool.
 
 mod exposition;
 mod histogram;
@@ -121,7 +123,7 @@ impl Stats {
         self.closed[reason as usize].add(1);
     }
 
-    /// Records a batch. `work` is its execution time, and `wait` is its latency.
+    /// Records the metrics of a batch of pipelined requests. `work` is the execution time, and `wait` is the latency.
     pub(crate) fn record(&self, tally: &mut Tally, work: Duration, wait: Duration) {
         let requests: u64 = tally.runs.iter().map(|(_, count)| count).sum();
         let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
@@ -135,10 +137,11 @@ impl Stats {
     }
 }
 
-/// Counts for the batch in progress.
+/// Command, hit and miss counts for the batch of requests that is being executed.
 #[derive(Debug, Default)]
 pub(crate) struct Tally {
-    /// Run-length encoded command numbers: each command and its number of consecutive executions.
+    /// The executed commands in run-length encoding. Each pair holds a command's index and the number of times in a row
+    /// that the command ran.
     runs: Vec<(usize, u64)>,
     hits: u64,
     misses: u64,
@@ -163,7 +166,8 @@ impl Tally {
         Checkpoint { runs: self.runs.len(), last, hits: self.hits, misses: self.misses }
     }
 
-    /// Undoes the counts since `checkpoint`, because the thread that retries the request counts it again.
+    /// Resets the counts to `checkpoint`. Used when a request will be retried on another thread, so that the request is
+    /// not counted twice.
     pub(crate) fn restore(&mut self, checkpoint: Checkpoint) {
         self.runs.truncate(checkpoint.runs);
         if let Some((_, count)) = self.runs.last_mut() {

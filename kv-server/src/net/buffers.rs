@@ -18,15 +18,17 @@ pub(super) struct Pending {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sent {
     All,
-    /// The limit for one turn was reached, but the socket may accept more.
+    /// Sending paused at `MAX_BYTES_PER_TURN` to give other connections a turn. The socket may accept more.
     TurnLimit,
     /// The socket's send buffer is full.
     Blocked,
 }
 
-/// Size at which a chunk stops growing, to avoid copying it on reallocation.
+/// Size at which an output chunk stops growing. Further output starts a new chunk, so that a reallocation never copies
+/// a large buffer.
 const MAX_CHUNK_BYTES: usize = 64 * 1024;
-/// Maximum bytes sent per turn. Without a limit, a fast reader would starve other connections.
+/// Maximum number of bytes sent to one connection before other connections get a turn. Without a limit, a fast client
+/// would starve the others.
 const MAX_BYTES_PER_TURN: usize = 256 * 1024;
 
 impl Pending {
@@ -53,7 +55,8 @@ impl Pending {
         }
     }
 
-    /// Sends pending output, up to the limit for one turn. Also returns the number of bytes sent.
+    /// Sends pending output, up to `MAX_BYTES_PER_TURN`. Returns the reason that sending stopped, and the number of
+    /// bytes sent.
     pub(super) fn send(&mut self, to: &mut impl Write) -> io::Result<(Sent, usize)> {
         let mut total = 0;
         while let Some(chunk) = self.chunks.front() {

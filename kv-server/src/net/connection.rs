@@ -23,11 +23,11 @@ pub(super) struct ConnectionState {
 
 pub(super) struct Connection {
     pub(super) stream: TcpStream,
-    /// `None` for a plaintext connection.
+    /// The TLS state, or `None` for a plaintext connection.
     pub(super) tls: Option<Box<Tls>>,
-    /// The execution state, or `None` while that state is in the read pool.
+    /// The state needed to execute requests. `None` while a read pool thread is executing this connection's requests.
     pub(super) state: Option<Box<ConnectionState>>,
-    /// Number of bytes of memory that moved to the read pool with the execution state.
+    /// Memory in bytes that `state` held when it was handed to the read pool.
     pub(super) pool_bytes: usize,
     pub(super) output: Pending,
     /// Whether the socket may be readable. Set by a poll event and cleared when a read drains the socket.
@@ -40,7 +40,8 @@ pub(super) struct Connection {
     pub(super) closing: bool,
     /// Whether the connection is in the event loop's ready list.
     pub(super) queued: bool,
-    /// Whether to send a tracking invalidation when the read pool returns `state`.
+    /// Whether to send a `CLIENT TRACKING` cache invalidation once the read pool has finished this connection's
+    /// requests.
     pub(super) must_invalidate: bool,
     /// Time at which the connection last executed a request, began receiving a request, or became idle. The idle and
     /// request timeouts are measured from this time.
@@ -79,14 +80,15 @@ impl Connection {
         self.output.is_empty() && self.tls.as_ref().is_none_or(|tls| tls.is_flushed())
     }
 
-    /// Returns whether the TLS handshake and authentication, where required, are complete. Until then, the stall
-    /// timeout applies.
+    /// Returns whether the connection has completed any required TLS handshake and authentication. Both must complete
+    /// within `--stall-timeout`.
     pub(super) fn is_established(&self) -> bool {
         self.state.as_ref().is_some_and(|state| state.session.authenticated)
             && self.tls.as_ref().is_none_or(|tls| !tls.is_handshaking())
     }
 
-    /// Sends pending output, up to the limit for one turn. Also returns the number of bytes sent.
+    /// Sends a limited amount of pending output, so that other connections also get a turn. Returns the reason that
+    /// sending stopped, and the number of bytes sent.
     pub(super) fn send(&mut self) -> io::Result<(Sent, usize)> {
         match &mut self.tls {
             None => self.output.send(&mut self.stream),

@@ -26,7 +26,8 @@ use crate::{
 const WAKER: Token = Token(usize::MAX);
 /// Maximum number of events per poll.
 const MAX_EVENTS: usize = 256;
-/// Maximum bytes read from one socket per turn. Enough for about 1,000 pipelined GETs.
+/// Maximum number of bytes read from one socket before other connections get a turn. Enough for about 1,000 pipelined
+/// GETs.
 const READ_BUFFER: usize = 64 * 1024;
 /// Maximum capacity of the reply buffer that is kept for reuse.
 const MAX_RETAINED_OUTPUT: usize = 1 << 20;
@@ -44,17 +45,19 @@ pub struct EventLoop {
     pool: Arc<Pool>,
     executor: Executor,
     connections: Slab<Connection>,
-    /// Total memory in bytes of this loop's connections that are in the read pool.
+    /// Total memory in bytes of the connections that this event loop has handed to the read pool.
     pool_bytes: usize,
     /// Connections that have work to do.
     ready: Vec<usize>,
     read_buffer: Box<[u8]>,
     output: Vec<u8>,
-    /// The catalog generation for which tracking invalidations were last sent.
+    /// The catalog's count of dataset version switches, as of the last `CLIENT TRACKING` cache invalidations that this
+    /// loop sent.
     generation: u64,
     /// Start time of the current iteration. Batch latency counts from here.
     woke_at: Instant,
-    /// The latest clock reading. It marks both the end of one batch and the start of the next.
+    /// The latest clock reading. One reading serves as both the end time of a batch of requests and the start time of
+    /// the next batch.
     now: Instant,
     next_tick: Instant,
     deadline: Option<Instant>,
@@ -244,8 +247,8 @@ impl EventLoop {
         }
     }
 
-    /// Runs one turn: sends pending output, reads once, executes the requests and writes the replies. Fails on socket
-    /// errors.
+    /// Serves one connection once: sends pending output, reads from the socket, executes the requests and writes the
+    /// replies. Fails on socket errors.
     fn try_to_serve(&mut self, token: usize) -> io::Result<Disposition> {
         let connection = &mut self.connections[token];
         if !connection.is_flushed() {
@@ -428,10 +431,10 @@ impl EventLoop {
         self.enforce_memory_budget();
     }
 
-    /// Closes connections, largest first, until the remaining connections fit the memory budget.
+    /// Closes the connections that use the most memory, until the rest fit the memory budget.
     ///
-    /// The largest remaining connection is not counted, because the per-connection limits already bound its memory. A
-    /// connection in the read pool is checked when it is submitted to the pool.
+    /// The largest remaining connection does not count against the budget, because the per-connection limits already
+    /// bound its memory. Connections in the read pool are skipped, because they were checked on entering the pool.
     fn enforce_memory_budget(&mut self) {
         let budget = self.shared.settings.memory_per_event_loop();
         let local_connections = || self.connections.iter().filter(|(_, connection)| connection.state.is_some());
@@ -468,7 +471,8 @@ impl EventLoop {
     }
 }
 
-/// Executes the requests in a connection's buffered input, followed by those in the newly read bytes `arrived`.
+/// Executes the requests in a connection's buffered input, and then the requests in `arrived`, which holds the newly
+/// read bytes.
 fn run(executor: &mut Executor, state: &mut ConnectionState, arrived: &[u8], output: &mut Vec<u8>) -> Outcome {
     let ConnectionState { session, decoder, input } = state;
     if input.is_empty() {
@@ -492,8 +496,8 @@ enum ReadResult {
     End,
 }
 
-/// Reads from the socket once. After a read that does not fill the buffer, the socket is treated as drained, which
-/// saves a second system call.
+/// Reads from the socket once. If the read does not fill the buffer, the socket is assumed to be empty. This saves a
+/// second system call.
 fn read(connection: &mut Connection, buffer: &mut [u8]) -> io::Result<ReadResult> {
     if let Some(tls) = &mut connection.tls {
         return match tls.read(&mut connection.stream, buffer) {

@@ -23,8 +23,8 @@ pub enum Message {
     Drain { deadline: Instant },
 }
 
-/// The message queue of one event loop. It is implicitly bounded, because there are at most `--max-connections`
-/// connections and jobs.
+/// The message queue of one event loop. The queue needs no explicit bound, because `--max-connections` limits both new
+/// connections and finished read pool jobs.
 pub struct Mailbox {
     messages: Mutex<Vec<Message>>,
     waker: Waker,

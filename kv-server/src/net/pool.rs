@@ -25,7 +25,8 @@ use crate::{
     shared::Shared,
 };
 
-/// A connection's buffered requests, the first of which cannot run on an event loop.
+/// A job for the read pool: all buffered requests of one connection. The first request is one that an event loop cannot
+/// run.
 pub(super) struct Job {
     pub(super) token: usize,
     pub(super) state: Box<ConnectionState>,
@@ -73,7 +74,8 @@ impl<J> Queue<J> {
         jobs.push_back(job);
     }
 
-    /// Returns the next job that may start, and its lane. Reads and scans alternate when both are available.
+    /// Returns the next job that may start, and whether the job is a read or a scan. Reads and scans alternate when
+    /// both are waiting.
     fn take(&mut self) -> Option<(J, Lane)> {
         let may_scan = self.running_scans < self.max_scans && (self.reads.is_empty() || !self.last_was_scan);
         self.last_was_scan = may_scan && !self.scans.is_empty();
@@ -88,8 +90,8 @@ impl<J> Queue<J> {
 }
 
 impl Pool {
-    /// Creates a pool, and one closure per pool thread for the caller to run on that thread. The closures return after
-    /// [`Pool::stop`], once the queue is empty.
+    /// Creates a pool and one closure per thread. The caller must run each closure on its own thread. The closures
+    /// return after [`Pool::stop`], once the queue is empty.
     pub fn new(threads: usize, shared: &Arc<Shared>) -> (Arc<Self>, Vec<impl FnOnce() + Send + use<>>) {
         let pool = Arc::new(Self { queue: Mutex::new(Queue::new(threads)), job_available: Condvar::new() });
         let work = (0..threads).map(|_| {
@@ -134,7 +136,7 @@ impl Pool {
         }
     }
 
-    /// Waits for the next job. `previous_lane` is the lane of this thread's previous job.
+    /// Waits for the next job. `previous_lane` says whether this thread's previous job was a read or a scan.
     fn next(&self, previous_lane: Option<Lane>) -> Option<(Job, Lane)> {
         let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
         queue.running_scans -= usize::from(previous_lane == Some(Lane::ScanPool));
@@ -154,7 +156,7 @@ impl Pool {
 mod tests {
     use super::*;
 
-    /// Takes all jobs that can start while none of them finishes.
+    /// Takes jobs from the queue, without finishing any, until no more may start.
     fn taken(queue: &mut Queue<u32>) -> Vec<u32> {
         std::iter::from_fn(|| queue.take()).map(|(job, _)| job).collect()
     }

@@ -1,4 +1,5 @@
-//! Periodic background tasks: page residency checks, and reloading of credentials, the topology and the desired file.
+//! Periodic background tasks. They check whether shards are in the page cache, and reload the credentials, the cluster
+//! topology and the `--desired-file`.
 
 use std::{
     ops::ControlFlow,
@@ -18,13 +19,14 @@ use crate::{
     shared::Shared,
 };
 
-/// Interval between checks. After pages are evicted, an event loop may block on the disk until the next check.
+/// Interval between runs of the periodic tasks. If a shard's pages are evicted from the page cache, event loops may
+/// block on the disk until the next run notices.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Pause between the steps of a page residency check. Each step takes about 50 µs. An event loop on the same core is
-/// delayed by at most one step, and the check uses 1% of a core.
+/// Pause between the steps of checking whether a shard is in the page cache. Each step takes about 50 µs, so the check
+/// uses 1% of a core. An event loop on the same core is delayed by at most one step.
 const RESIDENCY_STEP_DELAY: Duration = Duration::from_millis(5);
 
-/// Periodically checks whether the mapped shards are resident in memory, so that event loops can read them without
+/// Periodically checks which memory-mapped shards are in the page cache. Event loops can read those shards without
 /// blocking.
 pub(super) async fn watch_residency(catalog: Arc<Catalog>, stop: CancellationToken) {
     while !is_stopped_within(&stop, POLL_INTERVAL).await {
@@ -52,7 +54,8 @@ pub(super) async fn watch_credentials(shared: Arc<Shared>, stop: CancellationTok
     }
 }
 
-/// Applies the owner's file when it changes. Returns early if reloading panics, which stops the server.
+/// Applies the `--desired-file` whenever it changes. If reloading panics, this task exits early, and its exit shuts
+/// down the server.
 pub(super) async fn watch_desired_file(mut file: DesiredFileReader, datasets: Arc<Datasets>, stop: CancellationToken) {
     while !is_stopped_within(&stop, POLL_INTERVAL).await {
         let datasets = datasets.clone();
@@ -70,8 +73,8 @@ pub(super) struct TopologyFile {
     path: PathBuf,
     /// Modification time of the file when it was last applied.
     applied: Option<SystemTime>,
-    /// The file's modification time at the last logged reload attempt, successful or not. Used to log each change only
-    /// once.
+    /// The topology file's modification time when a reload result was last logged. Ensures that each change to the file
+    /// is logged only once, whether or not the reload succeeds.
     logged: Option<SystemTime>,
 }
 
@@ -90,8 +93,8 @@ impl TopologyFile {
         }
     }
 
-    /// Applies the file if it has changed. A failure is logged once but retried on every check, because the file may be
-    /// partly written.
+    /// Applies the topology file if it has changed. A failed reload is retried on every call, because the file may have
+    /// been only partly written. The failure is logged once.
     fn reload(&mut self, cluster: &Cluster) {
         let modified_at = modified(&self.path);
         if modified_at == self.applied {
@@ -111,12 +114,13 @@ impl TopologyFile {
     }
 }
 
-/// Warms an external directory on a new thread. Reads use the read pool until the directory's data is in memory.
+/// Loads an externally built RocksDB directory into the page cache, on a new thread. Until the data is in memory,
+/// lookups run on the read pool.
 pub(super) fn warm(version: Arc<Version>) {
     std::thread::spawn(move || {
         for shard in version.shards().filter(|shard| shard.is_mapped()) {
             if let Err(error) = shard.warm(|_| ControlFlow::Continue(())) {
-                warn!(%error, dir = %version.dir().display(), "failed to warm; reads will wait for the disk");
+                warn!(%error, dir = %version.dir().display(), "failed to preload the data; reads will wait for the disk");
             }
         }
         version.check_residency(|| ControlFlow::Continue(()));

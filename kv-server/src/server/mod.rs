@@ -76,8 +76,8 @@ pub enum Error {
 /// File descriptors reserved for open versions, downloads and the admin port.
 const RESERVED_FDS: u64 = 256;
 
-/// Limits the number of connections to fit the available file descriptors, so that a flood of clients cannot take the
-/// descriptors that the server itself needs.
+/// Returns the connection limit, lowered if necessary to fit the available file descriptors. Otherwise, a flood of
+/// clients could leave no descriptors for the server's own files.
 fn connection_limit(wanted: usize, descriptors: Option<u64>) -> usize {
     let Some(descriptors) = descriptors else { return wanted };
     let room = usize::try_from(descriptors.saturating_sub(RESERVED_FDS).max(descriptors / 2)).unwrap_or(usize::MAX);
@@ -101,7 +101,7 @@ pub struct Server {
     loops: Vec<Arc<Mailbox>>,
     pool: Arc<Pool>,
     threads: Vec<JoinHandle<()>>,
-    /// The manager's thread, if it runs in this process.
+    /// The version manager's thread, or `None` if no manager runs in this process.
     manager_thread: Option<JoinHandle<()>>,
     /// Names of threads that have exited.
     exited: mpsc::UnboundedReceiver<String>,
@@ -256,8 +256,8 @@ impl Server {
         &self.shared.catalog
     }
 
-    /// Serves until `shutdown` resolves. Fails if a thread or task exits early, because its exit could leave
-    /// connections unserved.
+    /// Serves until `shutdown` resolves. Fails if any thread or task exits early, because some connections might then
+    /// never be served.
     pub async fn run_until(&mut self, shutdown: impl Future<Output = ()>) -> Result<(), Error> {
         tokio::select! {
             () = shutdown => Ok(()),
@@ -293,13 +293,15 @@ impl Server {
 }
 
 const READ_THREADS: &str = "kv-read";
-/// Time after the drain deadline for threads to exit. Event loops check the deadline only once per second.
+/// Extra time for threads to exit after the deadline for draining connections. Needed because event loops check that
+/// deadline only once per second.
 const THREAD_EXIT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for the manager to exit. The manager waits at most 2 s for its jobs, so a longer delay means a hung disk.
+/// Maximum time to wait for the version manager to exit. The manager waits at most 2 s for its jobs, so a longer delay
+/// means that the disk is hung.
 const MANAGER_EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Waits until all threads have exited or the deadline `until` passes. A thread that scans a large shard can take
-/// minutes, so it is left running until the process exits.
+/// Waits until all threads have exited or the deadline `until` passes. Any remaining threads are left running until the
+/// process exits, because a scan of a large shard can take minutes.
 async fn wait_for_threads(mut threads: Vec<JoinHandle<()>>, until: Instant) {
     loop {
         threads.retain(|thread| !thread.is_finished()); // the panic hook has already reported any panic
@@ -348,7 +350,7 @@ impl Threads {
     }
 }
 
-/// Starts the manager on its own thread and waits until it has been created.
+/// Starts the version manager on its own thread, and waits until the manager is initialized.
 async fn start_manager(
     create: impl FnOnce() -> Result<Manager, manage::Error> + Send + 'static,
     ended: &mpsc::UnboundedSender<String>,

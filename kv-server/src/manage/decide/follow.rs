@@ -15,7 +15,8 @@ use kv_admin::{Millis, Observed};
 
 use super::model::{Announced, Goal, Local, SwitchMode};
 
-/// Returns the goal of a server that has no owner.
+/// Returns the dataset versions that a standalone server should serve and prepare. A standalone server is not
+/// controlled by an owner such as the operator.
 pub(super) fn follow(observed: &Observed, announced: Option<&Announced>, local: &Local, switch: SwitchMode) -> Goal {
     let inputs = Inputs { observed, announced, local, switch };
     let (target, next) = (target(observed, announced), inputs.next());
@@ -33,8 +34,8 @@ pub(super) fn follow(observed: &Observed, announced: Option<&Announced>, local: 
     }
 }
 
-/// Returns the version that should be served according to the pin, override or announcement, or `None` if none is
-/// allowed.
+/// Returns the dataset version that the pin, manual override or announcement selects. Returns `None` if no version may
+/// be served.
 pub fn target(observed: &Observed, announced: Option<&Announced>) -> Option<VersionId> {
     let Some(announced) = announced else { return observed.order.map(|order| order.version) };
     let overridden = observed.order.filter(|order| order.epoch >= announced.epoch).map(|order| order.version);
@@ -56,7 +57,8 @@ struct Inputs<'a> {
 }
 
 impl Inputs<'_> {
-    /// Returns the version to work towards now. If nothing is being served, this is the best local version.
+    /// Returns the dataset version to load or serve next. If nothing is being served, prefers a version that is already
+    /// on disk.
     fn next(&self) -> Option<VersionId> {
         let target = target(self.observed, self.announced);
         let local_version = match self.observed.serving {
@@ -71,8 +73,10 @@ impl Inputs<'_> {
             .or(target)
     }
 
-    /// Returns an open version that is not bad, to replace a bad current version while the target is not open yet.
-    /// Returns `None` if the target was pinned or chosen manually.
+    /// Returns a temporary replacement if the served dataset version is marked bad and `target` is not open yet. The
+    /// replacement is the newest good version that is already open.
+    ///
+    /// Returns `None` in manual switch mode, or if `target` was pinned or chosen manually.
     fn escape_from_bad(&self, target: VersionId) -> Option<VersionId> {
         let Observed { serving, opened, .. } = self.observed;
         let is_ready = opened.contains(&target) || *serving == Some(target);
@@ -81,10 +85,10 @@ impl Inputs<'_> {
         opened.iter().rev().copied().find(|version| !self.is_bad(*version))
     }
 
-    /// Returns the fallback version while a corrupt target is backing off.
+    /// Returns the dataset version to use as a fallback while the corrupt version `target` waits for a retry.
     ///
-    /// A running job for the fallback is allowed to finish. Otherwise, each retry of the target would discard that
-    /// job's progress.
+    /// Also returns the fallback while a job is loading it. Otherwise, each retry of `target` would cancel that job and
+    /// lose its progress.
     fn active_fallback(&self, target: VersionId) -> Option<VersionId> {
         let fallback = self.fallback(target)?;
         let is_running = self.local.working == Some(fallback);
@@ -92,7 +96,8 @@ impl Inputs<'_> {
         ((is_running || target_backs_off) && self.retry_at(fallback).is_none()).then_some(fallback)
     }
 
-    /// Returns the previous version as a fallback if nothing is being served and the target is corrupt.
+    /// Returns the previous dataset version as a fallback if nothing is being served and the version `target` is
+    /// corrupt.
     fn fallback(&self, target: VersionId) -> Option<VersionId> {
         // Use no fallback in manual switch mode, because the server would not move on to the target by itself.
         let is_manual = self.switch == SwitchMode::Manual;
@@ -107,17 +112,17 @@ impl Inputs<'_> {
         self.local.failures.get(&version).is_some_and(|failure| failure.is_corrupt)
     }
 
-    /// Returns whether the target was chosen explicitly, by a pin or an override.
+    /// Returns whether a user chose the dataset version `target`, by pinning it or switching manually.
     fn is_explicit(&self, target: VersionId) -> bool {
         let is_pinned = self.announced.is_some_and(|announced| announced.pin.is_some());
         is_pinned || self.observed.order.is_some_and(|order| order.version == target)
     }
 
-    /// Returns an intermediate version to serve before the newer `target`. A version qualifies if it is fully
-    /// downloaded, or if its download is protected from cancellation (see `Local::protected_download`).
+    /// Returns an intermediate dataset version to serve before the newer version `target`. The intermediate version
+    /// must be fully downloaded, or have a download that must not be cancelled (see `Local::protected_download`).
     ///
-    /// Without this rule, no version would ever be served if builds arrived faster than they can be downloaded,
-    /// verified and opened. Does not apply to a pinned or manually chosen target.
+    /// New versions may be announced faster than the server can load them. A server that always skipped to the newest
+    /// would then never finish loading any. Returns `None` if `target` was pinned or chosen manually.
     fn superseded(&self, target: VersionId) -> Option<VersionId> {
         let Local { verified, partial, working, is_downloaded, protected_download, .. } = self.local;
         let is_next = *working == Some(target) || verified.contains(&target);
@@ -138,10 +143,11 @@ impl Inputs<'_> {
         local_versions.find(|version| is_progress(version) && may_be_served(version)).or_else(stalled)
     }
 
-    /// Returns a local version to serve when nothing is being served, even if object storage is unreachable.
+    /// Chooses a dataset version from the local disk when nothing is being served. This works even if object storage is
+    /// unreachable.
     ///
-    /// Prefers the target, then the last served version, then (unless there is a pin) the newest. Verified versions
-    /// come before unverified ones.
+    /// The order of preference is `target`, the last served version, and the newest version. The last choice does not
+    /// apply while a version is pinned. Verified versions come before unverified versions.
     fn best_local(&self, target: Option<VersionId>) -> Option<VersionId> {
         let pinned = self.announced.is_some_and(|announced| announced.pin.is_some());
         let overridden = self.observed.order.map(|order| order.version);

@@ -24,11 +24,11 @@ pub use follow::{is_bad, target};
 pub use kv_admin::{ManualOverride, Millis, Observed};
 pub use model::{Announced, Failure, IdleReason, Local, Policy, Step, SwitchMode};
 
-/// Returns the next step for one dataset.
+/// Returns the version manager's next step for one dataset.
 ///
-/// `announced` is the last known announcement, possibly from before a restart, or `None` if there has never been one.
-/// Without failures, repeatedly applying the steps ends in [`Step::Idle`]. Runs in O(n log n) in the number of local
-/// versions.
+/// `announced` is the last known announcement, possibly from before a restart. It is `None` if the server has never
+/// read an announcement. Without failures, repeatedly applying the steps ends in [`Step::Idle`]. Runs in O(n log n) in
+/// the number of local versions.
 pub fn decide(observed: &Observed, announced: Option<&Announced>, local: &Local, policy: Policy) -> Step {
     let goal = match observed.owned {
         true => obey::obey(observed, local),

@@ -1,4 +1,4 @@
-//! Inputs and outputs of the decision function, as plain values.
+//! Inputs and outputs of `decide`, the pure function that chooses the version manager's next step.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Goal {
     /// The version to switch to as soon as it is open.
     pub(super) serve: Option<VersionId>,
-    /// The version to open without switching to it. Work on it starts once the version in `serve` is being served, or
-    /// while that version is failing.
+    /// The dataset version to download and open in advance, without serving it. The version in `serve` has priority, so
+    /// this work waits until `serve` is being served or is failing.
     pub(super) prepare: Option<VersionId>,
-    /// The version to open if there is nothing else to do, so that a rollback is immediate.
+    /// The dataset version to keep ready for an immediate rollback. It is opened only when there is no other work.
     pub(super) standby: Option<VersionId>,
-    /// Versions whose partial downloads are kept. `None` keeps all, because it is not known yet which are needed.
+    /// The dataset versions whose partial downloads are kept. `None` keeps all partial downloads, and is used while the
+    /// needed versions are still unknown.
     pub(super) resumable: Option<BTreeSet<VersionId>>,
     pub(super) may_download: bool,
 }
@@ -43,18 +44,22 @@ impl From<&Announcement> for Announced {
 pub struct Local {
     /// Complete versions whose files are unchanged since verification.
     pub verified: BTreeSet<VersionId>,
-    /// Complete versions that have changed since verification or were never verified by this server.
+    /// Fully downloaded dataset versions that need verification. Either their files have changed, or this server has
+    /// never verified them.
     pub unverified: BTreeSet<VersionId>,
     /// Partial downloads, left by a failure, a cancellation or a killed process.
     pub partial: BTreeSet<VersionId>,
     /// Failed versions and their retry times.
     pub failures: BTreeMap<VersionId, Failure>,
-    /// The version of the running job. Only one job runs at a time.
+    /// The dataset version that the background job is downloading, verifying or opening. Only one job runs at a time.
     pub working: Option<VersionId>,
-    /// Whether the running job's version is fully downloaded, and so is being verified or opened.
+    /// Whether the dataset version in `working` is fully downloaded. If so, the job is verifying or opening that
+    /// version.
     pub is_downloaded: bool,
-    /// The version whose download later announcements must not cancel. A download gets this protection if the one
-    /// before it was abandoned, so that frequent announcements cannot prevent progress. Cleared by the next switch.
+    /// The dataset version whose download must continue even if a newer version is announced.
+    ///
+    /// Set after one download has already been abandoned, so that frequent announcements cannot cancel every download.
+    /// Cleared when the server next switches versions.
     pub protected_download: Option<VersionId>,
     /// Whether the last poll of object storage succeeded.
     pub reachable: bool,
@@ -69,8 +74,8 @@ impl Local {
         self.verified.contains(&version) || self.unverified.contains(&version)
     }
 
-    /// Returns the end of a version's backoff, or `None` if it may be tried now. A manual switch or a new selection by
-    /// the owner ends the backoff of earlier failures.
+    /// Returns the time at which a failed dataset version may be retried, or `None` if it may be tried now. The backoff
+    /// ends early after a manual switch to `version`, or after a change to the desired versions.
     pub(super) fn retry_at(&self, version: VersionId, observed: &Observed) -> Option<Millis> {
         let failure = self.failures.get(&version)?;
         let overridden_at = observed.order.filter(|order| order.version == version).map(|order| order.at);
@@ -86,7 +91,7 @@ impl Local {
 pub struct Failure {
     pub at: Millis,
     pub retry_at: Millis,
-    /// Whether the copy in object storage is corrupt. Other versions may be intact.
+    /// Whether the failed dataset version is corrupt in object storage. Other versions may be intact.
     #[serde(rename = "is_damaged")]
     pub is_corrupt: bool,
 }
@@ -112,15 +117,16 @@ pub enum SwitchMode {
 /// The next action for a dataset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Download the missing data and verify it. The version appears on disk only once it is complete.
+    /// Download and verify the missing data of this dataset version. The version's final directory appears only after
+    /// both steps succeed.
     Download(VersionId),
     /// Verify the local files against the manifest.
     Verify(VersionId),
-    /// Open and warm the version alongside the current one.
+    /// Open this dataset version and load it into the page cache, while the current version is still served.
     Open(VersionId),
     /// Start serving this open version.
     Switch(VersionId),
-    /// Cancel the job, whose version is no longer needed.
+    /// Cancel the background job for this dataset version, because the version is no longer needed.
     Cancel(VersionId),
     /// Close a version that is no longer needed.
     Close(VersionId),
@@ -134,7 +140,7 @@ pub enum Step {
 /// The reason that there is nothing to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum IdleReason {
-    /// The target version is being served.
+    /// The server already serves the dataset version that it should.
     Serving,
     /// The version is ready and awaits a switch.
     Ready(VersionId),
@@ -145,6 +151,7 @@ pub enum IdleReason {
     },
     /// The version must be downloaded, but object storage is unreachable.
     Unreachable(VersionId),
-    /// No announced version may be served, or the owner has selected none.
+    /// No announced dataset version may be served, or the server's owner (such as the operator) has not selected a
+    /// version.
     NothingAllowed,
 }

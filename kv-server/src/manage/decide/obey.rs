@@ -1,11 +1,13 @@
-//! Derives the goal of an owned server from its owner's desired state. The announcement is not an input.
+//! Decides which dataset versions to serve and prepare when an owner, such as the operator, controls the server. Uses
+//! the owner's desired state and ignores the announcement in object storage.
 
 use dataset::VersionId;
 use kv_admin::{Observed, Selection};
 
 use super::model::{Goal, Local};
 
-/// Returns the goal of a server that has an owner. Without a desired state, the goal is to change nothing.
+/// Returns the dataset versions to serve and prepare according to the server's owner, such as the operator. If the
+/// owner has not sent a desired state, the result changes nothing.
 pub(super) fn obey(observed: &Observed, local: &Local) -> Goal {
     let Some(desired) = &observed.desired else { return Goal::default() };
     let Selection { serve, prepare, fallback } = desired.selection;

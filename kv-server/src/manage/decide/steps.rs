@@ -1,4 +1,5 @@
-//! Chooses the next step towards a goal. The current version is served until another one is open and warm.
+//! Chooses the next step towards serving the wanted dataset version. The current version is served until its
+//! replacement is open and loaded into the page cache.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,7 @@ impl Inputs<'_> {
         }
     }
 
-    /// Returns the version to work on.
+    /// Returns the dataset version to download, verify, open or switch to next.
     fn next_version(&self) -> Option<VersionId> {
         let Goal { serve, prepare, .. } = *self.goal;
         let is_pending = |version: &VersionId| Some(*version) != self.observed.serving;
@@ -47,10 +48,10 @@ impl Inputs<'_> {
         }
     }
 
-    /// Returns whether to work on `prepare` first because `serve` is failing.
+    /// Returns whether to load the dataset version `prepare` first, because the version `serve` is failing.
     ///
-    /// This avoids a deadlock. To replace a broken version, the owner asks the server to prepare a replacement, and
-    /// selects the replacement only after it is open.
+    /// Always waiting for `serve` would deadlock. To replace a broken version, the server's owner (such as the
+    /// operator) names a replacement in `prepare`. The owner changes `serve` only after that replacement is open.
     fn prepares_first(&self, serve: VersionId, prepare: VersionId) -> bool {
         let is_backing_off = matches!(self.step_towards(serve), Step::Idle(IdleReason::BackingOff { .. }));
         // Do not cancel the job for `prepare` to retry a missing or corrupt version, because the retry is likely to
@@ -83,7 +84,8 @@ impl Inputs<'_> {
         }
     }
 
-    /// Returns the standby version if it needs to be opened, for example after a restart.
+    /// Returns the dataset version that is kept for rollback, if it needs to be opened. This happens after a restart,
+    /// for example.
     fn standby_to_open(&self) -> Option<VersionId> {
         let standby = self.goal.standby?;
         let is_closed = self.local.verified.contains(&standby) && !self.observed.opened.contains(&standby);
@@ -94,8 +96,8 @@ impl Inputs<'_> {
         [self.observed.serving, self.observed.previous, self.goal.serve, self.goal.prepare].contains(&Some(version))
     }
 
-    /// Returns a step that closes an unneeded version or else deletes an old one. Returns `None` while nothing is being
-    /// served.
+    /// Returns a step that closes an unneeded dataset version, or else a step that deletes an old version. Returns
+    /// `None` while nothing is being served.
     fn clean_up(&self) -> Option<Step> {
         self.observed.serving?;
         if let Some(idle) = self.observed.opened.iter().find(|version| !self.is_needed(**version)) {

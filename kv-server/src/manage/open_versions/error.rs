@@ -34,7 +34,7 @@ pub enum VersionError {
     Manifest { version: VersionId, source: Box<dyn std::error::Error + Send + Sync> },
     #[error("failed to open version {version}")]
     Open { version: VersionId, source: OpenError },
-    #[error("failed to warm version {version}")]
+    #[error("failed to load version {version} into the page cache")]
     Warm { version: VersionId, source: shard::Error },
     #[error("opening version {version} was aborted: {reason}")]
     Panicked { version: VersionId, reason: String },

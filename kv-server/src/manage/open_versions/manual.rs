@@ -1,4 +1,5 @@
-//! Manual switches and rollbacks of a standalone server. A server with an owner rejects them.
+//! Manual switches and rollbacks of dataset versions. These requests are rejected if an owner, such as the operator,
+//! controls the server.
 
 use std::sync::MutexGuard;
 
@@ -10,10 +11,10 @@ use tracing::info;
 use super::{Inner, OpenVersions, VersionError};
 
 impl OpenVersions {
-    /// Switches to the previous version and excludes the current one from automatic selection.
+    /// Switches to the previous dataset version. The version being replaced will not be selected automatically again.
     ///
-    /// Returns the version to be served. If that version is not open, the switch happens once the manager has opened
-    /// it.
+    /// Returns the version to be served. If that version is not open, the switch waits until the version manager has
+    /// opened it.
     pub fn roll_back(&self) -> Result<VersionId, VersionError> {
         let mut state = self.lock_standalone()?;
         state.check_pin(None)?;

@@ -1,9 +1,12 @@
-//! The server's side of version management: a dataset's open versions, its current version, and requests to
-//! change it.
+//! The server's side of version management: a dataset's open versions, the served version, and requests to switch
+//! versions.
 //!
-//! [`OpenVersions`] executes instructions from a manager, which runs in this process or as a sidecar and chooses the
-//! versions. A request for an open version takes effect immediately, even without a manager. Requests come either from
-//! the server's owner or, if it has none, from manual switches and rollbacks.
+//! A version manager chooses the versions, and [`OpenVersions`] executes the manager's instructions. The manager runs
+//! in this process or as a sidecar. A request to serve an already open version takes effect immediately, even without a
+//! manager.
+//!
+//! If the server has an owner, such as the operator, requests come from the owner. Otherwise, they come from manual
+//! switches and rollbacks.
 
 mod error;
 mod manual;
@@ -51,9 +54,10 @@ pub enum Instruction {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(untagged)]
 pub enum WarmUp {
-    /// Whether to warm the version, without a rate limit.
+    /// If `true`, load the dataset version into memory without a rate limit. If `false`, do not preload it.
     Unthrottled(bool),
-    /// Warm at this many bytes per second while another version is served. 0 means no limit.
+    /// Load the dataset version into memory at this many bytes per second. The limit applies only while another version
+    /// is served, and 0 means no limit.
     AtRate(u64),
 }
 
@@ -67,13 +71,16 @@ struct ServingState {
     rolled_back: BTreeSet<VersionId>,
     desired: Option<Desired>,
     desired_at_ms: Option<Millis>,
-    /// The owner that the desired file named when it was last read.
+    /// The `owner` field from the last read of the `--desired-file`.
     file_owner: Option<String>,
 }
 
 impl ServingState {
-    /// Reads the persisted state. If the server has an owner, drops any manual override and rollbacks. Otherwise, drops
-    /// the owner's desired state. The dropped values would be stale if the server later returned to the other mode.
+    /// Reads the saved state, and drops the values that do not apply in the server's current mode. Those values would
+    /// be stale if the server later changed modes again.
+    ///
+    /// If an owner such as the operator controls the server (`owned`), drops manual overrides and rollbacks. Otherwise,
+    /// drops the desired state of any former owner.
     fn read(dataset_dir: &DatasetDir, owned: bool) -> Self {
         let state: Self = read_json(&dataset_dir.path().join(STATE_FILE));
         match owned {
@@ -98,13 +105,14 @@ pub struct OpenVersions {
 }
 
 struct Inner {
-    /// Whether the server obeys an owner instead of following the announcement.
+    /// Whether an owner, such as the operator, selects the dataset version. If not, the announcement in object storage
+    /// does.
     owned: bool,
     serving: Option<VersionId>,
     since: Option<Millis>,
     opened: BTreeMap<VersionId, Arc<Version>>,
-    /// Closed versions that readers may still hold. Keeping a reference here ensures that a request thread never drops
-    /// the last reference and has to free a version.
+    /// Closed dataset versions that readers may still be using. Freeing a version is slow. The references here ensure
+    /// that this work never falls to a request thread.
     closing: Vec<(VersionId, Arc<Version>)>,
     persisted: ServingState,
     report: Report,
@@ -200,8 +208,8 @@ impl OpenVersions {
         let _ = served.wait_for(|serving| *serving == Some(version)).await;
     }
 
-    /// Opens `version` from disk alongside the current one and warms it as `warm` specifies. Runs at low priority if
-    /// any dataset is being served.
+    /// Opens `version` from disk without serving it, and loads it into memory as `warm` specifies. Runs at low priority
+    /// if any dataset is being served.
     pub async fn open(self: &Arc<Self>, version: VersionId, warm: WarmUp) -> Result<(), VersionError> {
         let versions = self.clone();
         // If this dataset serves nothing, its clients are waiting, so warm without a rate limit. Other datasets are
@@ -254,7 +262,8 @@ impl OpenVersions {
         Ok(opened)
     }
 
-    /// Starts serving `version`, which must be open and, if the server has an owner, selected by it.
+    /// Starts serving `version`, which must be open. If an owner such as the operator controls the server, the owner
+    /// must have selected `version`.
     pub fn switch(&self, version: VersionId) -> Result<(), VersionError> {
         let mut state = self.lock();
         state.check_desired(version)?;
@@ -305,8 +314,8 @@ impl OpenVersions {
         }
     }
 
-    /// Saves the state file. A failure is only logged, because the file matters only after a restart and must not
-    /// prevent a switch.
+    /// Saves the serving state to disk. A failure is only logged, so that it cannot prevent a version switch. The saved
+    /// state matters only after a restart.
     fn persist(&self, persisted: &ServingState) {
         if let Err(error) = write_json(&self.dataset_dir.path().join(STATE_FILE), persisted) {
             error!(dataset = %self.name, error = chain(&error), "failed to save the serving state; a restart may serve a different version");
@@ -341,8 +350,8 @@ impl Inner {
     }
 }
 
-/// Returns the warming rate in bytes per second, or 0 for no limit. Raises the rate if necessary to finish before the
-/// 30-minute timeout for opening.
+/// Returns the rate in bytes per second at which to load a dataset version into memory, or 0 for no limit. Opening a
+/// version times out after 30 minutes, so the rate is raised if necessary to finish in time.
 fn warming_rate(warm: WarmUp, bytes: u64) -> u64 {
     match warm {
         WarmUp::Unthrottled(_) | WarmUp::AtRate(0) => 0,

@@ -1,4 +1,5 @@
-//! Accepts desired states from the server's owner, which arrive over HTTP and in a file.
+//! Applies the dataset versions that the server's owner, such as the operator, selects. These desired states arrive
+//! over HTTP and in the `--desired-file`.
 
 use std::sync::MutexGuard;
 
@@ -10,9 +11,11 @@ use tracing::info;
 use super::{Inner, OpenVersions, VersionError};
 
 impl OpenVersions {
-    /// Applies and persists a desired state. If its version is open, the switch is immediate, even without a manager.
+    /// Applies and saves a desired state. If the desired dataset version is already open, the server switches
+    /// immediately, even without a version manager.
     ///
-    /// Repeating the current value has no effect. Any other value needs a higher generation or a different owner.
+    /// Repeating the current desired state has no effect. A different state must have a higher generation or a
+    /// different owner.
     pub fn set_desired(&self, desired: Desired) -> Result<(), VersionError> {
         let state = self.lock();
         if !state.owned {
@@ -31,11 +34,13 @@ impl OpenVersions {
         Ok(())
     }
 
-    /// Applies a desired state from the file, unless the owner has already sent a newer one over HTTP.
+    /// Applies a desired state from the `--desired-file`, unless a newer state has already arrived over HTTP.
     ///
-    /// The file is stale if it has a lower generation, or if it still names the previous owner after a new owner has
-    /// sent a request. If the generations are equal, the file wins, because the persisted value may come from an
-    /// earlier server that used the same disk.
+    /// The file is ignored if it has a lower generation. It is also ignored if a new owner has taken over and the file
+    /// still names the previous owner.
+    ///
+    /// If the generations are equal, the file wins. The saved state could have been left by an earlier server that used
+    /// the same disk.
     pub(crate) fn set_desired_from_file(&self, desired: Desired) {
         let mut state = self.lock();
         let has_new_owner = state.persisted.file_owner.replace(desired.owner.clone()).as_ref() != Some(&desired.owner);
@@ -72,9 +77,10 @@ impl OpenVersions {
 }
 
 impl Inner {
-    /// Rejects a manager's switch to a version that the owner has not selected. This can happen if the manager decided
-    /// on the switch before the latest desired state arrived, or if it is an older sidecar that does not support
-    /// owners.
+    /// Fails if the server's owner, such as the operator, has not selected `version`.
+    ///
+    /// The version manager can request such a version in two cases. The manager may have decided before the latest
+    /// desired state arrived, or it may be an older sidecar that does not support owners.
     pub(super) fn check_desired(&self, version: VersionId) -> Result<(), VersionError> {
         let Selection { serve, fallback, .. } =
             self.persisted.desired.as_ref().map(|it| it.selection).unwrap_or_default();

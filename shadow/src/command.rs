@@ -1,4 +1,4 @@
-//! Classifies requests by their effect on the proxy.
+//! Classifies Redis requests by how the proxy must handle them.
 
 use resp::{Request, parse_integer};
 
@@ -27,7 +27,8 @@ pub(crate) enum Command {
     Other,
 }
 
-/// A change of the connection's state, which takes effect if the current server accepts it.
+/// A command that changes the connection's state. The change takes effect only if the upstream Redis server accepts the
+/// command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
     /// `SELECT`. The number is `None` if it is invalid.
@@ -90,7 +91,7 @@ impl Command {
     }
 }
 
-/// Compares as Redis compares option names: ignoring case, and anything after a NUL byte.
+/// Returns whether `argument` is the option name `keyword`. Like Redis, ignores case and anything after a NUL byte.
 fn is_keyword(argument: &[u8], keyword: &str) -> bool {
     argument.split(|byte| *byte == 0).next().is_some_and(|text| text.eq_ignore_ascii_case(keyword.as_bytes()))
 }

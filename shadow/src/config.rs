@@ -83,7 +83,8 @@ pub(crate) enum Error {
 #[derive(Debug)]
 pub(crate) struct Config {
     pub(crate) listen: SocketAddr,
-    /// The current source. It has exactly one server, and the same dataset name as `candidate`.
+    /// The server that clients are migrating from. This `Source` has exactly one address, and the same dataset name as
+    /// `candidate`.
     pub(crate) current: Source,
     pub(crate) candidate: Source,
     pub(crate) dark_reads: PathBuf,

@@ -1,4 +1,4 @@
-//! Sets up a client connection, and opens a dedicated connection to the current server for that client.
+//! Sets up a client connection. Each client gets its own upstream connection to the `--current` server.
 
 use std::{
     future::poll_fn,
@@ -26,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before TCP keepalive probes start, as in Redis.
 const KEEPALIVE: Duration = Duration::from_secs(300);
 
-/// The current server.
+/// The Redis server that clients are migrating from (`--current`).
 pub(crate) struct Upstream {
     pub(crate) address: String,
     ca_file: Option<PathBuf>,
@@ -62,7 +62,8 @@ pub(crate) fn reject(client: TcpStream, message: &str) {
     _ = client.into_std().and_then(|mut client| client.write_all(&reply));
 }
 
-/// Serves a client until either side closes, or until it is idle after `draining` is cancelled.
+/// Serves a client until the client or the upstream server closes the connection. Once `draining` is cancelled, also
+/// returns as soon as the connection is idle.
 pub(crate) async fn serve(
     client: TcpStream,
     upstream: Arc<Upstream>,

@@ -35,7 +35,7 @@ pub(crate) struct Metrics {
 }
 
 impl Metrics {
-    /// Registers the metrics. `registry` must already have the product's prefix.
+    /// Registers the proxy's metrics. `registry` must already add Dragnet's prefix to metric names.
     pub(crate) fn register(&self, registry: &mut Registry) {
         let Self { connections, rejections, reads, bypassed_reads, live_reads, failed_live_reads, refused_writes } =
             self;

@@ -1,7 +1,7 @@
-//! Moves bytes between one client, its connection to the current server, and its [`Session`].
+//! Moves bytes between a client's socket, the socket to the `--current` server, and the client's [`Session`].
 //!
-//! One task polls both sockets and the candidate, so a request is forwarded without waking another task. The two
-//! directions are independent: a client may write a whole pipeline before it reads any reply.
+//! One task polls both sockets and the lookups on the candidate server, so forwarding a request wakes no other task.
+//! The two directions are independent: a client may write a whole pipeline before it reads any reply.
 
 use std::{
     io,
@@ -41,11 +41,11 @@ pub(crate) enum Error {
     Stalled,
 }
 
-/// The state of the direction from the client to the current server.
+/// The state of the request stream, which flows from the client to the `--current` server.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Requests {
     Open,
-    /// The client has closed its side, and the server has not been told yet.
+    /// The client has closed its side of the connection, but the proxy has not yet passed the close on to the server.
     Closing,
     Closed,
 }

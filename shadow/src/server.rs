@@ -24,7 +24,8 @@ use crate::{
 /// Time for requests in flight to finish after a shutdown signal.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// File descriptors reserved for the candidate's connections, the metrics server and the runtimes.
+/// File descriptors reserved for connections to the candidate server, for the metrics server and for the Tokio
+/// runtimes.
 const RESERVED_FILES: u64 = 256;
 
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +110,7 @@ fn start_background_tasks(
     Ok(tasks)
 }
 
-/// Raises the open file limit, and returns the number of clients that fit into it. Each client needs 2 sockets.
+/// Raises the open file limit, and returns the number of clients that the limit allows. Each client needs 2 sockets.
 fn fit_to_file_limit(max_clients: usize) -> usize {
     let Some(files) = raise_file_limit() else { return max_clients };
     let possible = usize::try_from(files.saturating_sub(RESERVED_FILES) / 2).unwrap_or(usize::MAX).max(1);

@@ -3,9 +3,9 @@
 /// The keys that a write may modify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// Keys among its arguments, in the selected database.
+    /// The keys that the command's arguments name, in the selected database.
     Arguments,
-    /// Keys among its arguments, in any database.
+    /// The keys that the command's arguments name, in any database.
     ArgumentsInAnyDatabase,
     /// Any key in the selected database.
     Database,
@@ -13,7 +13,8 @@ pub(crate) enum Scope {
     Server,
 }
 
-/// Returns the scope of a write, or `None` if the lower-case `name` is not a known write.
+/// Returns which keys the command `name` may modify, or `None` if the command is not a known write. `name` must be in
+/// lower case.
 ///
 /// Scripts count as writes unless they are declared read-only, as with `EVAL_RO`.
 #[rustfmt::skip]

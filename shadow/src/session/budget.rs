@@ -1,15 +1,17 @@
-//! Limits the memory that all sessions together use for queued requests and for unsent values from the candidate.
+//! Limits the total memory of all client sessions. Counts queued requests, and unsent values from the candidate server.
 //!
-//! The limit is shared and large because many clients write a whole pipeline before they read any reply. A small limit
-//! for each connection would deadlock them.
+//! The limit is shared and large, because many clients write a whole pipeline before they read any reply. With a small
+//! limit per connection, the proxy would stop reading while such a client is still writing, and both would wait
+//! forever.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Memory use in bytes above which comparisons are dropped, and reads from the candidate are no longer batched.
+/// Total memory use in bytes above which the proxy starts to save memory. The proxy then skips comparisons between the
+/// two servers, and stops batching reads from the candidate server.
 const SOFT_LIMIT: usize = 64 << 20;
 
-/// Memory use in bytes above which clients that already have queued requests must wait. This allows about 900,000
-/// queued `GET` requests of about 300 bytes each.
+/// Total memory use in bytes above which the proxy stops reading from clients that already have queued requests. This
+/// allows about 900,000 queued `GET` requests of about 300 bytes each.
 const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Debug, Default)]
@@ -25,7 +27,8 @@ pub(super) struct Reservation<'a> {
 }
 
 impl Budget {
-    /// Reserves `bytes`, even beyond the limit. Callers check the limit before they read more requests.
+    /// Reserves `bytes`, even if that exceeds the memory limit. Callers enforce the limit by checking it before they
+    /// read more requests.
     pub(super) fn reserve(&self, bytes: usize) -> Reservation<'_> {
         self.used.fetch_add(bytes, Ordering::Relaxed);
         Reservation { budget: self, bytes }

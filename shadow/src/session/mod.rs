@@ -33,17 +33,17 @@ use self::{
 };
 use crate::{buffer::Buffer, command::Change, metrics::Metrics};
 
-/// Maximum size of a reply that is buffered so that some of its values can be replaced with the candidate's. Equals the
+/// Maximum size of a reply that the proxy buffers in order to substitute values from the candidate server. Equals the
 /// maximum Redis value size plus 1 MiB.
 pub(crate) const MAX_LIVE_REPLY: usize = 513 << 20;
 
 /// Number of unsent bytes in one direction above which the proxy stops reading from the sender.
 const MAX_UNSENT: usize = 64 << 10;
 
-/// A nonexistent command that is sent to the current server in place of a refused write.
+/// A nonexistent command that the proxy sends to the `--current` server in place of a refused write.
 ///
-/// Letting the server produce the error means that it arrives in request order, aborts any open transaction, and
-/// respects `CLIENT REPLY`.
+/// The server answers with an error. Unlike an error from the proxy itself, this error automatically arrives in request
+/// order, aborts any open transaction, and respects `CLIENT REPLY`.
 const REFUSED_WRITE: &str = "dragnet.shadow.refused-write";
 
 #[derive(Debug, thiserror::Error)]
@@ -60,7 +60,7 @@ pub(crate) enum Error {
 pub(crate) struct Shared {
     pub(crate) dataset: Arc<DarkRead>,
     pub(crate) metrics: Metrics,
-    /// The dataset's database on the current server.
+    /// The number of the Redis database that holds the dataset on the `--current` server.
     database: i64,
     /// The prefix of the dataset's keys on the current server.
     prefix: Vec<u8>,
@@ -82,13 +82,15 @@ enum Expected<'a> {
         change: Change,
         _memory: Reservation<'a>,
     },
-    /// The current server's reply to a read with live or compared keys.
+    /// The `--current` server's reply to a read that also involves the candidate server. Some values will be compared
+    /// with the candidate's values, or replaced by them.
     Read {
         read: Read<'a>,
         sent_at: Instant,
         claim: Claim,
     },
-    /// The reply to a read whose keys are all answered by the candidate. It does not wait for the current server.
+    /// The reply to a read that the candidate server answers entirely. The proxy does not wait for the `--current`
+    /// server to answer this read.
     Live(Read<'a>),
 }
 
@@ -97,11 +99,14 @@ pub(crate) struct Session<'a> {
     state: State,
     request_scanner: RequestScanner,
     reply_scanner: ReplyScanner,
-    /// The outstanding replies, oldest first. Nothing is added once replies can no longer be matched to requests, as
-    /// after `SUBSCRIBE`.
+    /// The replies that the client is waiting for, oldest first. After a command such as `SUBSCRIBE`, replies cannot be
+    /// matched to requests, so no more entries are added.
     expected: VecDeque<Expected<'a>>,
-    /// Set while a live read is also in flight to the current server, to confirm that the client is still authorized
-    /// (see the `state` module). Its reply arrives before those in `expected`, and is discarded.
+    /// The authorization check that is in flight, if any.
+    ///
+    /// To confirm that the client is still authorized, the proxy sometimes sends a read to the `--current` server even
+    /// though the candidate server answers that read (see the `state` module). The extra reply arrives before the
+    /// replies in `expected`, and is discarded.
     renewal: Option<Claim>,
     pub(crate) to_server: Buffer,
     pub(crate) replies: ReplyQueue<'a>,

@@ -1,5 +1,7 @@
-//! Handles a `GET` or `MGET` that involves the candidate. Selects the keys that the candidate answers (live keys) and
-//! the keys to compare, queues the comparisons, and builds the reply.
+//! Handles a `GET` or `MGET` that involves the candidate server, which is the target of the migration.
+//!
+//! Selects the keys that the candidate answers (live keys), and the keys to compare between the two servers. Then
+//! queues the comparisons and builds the reply.
 
 use enrichment::{
     Lookup,
@@ -19,7 +21,7 @@ pub(super) struct Read<'a> {
     is_mget: bool,
     /// Number of keys in the request.
     key_count: usize,
-    /// The keys that are live or compared, in request order.
+    /// The keys that the candidate server answers or that are compared between the two servers, in request order.
     selected: Vec<Key>,
     _memory: Reservation<'a>,
 }
@@ -34,7 +36,8 @@ struct Key {
 }
 
 impl<'a> Read<'a> {
-    /// Selects the live and compared keys of `request`. Returns `None` if there are none.
+    /// Selects the keys of `request` to answer from the candidate server, and the keys to compare between the two
+    /// servers. Returns `None` if no key is selected.
     pub(super) fn select(
         request: &Request,
         is_mget: bool,
@@ -79,27 +82,30 @@ impl<'a> Read<'a> {
         self.live_keys().count() == self.key_count
     }
 
-    /// Counts this read's comparisons as dropped. Call it only for a read without live keys.
+    /// Records in the metrics that this read's comparisons were skipped. Call this only if the candidate server answers
+    /// none of the read's keys.
     pub(super) fn drop_comparisons(&self, shared: &Shared) {
         shared.dataset.record_dropped(self.selected.len() as u64);
     }
 
-    /// Queues the current server's values for comparison.
+    /// Queues the values from the `--current` server for comparison with the candidate server.
     pub(super) fn compare_current(&self, values: &Values, shared: &Shared) {
         let keys = self.selected.iter().filter(|key| key.is_compared);
         let answers: Vec<_> = keys.map(|key| (&*key.name, lookup(values[key.index]))).collect();
         shared.dataset.compare(Side::Current, answers.iter().map(|(key, answer)| (*key, answer)));
     }
 
-    /// Queues the candidate's results for comparison. All keys must be live.
+    /// Queues the results from the candidate server for comparison with the `--current` server. The candidate must have
+    /// answered all keys of the read.
     pub(super) fn compare_candidate(&self, results: &[Lookup], shared: &Shared) {
         let compared = self.selected.iter().zip(results).filter(|(key, _)| key.is_compared);
         shared.dataset.compare(Side::Candidate, compared.map(|(key, result)| (&*key.name, result)));
     }
 
-    /// Appends the reply, with the candidate's values for live keys and the current server's for the others.
+    /// Appends the reply to the client. Keys that were routed to the candidate server get the candidate's values. The
+    /// other keys get the values from the `--current` server.
     ///
-    /// If the candidate is unavailable for any key, the reply is an error and the result is `false`.
+    /// If the candidate is unavailable for any key, appends an error reply and returns `false`.
     pub(super) fn write_reply(
         &self,
         current: Option<&Values>,

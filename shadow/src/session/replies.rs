@@ -1,4 +1,4 @@
-//! Splits the current server's bytes into replies, and matches each with its request.
+//! Splits the byte stream from the `--current` server into replies, and matches each reply with its request.
 
 use std::mem;
 
@@ -24,7 +24,8 @@ pub(super) struct ReplyScanner {
     /// The bytes of the incoming reply received so far. Empty if the reply is forwarded without inspection.
     collected: Buffer,
     has_refused_writes: bool,
-    /// Set once the stream is not RESP, as after `SYNC`. Everything is then forwarded.
+    /// Whether the server's output has stopped being RESP, as happens after `SYNC`. All further bytes are forwarded
+    /// without parsing.
     is_raw: bool,
 }
 
@@ -42,7 +43,8 @@ enum Handling {
 }
 
 impl ReplyScanner {
-    /// Starts checking error replies for the placeholder command that replaces a refused write.
+    /// Starts watching for errors that result from refused writes. The proxy replaces a refused write with a
+    /// nonexistent command, and must recognize the server's error for that command.
     pub(super) fn expect_refusals(&mut self) {
         self.has_refused_writes = true;
     }
@@ -78,7 +80,8 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Moves live reads to the reply queue once all earlier replies from the current server have arrived.
+    /// Moves reads that only the candidate server answers to the reply queue. To keep replies in order, a read moves
+    /// only after all earlier replies from the `--current` server have arrived.
     pub(super) fn release_live_reads(&mut self) {
         // Wait for a reply boundary, so that nothing is inserted into a partly forwarded push message.
         while self.reply_scanner.framer.is_between_replies()
@@ -155,7 +158,7 @@ impl<'a> Session<'a> {
         self.reply_scanner.collected = collected;
     }
 
-    /// Removes and returns the oldest expected reply, unless that reply comes from the candidate alone.
+    /// Removes and returns the oldest expected reply. Returns `None` if only the candidate server provides that reply.
     fn pop_expected(&mut self) -> Option<Expected<'a>> {
         match self.expected.front_mut()? {
             Expected::Plain(count @ 2..) => {
@@ -167,8 +170,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// Handles the current server's reply to a read, and queues its values for comparison. Returns whether the reply
-    /// will be replaced by one with the candidate's values.
+    /// Handles the `--current` server's reply to a read, and queues the returned values for comparison. Returns `true`
+    /// if the reply will be rewritten with values from the candidate server.
     fn finish_read(&mut self, read: Read<'a>, reply: &[u8], sent_at: Instant, claim: Claim, now: Instant) -> bool {
         let shared = self.shared;
         if self.state.reads_dataset() && self.reply_scanner.handling == Handling::Forward {
@@ -190,7 +193,8 @@ impl<'a> Session<'a> {
     }
 }
 
-/// Returns whether `reply` is the current server's error for the command that stands in for a refused write.
+/// Returns whether `reply` is the server's "unknown command" error for `REFUSED_WRITE`. The proxy sends that command in
+/// place of a refused write.
 fn is_refusal(reply: &[u8]) -> bool {
     // The name is in quotes, which differ between Redis versions.
     let quoted = reply.strip_prefix(b"-ERR unknown command ");

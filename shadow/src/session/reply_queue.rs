@@ -1,4 +1,4 @@
-//! Keeps the replies to a client in request order while some of them wait for the candidate.
+//! Keeps a client's replies in request order while some replies wait for values from the candidate server.
 
 use std::collections::VecDeque;
 
@@ -8,9 +8,11 @@ use resp::{Protocol, parse_values};
 use super::{MAX_UNSENT, Shared, budget::Reservation, read::Read};
 use crate::buffer::Buffer;
 
-/// Maximum number of keys in a lookup. It is low because the size of the values is unknown until they arrive.
+/// Maximum number of keys to batch into one lookup on the candidate server. The limit is low because the size of the
+/// values is unknown until they arrive.
 pub(super) const MAX_BATCH_KEYS: usize = 16;
-/// Target size of the values in one lookup. It limits the memory that a slow client holds.
+/// Target total size of the values in one lookup on the candidate server. Limits the memory that a slow client can tie
+/// up.
 const BATCH_BYTES: usize = 1 << 20;
 
 /// Capacity that an empty queue keeps.
@@ -20,22 +22,23 @@ pub(crate) struct ReplyQueue<'a> {
     shared: &'a Shared,
     /// Bytes that can be sent now.
     ready: Buffer,
-    /// The memory budget reserved for the candidate's values in `ready`.
+    /// The memory reservation for the values in `ready` that came from the candidate server.
     ready_memory: Option<Reservation<'a>>,
     waiting: VecDeque<LiveReply<'a>>,
-    /// Number of the current server's bytes in `waiting`.
+    /// Number of bytes in `waiting` that came from the `--current` server.
     waiting_bytes: usize,
-    /// Number of keys to request in the next lookup. A single `MGET` may exceed it.
+    /// Number of keys to request in the next lookup on the candidate server. A single `MGET` is not split, so it may
+    /// exceed this number.
     batch_keys: usize,
 }
 
-/// A reply that waits for the candidate.
+/// A reply that is waiting for values from the candidate server.
 struct LiveReply<'a> {
     read: Read<'a>,
-    /// The current server's reply, if it received the request.
+    /// The reply from the `--current` server, or `None` if only the candidate server answers the request.
     current: Option<Vec<u8>>,
     protocol: Protocol,
-    /// The replies between this one and the next live one.
+    /// The encoded replies that are queued behind this reply, up to the next `LiveReply`.
     following: Vec<u8>,
 }
 
@@ -71,7 +74,7 @@ impl<'a> ReplyQueue<'a> {
         !self.waiting.is_empty()
     }
 
-    /// Appends bytes that need nothing from the candidate.
+    /// Appends reply bytes that need no values from the candidate server.
     pub(super) fn push(&mut self, bytes: &[u8]) {
         match self.waiting.back_mut() {
             Some(last) => {
@@ -82,14 +85,15 @@ impl<'a> ReplyQueue<'a> {
         }
     }
 
-    /// Appends the reply to a read with live keys. `current` must be set unless all keys are live.
+    /// Appends a reply that needs values from the candidate server. `current` is the reply from the `--current` server,
+    /// and may be `None` only if the candidate answers all keys.
     pub(super) fn push_live(&mut self, read: Read<'a>, current: Option<Vec<u8>>, protocol: Protocol) {
         self.waiting_bytes += current.as_ref().map_or(0, Vec::len);
         self.waiting.push_back(LiveReply { read, current, protocol, following: Vec::new() });
     }
 
-    /// Returns the next keys to look up in the candidate, taken from the oldest waiting replies. Returns `None` if no
-    /// reply is waiting, or if the client has too much unread output.
+    /// Returns the next keys to look up on the candidate server, starting with the oldest waiting reply. Returns `None`
+    /// if no reply is waiting, or if the client has too much unread output.
     pub(crate) fn next_batch(&self) -> Option<Vec<Vec<u8>>> {
         if self.waiting.is_empty() || self.ready.len() >= MAX_UNSENT {
             return None;
@@ -105,7 +109,8 @@ impl<'a> ReplyQueue<'a> {
         Some(keys)
     }
 
-    /// Completes replies with the candidate's results for the keys from [`Self::next_batch`].
+    /// Completes waiting replies. `results` holds the candidate server's answers for the keys that [`Self::next_batch`]
+    /// returned.
     pub(crate) fn complete_batch(&mut self, mut results: &[Lookup]) {
         let shared = self.shared;
         let sizes = results.iter().filter_map(|result| match result {

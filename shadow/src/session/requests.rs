@@ -1,4 +1,5 @@
-//! Splits the client's bytes into requests, and forwards, refuses or diverts each one.
+//! Splits the client's byte stream into requests. Each request is forwarded to the `--current` server, routed to the
+//! candidate server, or refused.
 
 use std::mem;
 
@@ -33,7 +34,8 @@ pub(super) struct RequestScanner {
 enum Mode {
     #[default]
     Decoding,
-    /// Inside an oversized request, which has the same framing as an array reply.
+    /// In the middle of a request that is too large to buffer. A request is encoded like an array reply, so the reply
+    /// parser `framer` can find its end.
     Streaming { framer: Framer, is_refused: bool },
     /// After a protocol error. Everything is forwarded, so that the current server reports the error.
     Raw,
@@ -104,7 +106,8 @@ impl<'a> Session<'a> {
         (0, false)
     }
 
-    /// Records the reply that `request` needs, and returns whether to forward the request.
+    /// Records which kind of reply to expect for `request`. Returns whether to forward the request to the `--current`
+    /// server.
     fn route(&mut self, request: &Request, percentages: Percentages, now: Instant) -> bool {
         match Command::of(request) {
             Command::Get => return self.route_read(request, false, percentages, now),
@@ -129,7 +132,7 @@ impl<'a> Session<'a> {
         true
     }
 
-    /// Like [`Self::route`], for a request of which only the name is known.
+    /// Like [`Self::route`], but for a request that is too large to inspect. Only the command name is known.
     fn route_oversized(&mut self, name: &[u8], percentages: Percentages) -> bool {
         match Command::of_oversized(name) {
             Command::Write(scope) => return self.route_write(scope, true, percentages),
@@ -172,8 +175,10 @@ impl<'a> Session<'a> {
         true
     }
 
-    /// Returns whether to forward a write. While the candidate answers any keys, writes that may modify the dataset are
-    /// refused, because the candidate would not receive them.
+    /// Returns whether to forward a write to the `--current` server.
+    ///
+    /// The candidate server never receives writes, so it would return stale values. Writes that may modify the dataset
+    /// are therefore refused while the candidate answers any keys.
     fn route_write(&mut self, scope: Scope, names_dataset: bool, percentages: Percentages) -> bool {
         self.expect(Expected::Plain(1));
         let modifies_dataset = match scope {

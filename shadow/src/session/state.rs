@@ -1,11 +1,12 @@
-//! Tracks the state that the current server keeps for a connection, and decides when the candidate may be used.
+//! Tracks the state that the `--current` server keeps for a connection, and decides when the candidate server may be
+//! used.
 //!
-//! The proxy does not check credentials itself. When the current server answers a `GET` or `MGET` with a value or null,
-//! the proxy takes that as *proof* that the client is authorized to run the command. With a recent proof, the candidate
-//! can answer without waiting for the current server.
+//! The proxy does not check credentials itself. Instead, it watches for the current server to answer a `GET` or `MGET`
+//! with a value or null. Such an answer is *proof* that the client is authorized to run the command. With a recent
+//! proof, the candidate can answer without waiting for the current server.
 //!
-//! Commands that could change the outcome, such as `AUTH` and `SELECT`, start a new *epoch*, which invalidates all
-//! earlier proofs.
+//! Commands such as `AUTH` and `SELECT` can change what the client may read. Each starts a new *epoch*, which
+//! invalidates all earlier proofs.
 
 use std::time::Duration;
 
@@ -14,17 +15,20 @@ use tokio::time::Instant;
 
 use crate::command::Change;
 
-/// Age at which a proof of authorization is renewed, by also sending a live read to the current server.
+/// Time after which the proxy confirms again that a client is authorized. To do so, the proxy sends a read to the
+/// `--current` server as well as to the candidate server.
 ///
-/// Renewals pick up changes to that server's ACLs. They also keep it from closing the connection as idle while the
-/// candidate answers all reads. The shortest idle timeout in Redis is 1 s.
+/// These checks pick up changes to the current server's ACLs. They also prevent an idle timeout on the current server
+/// while the candidate answers all reads. The shortest idle timeout in Redis is 1 s.
 pub(super) const RENEWAL_AGE: Duration = Duration::from_millis(500);
 
-/// Age at which a proof of authorization expires. Live reads then wait for the current server again.
+/// Time for which a successful read from the `--current` server proves that the client is authorized. After this time,
+/// the current server must accept another read before the candidate server may answer.
 pub(super) const PROOF_LIFETIME: Duration = Duration::from_secs(10);
 
-/// The command and epoch of a read that was sent to the current server. If the read succeeds in the same epoch, it
-/// proves that the client is authorized to run that command.
+/// A read that was sent to the `--current` server, and whose success would prove that the client may run the command.
+/// The proof counts only if the epoch is unchanged, meaning that no command such as `AUTH` or `SELECT` was sent in the
+/// meantime.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Claim {
     is_mget: bool,
@@ -41,8 +45,8 @@ pub(super) struct State {
     outstanding_changes: usize,
     protocol: Protocol,
     is_tracking: bool,
-    /// Whether the connection's state is unknown. Set if a command such as `SELECT` was queued in a transaction,
-    /// because the proxy does not track whether it took effect.
+    /// Whether the connection's state is unknown. Set if a command such as `SELECT` was queued in a transaction. The
+    /// proxy does not track whether queued commands take effect.
     is_unknown: bool,
     /// Whether each request gets exactly one reply. Cleared permanently by commands such as `SUBSCRIBE`.
     is_paired: bool,
@@ -50,7 +54,8 @@ pub(super) struct State {
     /// keys, so one successful read does not prove access to other keys.
     is_named_user: bool,
     epoch: u64,
-    /// The time of the latest proof in this epoch, for `GET` and for `MGET`.
+    /// The times at which the `--current` server last accepted a `GET` and an `MGET`, which proves that the client is
+    /// authorized. Cleared by commands such as `AUTH` and `SELECT`.
     proven_at: [Option<Instant>; 2],
 }
 
@@ -75,7 +80,8 @@ impl State {
         self.protocol
     }
 
-    /// Returns the `Claim` for a read that is about to be sent. Pass it to `prove` if the read succeeds.
+    /// Returns a `Claim` for a read that is about to be sent. If the read succeeds, pass the claim to `prove` to record
+    /// that the client is authorized.
     pub(super) fn claim(&self, is_mget: bool) -> Claim {
         Claim { is_mget, epoch: self.epoch }
     }
@@ -84,7 +90,8 @@ impl State {
         self.is_paired
     }
 
-    /// Returns whether the reply that is arriving comes from the dataset, and may be compared or replaced.
+    /// Returns whether the incoming reply may be compared with the candidate server's values, or replaced by them. The
+    /// connection must be known to use the dataset's database, with `CLIENT TRACKING` off.
     pub(super) fn reads_dataset(&self) -> bool {
         self.database == self.dataset_database && !self.is_tracking && !self.is_unknown
     }
@@ -95,14 +102,16 @@ impl State {
         self.database == self.dataset_database || self.may_select_dataset || self.is_unknown
     }
 
-    /// Returns the age of the proof of authorization for this command. Returns `None` if there is no valid proof, in
-    /// which case a live read must wait for the current server.
+    /// Returns the time since the `--current` server last confirmed that the client may run this command. Returns
+    /// `None` if there is no valid confirmation. The read must then wait for the current server, even if the candidate
+    /// server supplies the values.
     pub(super) fn proof_age(&self, is_mget: bool, now: Instant) -> Option<Duration> {
         let age = now - self.proven_at[usize::from(is_mget)]?;
         (!self.is_named_user && age < PROOF_LIFETIME).then_some(age)
     }
 
-    /// Records that the current server answered a read from the dataset.
+    /// Records that the client is authorized, because the `--current` server answered the client's read from the
+    /// dataset.
     pub(super) fn prove(&mut self, claim: Claim, now: Instant) {
         if claim.epoch == self.epoch {
             self.proven_at[usize::from(claim.is_mget)] = Some(now);
@@ -124,7 +133,7 @@ impl State {
         self.start_epoch();
     }
 
-    /// Records that a change was sent to the current server.
+    /// Records that a state-changing command, such as `SELECT`, was sent to the `--current` server.
     pub(super) fn request(&mut self, change: Change) {
         self.may_select_dataset |= match change {
             Change::Database(database) => database == Some(self.dataset_database),
@@ -135,7 +144,7 @@ impl State {
         self.start_epoch();
     }
 
-    /// Applies the current server's reply to a change.
+    /// Updates the tracked connection state from the server's reply to a state-changing command, such as `SELECT`.
     pub(super) fn complete(&mut self, change: Change, reply: &[u8]) {
         match (change, reply) {
             (_, [b'-' | b'!', ..]) => {}

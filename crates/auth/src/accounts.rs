@@ -1,8 +1,8 @@
-//! Authenticates local users by account.
+//! Authenticates local users by their Unix account.
 //!
-//! Access is granted to the cluster's owner, to root, and to members of the cluster directory's group if that group can
-//! read the directory. The permissions are checked on every connection, so access follows file access and `chmod` takes
-//! effect immediately.
+//! The cluster's owner and root always have access. Members of the cluster directory's group have access if the
+//! directory is group-readable. The directory's permissions are checked on every connection, so `chmod` takes effect
+//! immediately.
 
 use std::{
     ffi::CString,

@@ -31,7 +31,7 @@ use crate::{
 
 pub const CA_KEY_FILE: &str = "ca.key";
 const NEXT_CA_KEY_FILE: &str = "ca.next.key";
-/// Lifetime of a CA certificate. It is long, because rotation is manual and must happen before expiry.
+/// Lifetime of a CA certificate. The lifetime is long because the CA must be rotated manually before it expires.
 pub const CA_LIFETIME: SignedDuration = SignedDuration::from_hours(10 * 365 * 24);
 /// How far certificates are backdated, to tolerate clock skew.
 const BACKDATE_BY: SignedDuration = SignedDuration::from_hours(1);
@@ -96,9 +96,10 @@ impl Authority {
         Ok(authority)
     }
 
-    /// Performs the next of the two steps that rotate the CA in `dir`.
+    /// Performs the next step of rotating the CA in `dir`. Step 1 adds a new CA to the trust bundle, and step 2 makes
+    /// the new CA the signer.
     ///
-    /// Reissue all certificates after each step, so that every peer trusts the new CA before that CA starts signing.
+    /// Reissue all certificates after each step, so that every peer trusts the new CA before it starts signing.
     pub fn rotate(dir: &Path, now: Timestamp) -> Result<RotationStep, Error> {
         let Self { domain, certificates, issuer } = Self::open(dir)?;
         let trusted: Vec<_> = certificates.split_inclusive("-----END CERTIFICATE-----\n").collect();

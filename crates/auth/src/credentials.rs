@@ -41,7 +41,8 @@ pub(crate) const CERT_FILE: &str = "tls.crt";
 pub(crate) const KEY_FILE: &str = "tls.key";
 pub(crate) const CA_FILE: &str = "ca.crt";
 
-/// The DNS name that only members' certificates have. Clients verify it instead of a host name.
+/// The DNS name in the certificates of Dragnet's servers: orchestrators (cluster members) and routers. Clients verify
+/// this name instead of the server's host name.
 pub const MEMBER_NAME: &str = "member.dragnet";
 
 /// Minimum interval between checks for changed files.
@@ -125,8 +126,8 @@ impl Credentials {
         self.current().certificate
     }
 
-    /// Returns the client TLS configuration, for callers that open their own connections. They must use [`MEMBER_NAME`]
-    /// as the server name.
+    /// Returns the client TLS configuration, for callers that open their own connections. These callers must use
+    /// [`MEMBER_NAME`] as the server name.
     pub fn client_config(&self) -> Arc<ClientConfig> {
         self.current().client
     }
@@ -193,7 +194,8 @@ impl Credentials {
     }
 }
 
-/// Rejects members of another cluster, which may share the same CA.
+/// Checks that the server is in this program's trust domain. A valid certificate is not enough, because several
+/// clusters may share a CA.
 fn check_domain(own: &CertificateInfo, peer_certificate: Option<&CertificateDer<'_>>) -> io::Result<()> {
     let member = peer_certificate
         .map(CertificateInfo::from_der)

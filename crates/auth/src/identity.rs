@@ -20,7 +20,7 @@ pub enum Role {
     Worker,
     /// An orchestrator.
     Member,
-    /// A router, which forwards the calls of users to a cell.
+    /// A router, which forwards each user's calls to one of several clusters (cells).
     Router,
 }
 

@@ -49,8 +49,8 @@ struct Socket {
 }
 
 impl Socket {
-    /// Returns the user ID that owns this socket, if the socket is the open client end of the connection from `client`
-    /// to `server`.
+    /// Returns the user ID of this socket's owner. Returns `None` unless the socket is the open client end of the
+    /// connection from `client` to `server`.
     fn owner_if_client(&self, client: SocketAddr, server: SocketAddr) -> Option<u32> {
         // When no connection matches, `sock_diag` returns a listener on the client's port.
         let is_connected = matches!(self.state, ESTABLISHED | FIN_WAIT1 | FIN_WAIT2);
@@ -210,7 +210,7 @@ mod tests {
         _accepted: TcpStream,
     }
 
-    /// Returns `None` on a machine without IPv6.
+    /// Opens a test connection. Returns `None` on a machine without IPv6.
     fn connect(listen: &str, to: &str) -> Option<Connection> {
         let listener = TcpListener::bind(listen).ok()?;
         let port = listener.local_addr().unwrap().port();

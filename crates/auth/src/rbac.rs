@@ -11,8 +11,8 @@ pub struct RpcRule {
     /// The gRPC request path without the package, such as `Scan/ListHunts`.
     pub name: &'static str,
     pub roles: &'static [Role],
-    /// Whether the call affects all tenants. Such a call is denied to users who are scoped to one tenant, whatever
-    /// their role. A router cannot forward it.
+    /// Whether the call affects all tenants. Users who are scoped to one tenant may not make such calls, whatever their
+    /// role. Routers may not forward such calls.
     pub cluster_scoped: bool,
 }
 
@@ -123,7 +123,7 @@ pub const RPC_RULES: &[RpcRule] = &[
 
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Denied {
-    /// Calls that are not in the table are denied.
+    /// The RPC is not in the table of access rules, so it is denied.
     #[error("unknown call {name:?}")]
     UnknownRpc { name: String },
     #[error("{caller} may not call {call}, which requires the role {roles}")]

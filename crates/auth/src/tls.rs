@@ -37,8 +37,8 @@ impl ServerCertFiles {
         Ok(Self { dir: dir.to_owned(), certificate, key, ca_bundle: None })
     }
 
-    /// Like `read`, but also reads `ca.crt` if it exists, in which case the server requests client certificates. The
-    /// server decides how to treat clients that present no certificate.
+    /// Like `read`, but also reads `ca.crt` if that file exists. With a `ca.crt`, the server requests client
+    /// certificates. The server decides how to treat clients that present no certificate.
     pub fn read_with_client_ca(dir: &Path) -> Result<Self, Error> {
         let ca_bundle = match fs::read(dir.join(CA_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,

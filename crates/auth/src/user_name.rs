@@ -1,11 +1,14 @@
-//! Converts the user names of other systems, which may contain any character, to names in identities.
+//! Converts user names from other systems to names that are valid in a Dragnet identity. The original names may contain
+//! any character.
 
 use types::{Digest, Name};
 
-/// Maximum length of a name's label. It leaves room for the suffix: a hyphen and 12 hex digits.
+/// Maximum length of the readable prefix of a generated user name. Leaves room for the suffix: a hyphen and 12 hex
+/// digits.
 const MAX_LABEL_BYTES: usize = Name::MAX_LEN - 13;
 
-/// Returns the name of a local account if it is a valid [`Name`], and otherwise a [`unique`] one that resembles it.
+/// Converts a local account name to a [`Name`]. If the account name is not a valid `Name`, generates a similar name
+/// with [`unique`].
 pub fn of_account(account: &str) -> Name {
     Name::new(account).unwrap_or_else(|_| unique(account, &[account]))
 }

@@ -29,7 +29,8 @@ impl Reach {
         !is_forbidden(address) && (self == Self::Internal || !is_internal(address))
     }
 
-    /// Fails unless every address is allowed. A name with one forbidden address is refused as a whole.
+    /// Fails unless all `addresses` are allowed. A host name is therefore rejected if even one of its addresses is
+    /// forbidden.
     pub(crate) fn check(self, addresses: impl IntoIterator<Item = IpAddr>) -> Result<(), RequestError> {
         match addresses.into_iter().find(|address| !self.allows(*address)) {
             None => Ok(()),

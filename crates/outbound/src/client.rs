@@ -12,12 +12,15 @@ use url::Url;
 use crate::{Reach, address};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after which an idle connection is closed. It is shorter than the idle timeouts of common servers, so that a
-/// request is rarely sent on a connection that the server is closing.
+/// Time after which the client closes an idle connection.
+///
+/// Common servers have longer idle timeouts. Closing first makes it unlikely that a request is sent just as the server
+/// closes the connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 const USER_AGENT: &str = concat!("dragnet/", env!("CARGO_PKG_VERSION"));
 
-/// The error for a request that got no complete response. It never contains a URL's user info, path or query.
+/// The error for a request that got no complete response. The error never contains the URL's user info, path or query,
+/// which may be secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RequestError {
     #[error("{address} is a link-local, metadata or non-unicast address, which is never contacted; use another host")]
@@ -56,10 +59,13 @@ impl From<reqwest::Error> for RequestError {
     }
 }
 
-/// Sends requests to one URL, and reuses its connections.
+/// An HTTP client that sends requests to one URL and reuses connections.
 ///
-/// It does not follow redirects. It also ignores proxy variables, because a proxy would resolve the host itself and so
-/// bypass the address check. Convert the errors of its requests to [`RequestError`], since `reqwest` prints URLs.
+/// The client does not follow redirects. It also ignores proxy environment variables, because a proxy would resolve the
+/// host itself and so bypass the check for forbidden IP addresses.
+///
+/// Callers must convert `reqwest` errors to [`RequestError`]. A `reqwest` error prints the full URL, which may be
+/// secret.
 #[derive(Clone)]
 pub struct Client {
     http: reqwest::Client,
@@ -67,10 +73,10 @@ pub struct Client {
 }
 
 impl Client {
-    /// Creates a client that trusts only the CAs in `ca_pem`, or else those of the system. `timeout` limits each
-    /// request, including its response body.
+    /// Creates a client that trusts only the CAs in `ca_pem`. Without `ca_pem`, the client trusts the system's CAs.
+    /// `timeout` limits each request, including the response body.
     ///
-    /// Does not connect. May block while it reads the system's certificates.
+    /// Does not connect. May block while reading the system's certificates.
     pub fn new(url: Url, ca_pem: Option<&str>, reach: Reach, timeout: Duration) -> Result<Self, RequestError> {
         // The resolver is not called for IP addresses.
         reach.check(address::literal(&url))?;

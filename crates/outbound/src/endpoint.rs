@@ -9,7 +9,7 @@ use crate::{Reach, address};
 /// Maximum length of a URL.
 pub const MAX_URL_BYTES: usize = 2048;
 
-/// The error for a URL that cannot be used. It does not repeat the URL, which may be secret.
+/// The error for an unusable URL. The message omits the URL, which may be secret.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum UrlError {
     #[error("the URL is longer than {MAX_URL_BYTES} bytes")]
@@ -28,7 +28,8 @@ pub enum UrlError {
 
 /// Parses an HTTP or HTTPS URL, ignoring surrounding whitespace and the fragment.
 ///
-/// A host that is an IP address is checked here. Names are checked on every connection.
+/// Fails if the host is a forbidden IP address. A host name is not resolved here: its addresses are checked on every
+/// connection.
 pub fn parse_url(text: &str) -> Result<Url, UrlError> {
     let text = text.trim();
     if text.len() > MAX_URL_BYTES {

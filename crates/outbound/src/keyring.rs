@@ -59,13 +59,13 @@ pub fn generate_key() -> String {
 }
 
 impl Keyring {
-    /// Returns the keyring in `dir`, without reading it. If `dir` is `None`, every operation fails with an error that
+    /// Returns the keyring in `dir`, without reading any keys. If `dir` is `None`, every operation fails, and the error
     /// explains how to configure a keyring.
     pub fn new(dir: Option<PathBuf>) -> Self {
         Self { dir }
     }
 
-    /// Creates `dir` and its current key, readable only by the owner, unless they exist.
+    /// Creates `dir` and the current key file if they are missing. Both are created readable only by the owner.
     pub fn create(dir: &Path) -> Result<Self, KeyringError> {
         let path = dir.join(CURRENT_KEY_FILE);
         if !path.exists() {
@@ -96,8 +96,8 @@ impl Keyring {
         serde_json::from_slice(plaintext).map_err(|_| KeyringError::Corrupt)
     }
 
-    /// Returns whether a value was encrypted with the current key. Other values must be re-encrypted before their key
-    /// can be removed.
+    /// Returns whether a value was encrypted with the current key. Before an older key can be removed, all values that
+    /// use it must be re-encrypted.
     pub fn is_current(&self, sealed: &Sealed) -> bool {
         let current = self.dir().and_then(|dir| Key::read(&dir.join(CURRENT_KEY_FILE)));
         current.is_ok_and(|key| split(&sealed.0).is_some_and(|(id, ..)| id == key.id))
@@ -155,8 +155,10 @@ fn split(sealed: &[u8]) -> Option<([u8; KEY_ID_BYTES], [u8; NONCE_LEN], &[u8])> 
     Some((*id, *nonce, ciphertext))
 }
 
-/// Writes a key durably. The file is put in place with a hard link, which never replaces an existing file, so
-/// concurrent processes end up with the same key.
+/// Creates a key file durably.
+///
+/// The file is put in place with a hard link, which never replaces an existing file. If several processes race, they
+/// all end up using the first key.
 fn create_key(dir: &Path, path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
     let temp = dir.join(format!(".{:016x}.tmp", u64::from_le_bytes(random())));

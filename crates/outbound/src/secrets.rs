@@ -36,7 +36,7 @@ impl fmt::Debug for Secret {
     }
 }
 
-/// The error for secrets that cannot be used. It never repeats them.
+/// The error for unusable secrets. The message never contains the secrets.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SecretsError {
     #[error(transparent)]
@@ -89,19 +89,20 @@ pub struct SecretsChange<'a> {
 /// The result of [`DestinationSecrets::update`].
 #[derive(Debug)]
 pub struct UpdatedSecrets {
-    /// Equal to the stored secrets if the request changes nothing.
+    /// The secrets after the update. They equal the stored secrets if the request changes nothing.
     pub secrets: DestinationSecrets,
-    /// The only part of the URL that may be shown.
+    /// The URL's `scheme://host:port`. The rest of the URL is secret and must not be shown.
     pub origin: String,
     /// The signing secret, if one was generated. It is returned to the user once.
     pub generated: Option<Secret>,
 }
 
 impl DestinationSecrets {
-    /// Validates a change, and applies it to the stored secrets, if any.
+    /// Validates a change to a destination's secrets, and applies the change to the stored secrets, if any.
     ///
-    /// A stored secret is kept only if the origin and the kind of authentication stay the same. If a webhook has no
-    /// secret, one is generated. If a Splunk URL has no path, the path of the HEC event endpoint is added.
+    /// A stored secret is kept only if the URL's origin and the kind of authentication stay the same. A webhook without
+    /// a secret gets a generated secret. A Splunk URL without a path gets the path of the HTTP Event Collector (HEC)
+    /// endpoint.
     pub fn update(
         stored: Option<&Self>,
         change: SecretsChange<'_>,
@@ -201,7 +202,7 @@ impl FeedCredentials {
     }
 }
 
-/// Trims text that may come from a file, and checks that it is safe in a header.
+/// Trims `text`, which may have been read from a file. Fails unless the result is safe to use in an HTTP header.
 fn single_line(field: &'static str, text: &str) -> Result<Secret, SecretsError> {
     let text = text.trim();
     let is_valid = (1..=MAX_SECRET_BYTES).contains(&text.len()) && !text.chars().any(char::is_control);

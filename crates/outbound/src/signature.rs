@@ -10,7 +10,7 @@ use crate::{Secret, random};
 const PREFIX: &str = "whsec_";
 const KEY_BYTES: RangeInclusive<usize> = 24..=64;
 
-/// The error for a secret that is not a signing secret.
+/// The error for a webhook signing secret with an invalid format.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a signing secret must be whsec_ followed by 24 to 64 bytes in base64; omit it to have one generated")]
 pub struct SigningKeyError;

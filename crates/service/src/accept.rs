@@ -25,7 +25,7 @@ use crate::{ConnectionLimiter, ConnectionPermit};
 
 const MAX_HEADER_BYTES: usize = 16 << 10;
 
-/// Delay after a failed `accept`, which usually means that file descriptors ran out. Prevents a busy loop.
+/// Delay after a failed `accept`, to prevent a busy loop. Such a failure usually means that file descriptors ran out.
 const ERROR_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Binds a listener with [`telemetry::listen()`] and registers it with the current tokio runtime.
@@ -99,7 +99,7 @@ pub async fn serve_connection(
     }
 }
 
-/// Returns HTTP/1 settings that limit the size of headers and the time to send them.
+/// Returns HTTP/1 settings that limit the size of request headers and how long a client may take to send them.
 pub(crate) fn http1_builder(header_timeout: Duration) -> http1::Builder {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(header_timeout).max_buf_size(MAX_HEADER_BYTES);

@@ -1,7 +1,7 @@
-//! Atomic file replacement: readers see the old contents or the new ones, never a partial file.
+//! Atomic file replacement: readers see the old contents or the new contents, never a partial file.
 //!
-//! Temporary files have predictable names, so a temporary file that a crash leaves behind is overwritten by the next
-//! write.
+//! A crash can leave a temporary file behind. Temporary files have predictable names, so the next write overwrites the
+//! leftover file.
 
 use std::{
     fs::{self, File},
@@ -24,8 +24,9 @@ pub fn write_atomic_via(temp: &Path, path: &Path, contents: &[u8]) -> io::Result
     File::open(dir)?.sync_all()
 }
 
-/// Like [`write_atomic_via`], but does not wait for the disk. A power failure may leave `path` truncated, so use it
-/// only for files that have a checksum or are rewritten at startup.
+/// Like [`write_atomic_via`], but does not sync to disk, so a power failure may leave `path` truncated.
+///
+/// Use this function only for files that have a checksum or are rewritten at startup.
 pub fn write_atomic_unsynced(temp: &Path, path: &Path, contents: &[u8]) -> io::Result<()> {
     replace(temp, path, contents, |_| Ok(()))
 }

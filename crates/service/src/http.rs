@@ -27,8 +27,8 @@ use crate::{
 
 /// Maximum number of connections: enough for scrapers, probes, a manager and a few users.
 ///
-/// At the limit, the connection that has been idle longest is evicted. Otherwise any client could block liveness probes
-/// and so cause a restart.
+/// At the limit, the connection that has been idle longest is evicted. Without eviction, any client could occupy all
+/// connections. Liveness probes would then fail, and the process would be restarted.
 const MAX_CONNECTIONS: usize = 64;
 
 /// Timeout for reading a request's headers, measured from the start of the connection or the end of the previous

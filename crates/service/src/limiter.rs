@@ -65,7 +65,8 @@ impl Drop for RequestGuard {
     }
 }
 
-/// Minimum threshold for purging closed connections. A list this short is cheap to scan.
+/// Minimum length that the connection list must reach before closed connections are purged. A shorter list is cheap to
+/// scan.
 const MIN_PURGE_THRESHOLD: usize = 64;
 
 /// A connection limiter. Tracks connections in order of arrival.

@@ -7,7 +7,7 @@ use std::{
 
 const CGROUP_ROOT: &str = "/sys/fs/cgroup";
 
-/// The names that differ between the two cgroup versions.
+/// The file names and `memory.stat` key that differ between cgroup v1 and v2.
 struct Names {
     limit_file: &'static str,
     usage_file: &'static str,
@@ -29,7 +29,7 @@ pub fn limit() -> Option<u64> {
 }
 
 /// Returns the number of bytes that can still be allocated within the host's memory and all cgroup limits. Returns
-/// `None` if the host's figure cannot be read.
+/// `None` if the host's available memory cannot be read.
 pub fn available() -> Option<u64> {
     let host = meminfo("MemAvailable:")?;
     Some(own_cgroups().iter().filter_map(Cgroup::available).fold(host, u64::min))
@@ -54,7 +54,8 @@ impl Cgroup {
         Some(self.limit()?.saturating_sub(used))
     }
 
-    /// Returns `None` if the file is missing or contains `max`.
+    /// Reads a number from one of the cgroup's files. Returns `None` if the file is missing or contains `max`
+    /// (unlimited).
     fn read_number(&self, file: &str) -> Option<u64> {
         fs::read_to_string(self.dir.join(file)).ok()?.trim().parse().ok()
     }

@@ -101,8 +101,10 @@ impl MetricsAuth {
         Ok(Self { inner: Arc::new(Inner { token, tls }), extra_check: None, accounts: None })
     }
 
-    /// Additionally allows a request for metrics if the function `extra_check` accepts its headers. Use this when the
-    /// port has a more privileged credential, such as an admin token, that should also grant access to metrics.
+    /// Adds another way to authenticate: a metrics request is also allowed if `extra_check` accepts the request's
+    /// headers.
+    ///
+    /// This lets a more privileged credential for the same port, such as an admin token, grant access to metrics.
     #[must_use]
     pub fn or_allow(self, extra_check: impl Fn(&HeaderMap) -> bool + Send + Sync + 'static) -> Self {
         Self { extra_check: Some(ExtraCheck(Arc::new(extra_check))), ..self }

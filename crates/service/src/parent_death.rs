@@ -21,13 +21,14 @@ const EXTERNAL_NAME: &str = "dragnet-external";
 /// The exit code that shells use for a program that cannot be started.
 const NOT_STARTED: u8 = 127;
 
-/// The path of the running executable. It stays valid if the file is replaced.
+/// The path of the running executable. The path stays valid even if the executable is replaced on disk.
 const EXECUTABLE: &str = "/proc/self/exe";
 
-/// Returns a command that runs this executable as `program`. The child gets SIGTERM when this process exits, so it can
-/// drain.
+/// Returns a command that runs this executable as `program`. When this process exits, the child gets SIGTERM and can
+/// shut down gracefully.
 ///
-/// Spawn it from a thread that lives as long as the process, because the kernel tracks the parent thread.
+/// Spawn the command from a thread that lives as long as the process. The kernel sends the signal as soon as the
+/// spawning thread ends.
 pub fn command(program: &str, args: &[OsString]) -> Command {
     let mut command = Command::new(EXECUTABLE);
     let parent_pid = std::process::id().to_string();
@@ -35,9 +36,9 @@ pub fn command(program: &str, args: &[OsString]) -> Command {
     command
 }
 
-/// Returns a command that runs the executable `program`, which is killed when the spawning thread ends.
+/// Returns a command that runs the external executable `program`. The child is killed when the spawning thread ends.
 ///
-/// The signal is SIGKILL because the child may inherit a blocked SIGTERM.
+/// Uses SIGKILL, because the child may inherit a signal mask that blocks SIGTERM.
 pub fn external(program: &str) -> Command {
     let mut command = Command::new(EXECUTABLE);
     command.arg0(EXTERNAL_NAME).arg(std::process::id().to_string()).arg(program);

@@ -20,7 +20,8 @@ use tokio::task::spawn_blocking;
 
 /// Returns a router for `/healthz` and `/readyz`.
 ///
-/// `readiness` returns the response text if the program is ready, and otherwise the reason. It must not block.
+/// `readiness` returns `Ok` with the response text, or `Err` with the reason why the program is not ready. The callback
+/// must not block.
 pub fn health(readiness: impl Fn() -> Result<&'static str, String> + Send + Sync + 'static) -> Router {
     let readiness = Arc::new(readiness);
     let readyz = move || {
@@ -59,7 +60,8 @@ pub async fn liveness() -> &'static str {
     "ok\n"
 }
 
-/// Returns `text`, which holds metrics in OpenMetrics format, in the format that the request's `headers` prefer.
+/// Builds a metrics response in the format that the request's `headers` prefer. `text` holds the metrics in OpenMetrics
+/// format.
 pub fn metrics_response(headers: &HeaderMap, text: String) -> Response {
     let accept = headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let (content_type, body) = telemetry::exposition(accept, text);

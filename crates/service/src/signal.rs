@@ -4,10 +4,10 @@ use std::io;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Returns a future that completes on the first SIGTERM or SIGINT after this call, even if the signal arrives before
-/// the future is first polled.
+/// Returns a future that completes on the first SIGTERM or SIGINT after this call. Signals are caught even before the
+/// future is first polled.
 ///
-/// Fails if the handlers cannot be installed. Must be called inside a tokio runtime.
+/// Fails if the signal handlers cannot be installed. Must be called inside a tokio runtime.
 pub fn try_shutdown() -> io::Result<impl Future<Output = ()>> {
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;

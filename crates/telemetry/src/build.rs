@@ -2,11 +2,11 @@
 
 use std::sync::LazyLock;
 
-/// Returns the version for `--version`, startup logs and findings, such as `0.1.0` or `0.1.0 (1a2b3c4)`.
+/// Returns Dragnet's version, such as `0.1.0` or `0.1.0 (1a2b3c4)`. Used for `--version`, startup logs and findings.
 ///
-/// The revision comes from the `DRAGNET_REVISION` environment variable at build time. It is not read from git, because
-/// the sources must build without a repository, and because every commit would then force a rebuild of all crates that
-/// print a version.
+/// The revision comes from the `DRAGNET_REVISION` environment variable at build time, because the sources must build
+/// without a git repository. Reading the revision from git would also make every commit rebuild all crates that print
+/// the version.
 pub fn build_info() -> &'static str {
     static BUILD: LazyLock<String> =
         LazyLock::new(|| describe(env!("CARGO_PKG_VERSION"), option_env!("DRAGNET_REVISION")));

@@ -33,7 +33,7 @@ pub(crate) fn is_configured() -> bool {
     otlp_var("ENDPOINT").is_some()
 }
 
-/// Returns the trace-specific OTLP variable, falling back to the general one.
+/// Reads an OTLP environment variable. Prefers `OTEL_EXPORTER_OTLP_TRACES_<name>` to `OTEL_EXPORTER_OTLP_<name>`.
 fn otlp_var(name: &str) -> Option<String> {
     let with_prefix = |prefix: &str| env::var(format!("{prefix}{name}")).ok().filter(|value| !value.is_empty());
     with_prefix("OTEL_EXPORTER_OTLP_TRACES_").or_else(|| with_prefix("OTEL_EXPORTER_OTLP_"))

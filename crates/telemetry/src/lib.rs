@@ -52,7 +52,7 @@ pub struct Telemetry {
 
 /// Initializes logging to standard error, as configured by `args`.
 ///
-/// Only the first call in a process takes effect, so tests can run several components that each call it.
+/// Only the first call in a process takes effect, so a test can run several components that each initialize logging.
 pub fn init(args: &Args) -> Telemetry {
     let already_set = match args.format(stderr().is_terminal()) {
         Format::Text => text(args.log.to_env_filter(), use_colours(), stderr).try_init(),
@@ -90,8 +90,10 @@ impl Telemetry {
     }
 }
 
-/// Returns a builder for a subscriber that silently drops log lines if it cannot write them, for example on a full
-/// disk. Reporting the failed write to standard error would end the process.
+/// Returns a builder for the log subscriber.
+///
+/// The subscriber silently drops log lines that cannot be written, for example on a full disk. Reporting the failed
+/// write to standard error would end the process.
 fn base_builder() -> SubscriberBuilder {
     tracing_subscriber::fmt().log_internal_errors(false)
 }

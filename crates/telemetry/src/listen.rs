@@ -38,7 +38,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the result and the addresses tried on a simulated kernel without IPv6.
+    /// Binds `address` on a simulated kernel without IPv6. Returns the result and the addresses that were tried.
     fn tried(address: &str) -> (io::Result<()>, Vec<String>) {
         let tried = RefCell::default();
         let bound = bind_any(address.parse().unwrap(), |address| {

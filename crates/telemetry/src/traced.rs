@@ -1,7 +1,7 @@
 //! Logging, plus span export over OTLP when a collector is configured.
 //!
-//! This module has its own types so that a program that only calls [`crate::init`] links none of the tracing code. That
-//! matters for sidecars, which run by the thousand.
+//! This module has its own types, so programs that only call [`crate::init`] link none of the span export code. Binary
+//! size matters for sidecars, which run by the thousand.
 
 use std::{
     env,
@@ -23,7 +23,8 @@ use crate::{Args, Format, Telemetry, chain::Chain, exporter, use_colours};
 /// Timeout for flushing the remaining spans at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// [`Telemetry`] that also exports spans. Dropping it flushes buffered spans, so the runtime must outlive it.
+/// [`Telemetry`] that also exports spans. Buffered spans are flushed on drop, so drop this handle before the tokio
+/// runtime.
 #[derive(Debug)]
 #[must_use = "use this to report a fatal error"]
 pub struct Traced {

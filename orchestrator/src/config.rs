@@ -171,7 +171,7 @@ pub(crate) enum Access {
     Strict,
 }
 
-/// The way in which a node without an identity obtains one.
+/// How a node obtains its identity (node ID and cluster ID) on its first start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Start {
     Bootstrap,
@@ -331,7 +331,7 @@ impl Config {
     }
 }
 
-/// Validates the web UI's base URL. Links in alerts reveal it to every receiver, so it must not contain a secret.
+/// Validates the web UI's base URL. The URL must not contain a secret, because every alert receiver sees it in links.
 fn parse_web_url(text: &str) -> Result<String, Error> {
     let url = url::Url::parse(text).map_err(|_| Error::WebUrl)?;
     let has_credentials = !url.username().is_empty() || url.password().is_some();

@@ -27,7 +27,7 @@ impl Alerts {
         Self { engine: Engine::new(Arc::new(RaftHost { replica, proposer }), storage.store.clone(), keyring, web_url) }
     }
 
-    /// Runs until it is dropped.
+    /// Runs alert delivery until the returned future is dropped.
     pub(crate) fn run(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.engine.run())
     }

@@ -21,13 +21,15 @@ use crate::cluster::Replica;
 const BATCH_RECORDS: usize = 1_000;
 /// Maximum delay before a smaller batch is archived.
 const MAX_DELAY: Duration = Duration::from_secs(30);
-/// Interval between checks for new records. The state holds 20,000 records, so this interval supports 80,000 records
-/// per second.
+/// Interval between checks for new audit records.
+///
+/// The replicated state holds 20,000 records. At 4 checks per second, archiving can keep up with 80,000 records per
+/// second.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 const CONCURRENT_WRITES: usize = 8;
 
-/// Archives new records whenever this node leads. Never returns.
+/// Archives new audit records while this node is the leader. Never returns.
 pub(super) async fn archive_loop(replica: &Replica, store: &Store, archived_through: &AtomicU64) {
     let mut waiting_since = None;
     let mut is_failing = false;
@@ -73,8 +75,8 @@ pub(super) struct Batch {
 }
 
 impl Batch {
-    /// Returns the next batch, or `None` if there is nothing to archive. `local_cursor` is this process's archive
-    /// cursor.
+    /// Returns the next batch of audit records, or `None` if there is nothing to archive. `local_cursor` is the log
+    /// index up to which this process has already archived records.
     pub(super) fn next(state: &State, local_cursor: u64) -> Option<Self> {
         let after = cursor(state, local_cursor)?;
         // The records of one log entry stay together, because the cursor is a log index.
@@ -86,7 +88,7 @@ impl Batch {
         Some(Self { archive: state.audit_archive()?.name.clone(), through, by_tenant })
     }
 
-    /// Writes the objects and returns the new cursor.
+    /// Writes the batch to object storage. Returns the log index up to which records are now archived.
     pub(super) async fn write(self, store: &Store) -> Result<u64, store::Error> {
         let Self { archive, through, by_tenant } = self;
         let objects = by_tenant.into_iter().filter_map(|(tenant, entries)| {
@@ -109,7 +111,8 @@ fn encode(entries: &[AuditEntry]) -> Vec<u8> {
     bytes
 }
 
-/// Returns the records in an object. Damaged lines are skipped, so that the reader reports them as a gap.
+/// Decodes the audit records in an archive object. Skips damaged lines, which the audit log reader then reports as
+/// missing records.
 pub(super) fn decode(object: &AuditObject, bytes: &[u8]) -> Vec<AuditEntry> {
     let entries = bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok());
     let belongs = |AuditEntry { record, .. }: &AuditEntry| {

@@ -1,7 +1,8 @@
 //! Queues audit records for the leader, and rate-limits the records of denied calls.
 //!
-//! Each caller has a time window. Its first few distinct denials in a window are recorded immediately. All others are
-//! counted, and become one record per kind of call when the window closes. The window doubles while denials continue.
+//! Denials are tracked per caller in time windows. The first few distinct denials in a window are recorded immediately.
+//! Further denials are only counted. When the window closes, the counts become one summary record per kind of call. The
+//! window length doubles while denials continue.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -13,12 +14,14 @@ use tokio::time::Instant;
 
 const MIN_WINDOW: Duration = Duration::from_secs(10);
 const MAX_WINDOW: Duration = Duration::from_secs(600);
-/// Maximum number of individual records per caller and window.
+/// Maximum number of denied calls that are recorded individually, per caller and rate-limit window.
 const MAX_IMMEDIATE: usize = 10;
-/// Maximum number of callers with their own window. Additional callers share one. With about 50 kinds of calls and 1
-/// KiB per record, all windows together take at most 15 MiB.
+/// Maximum number of callers with their own rate-limit window. All additional callers share a single window.
+///
+/// With about 50 kinds of calls and 1 KiB per record, all windows together take at most 15 MiB.
 const MAX_CALLERS: usize = 256;
-/// Maximum queue length. While the queue is full, denials are only counted.
+/// Maximum number of queued audit records. While the queue is full, denied calls are counted instead of recorded
+/// individually.
 const MAX_WAITING: usize = 1_000;
 const OTHER_CALLERS: &str = "other callers";
 
@@ -32,7 +35,7 @@ pub(super) struct Backlog {
 struct Window {
     length: Duration,
     ends: Instant,
-    /// The calls and reasons that got a record of their own.
+    /// The denials that were recorded individually, as pairs of call name and reason.
     recorded: BTreeSet<(String, Option<String>)>,
     /// Counts of the denials that got no record of their own, keyed by call. Each entry keeps the reason of its first
     /// denial.
@@ -57,7 +60,8 @@ impl Backlog {
         }
     }
 
-    /// Queues or counts a denied call. Returns whether it was queued.
+    /// Queues an audit record for a denied call, or only counts the call if it is rate-limited. Returns whether a
+    /// record was queued.
     pub(super) fn add_denial(&mut self, mut action: AuditAction, now: Instant) -> bool {
         if self.windows.len() >= MAX_CALLERS && !self.windows.contains_key(&action.caller) {
             action = AuditAction { caller: OTHER_CALLERS.to_owned(), tenant: None, ..action };
@@ -75,8 +79,8 @@ impl Backlog {
         is_queued
     }
 
-    /// Queues the records of counted denials for each window that has ended. While the backlog is full, the windows
-    /// keep counting.
+    /// Closes the expired rate-limit windows, and queues summary records for the denials counted in them. While the
+    /// backlog is full, the windows stay open and keep counting.
     pub(super) fn close_windows(&mut self, now: Instant) {
         self.windows.retain(|_, window| {
             if now < window.ends || self.waiting.len() >= MAX_WAITING {

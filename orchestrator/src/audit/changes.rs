@@ -9,10 +9,11 @@ use types::{ArchiveLimits, CorpusId, CorpusSelection, CorpusSpec, Digest, Rulese
 
 use super::outbound::{describe_alert, describe_feed};
 
-/// A name and a value.
+/// The name and value of a setting, as shown in an audit record.
 pub(super) type Setting = (&'static str, String);
 
-/// Describes the effect of `command` on `state`. Returns an empty string if the call's name is sufficient.
+/// Describes the effect of `command` on `state`, for an audit record. Returns an empty string if the name of the RPC
+/// already describes the effect.
 pub(super) fn describe(state: &State, command: &Command) -> String {
     let corpus = |key| state.corpus(state.corpus_id(key)?);
     let ruleset = |key| state.ruleset(state.ruleset_id(key)?);
@@ -173,7 +174,8 @@ fn version_names(state: &State, versions: &[(RulesetId, RulesetVersion)]) -> Str
     list(versions.iter().filter_map(|(id, version)| Some(format!("{} v{version}", state.ruleset(*id)?.key))))
 }
 
-/// Lists the first items and counts the rest, so that one long list leaves room for the other settings.
+/// Formats the first items of a list, followed by the number of omitted items. Truncation leaves room in the audit
+/// record for the other settings.
 pub(super) fn list(items: impl IntoIterator<Item: Display>) -> String {
     const MAX_BYTES: usize = 200;
     let (mut text, mut omitted) = (String::new(), 0);

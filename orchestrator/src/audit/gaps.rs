@@ -1,4 +1,4 @@
-//! Detects missing audit records, and reports them as records of the call `Audit/Gap`.
+//! Detects missing audit records. Each gap is reported as a synthetic audit record with the call name `Audit/Gap`.
 
 use std::collections::BTreeMap;
 
@@ -30,8 +30,10 @@ impl GapDetector {
         self.last_seen.insert(tenant, position);
     }
 
-    /// Returns a gap if the record at the position `expected` is in the requested range but was not read. `index` is
-    /// the log index at which the gap appears in the output.
+    /// Checks that the audit record at position `expected` was read. Returns a gap report if the record is missing and
+    /// lies in the requested range.
+    ///
+    /// `index` is the log index at which the report appears in the output.
     pub(super) fn check(
         &self,
         tenant: &Option<Tenant>,
@@ -60,14 +62,15 @@ impl GapDetector {
         Some(v1::AuditRecord { tenant, ..self.record(index, text, gap) })
     }
 
-    /// Returns a gap if the reader asked for records that were dropped before there was an archive.
+    /// Returns a gap report for the records up to `through_index`, which may have been dropped before archiving began.
+    /// Returns `None` if the reader did not request any of these records.
     pub(super) fn dropped(&self, through_index: u64) -> Option<v1::AuditRecord> {
         let text = format!("records up to log index {through_index} may have been dropped before archiving began");
         let gap = v1::AuditGap { after_index: self.after, through_index, records: 0, retryable: false };
         (through_index > self.after).then(|| self.record(through_index, text, gap))
     }
 
-    /// Returns the gap for an archive that cannot be read at the moment.
+    /// Returns a gap report for records that are unavailable because reading the archive failed.
     pub(super) fn unreadable(&self, after_index: u64, through_index: u64, error: &store::Error) -> v1::AuditRecord {
         let text = format!(
             "records between log indexes {after_index} and {through_index} may be missing because the archive cannot \
@@ -77,7 +80,7 @@ impl GapDetector {
         self.record(after_index, text, v1::AuditGap { after_index, through_index, records: 0, retryable: true })
     }
 
-    /// Builds a gap in the form of an audit record, so that clients without support for gaps still show it.
+    /// Wraps a gap report in an audit record, so that even clients without support for gaps display the report.
     fn record(&self, index: u64, text: String, gap: v1::AuditGap) -> v1::AuditRecord {
         let AuditAction { caller, call, about, .. } = AuditAction::automatic("Audit/Gap").about_cluster(text);
         v1::AuditRecord { index, at_ms: self.now.0, caller, call, about, gap: Some(gap), ..v1::AuditRecord::default() }

@@ -43,13 +43,14 @@ pub(crate) use prepare::ActionPreparer;
 pub(crate) use reader::{read, until_stopped};
 pub(crate) use reads::ReadAudit;
 
-/// Timeout for checking the members' log format. It is short because a caller is waiting.
+/// Timeout for checking which Raft log formats the cluster's members can read. Kept short because a caller is waiting.
 const FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between attempts to deliver the backlog.
+/// Interval between attempts to send queued audit records to the leader.
 const DELIVERY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Records actions that have no command of their own, and archives all records.
+/// The audit log writer. Records actions that have no Raft command of their own, such as denied calls. Also archives
+/// all audit records to object storage.
 pub(crate) struct AuditLog {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
@@ -78,14 +79,14 @@ impl AuditLog {
         }
     }
 
-    /// Records an action that has no command, in a separate log entry. Leader only.
+    /// Writes an audit record as a Raft log entry of its own. Used for actions that propose no command. Leader only.
     pub(crate) async fn record(&self, action: AuditAction) -> Result<(), Status> {
         let no_op = Command::EndSessions { sessions: Vec::new() };
         self.proposer.propose(no_op, Some(action)).await.map(drop)
     }
 
-    /// Records an action from any member, even while there is no leader. If the record cannot be written now, it is
-    /// logged locally and retried in the background.
+    /// Writes an audit record from any member, even while there is no leader. If the write fails, the record goes to
+    /// this process's log output and the write is retried in the background.
     pub(crate) async fn record_eventually(&self, action: AuditAction) {
         if self.deliver(action.clone()).await.is_err() {
             log(&action, "audit record is delayed");
@@ -140,14 +141,16 @@ impl AuditLog {
         true
     }
 
-    /// Makes one last attempt to write the backlog, including summaries of denied calls whose window is still open.
+    /// Makes one last attempt to write the queued audit records. Includes summaries of the denied calls that so far
+    /// were only counted.
     pub(crate) async fn flush(&self) {
         self.backlog().close_all_windows();
         // A failure is tolerable, because the records were already written to this process's log output.
         let _ = timeout(FORMAT_TIMEOUT, self.deliver_backlog()).await;
     }
 
-    /// Delivers this member's backlog and, while it is the leader, archives records to `store`. Never returns.
+    /// Sends this member's queued audit records to the leader. While this member is the leader, also archives records
+    /// to `store`. Never returns.
     pub(crate) async fn run(&self, store: &Store) {
         tokio::join!(self.delivery_loop(), archive::archive_loop(&self.replica, store, &self.archived_through));
     }

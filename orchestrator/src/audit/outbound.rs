@@ -52,7 +52,8 @@ fn added(settings: Vec<Setting>, is_approved: bool) -> String {
     created(with_approval(settings, is_approved))
 }
 
-/// Puts the approval first, so that it survives if a long record is truncated.
+/// Adds the `approved` setting to `settings`. It goes first, so that truncating a long audit record cannot remove the
+/// approval status.
 fn with_approval(mut settings: Vec<Setting>, is_approved: bool) -> Vec<Setting> {
     settings.insert(0, ("approved", if is_approved { "yes" } else { "no" }.to_owned()));
     settings
@@ -104,8 +105,8 @@ fn feed_settings(spec: &FeedSpec) -> Vec<Setting> {
     ]
 }
 
-/// Describes a feed's source. Avoids the usual notation with `#`, because audit records redact everything after a `#`
-/// in a URL.
+/// Describes a feed's source for an audit record. Avoids the usual URL notation with `#`, because audit records redact
+/// everything after a `#` in a URL.
 fn source(source: &FeedSource) -> String {
     match source {
         FeedSource::Git { url, reference, path } => format!("{url} [git, reference {reference:?}, path {path:?}]"),
@@ -113,7 +114,7 @@ fn source(source: &FeedSource) -> String {
     }
 }
 
-/// Identifies CA certificates by the start of their file's SHA-256.
+/// Describes a CA bundle by a prefix of its SHA-256 digest.
 fn ca(pem: Option<&str>) -> String {
     or_off(pem.map(|pem| Digest::of(pem.as_bytes()).short()))
 }

@@ -1,4 +1,4 @@
-//! Completes the audit record of a command before it is proposed.
+//! Completes a command's audit record before the command is proposed to Raft.
 
 use std::sync::{
     Arc,
@@ -12,7 +12,8 @@ use tonic::Status;
 use super::{FORMAT_TIMEOUT, changes, log};
 use crate::cluster::{LogVersions, Replica};
 
-/// Adds a description of the change and the archive cursor to audit records, in a form that every member can read.
+/// Completes audit records in a form that every member can read. Adds a description of the change, and the log index up
+/// to which records have been archived.
 pub(crate) struct ActionPreparer {
     replica: Arc<Replica>,
     log_versions: Arc<LogVersions>,

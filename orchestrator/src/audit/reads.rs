@@ -1,4 +1,5 @@
-//! Audits reads of findings. One query fetches hundreds of objects, so related reads share one record.
+//! Records reads of findings in the audit log. One query fetches hundreds of stored objects, so related reads share one
+//! audit record.
 
 use std::{
     collections::BTreeMap,
@@ -13,7 +14,7 @@ use types::{Digest, Name, Tenant};
 
 use super::AuditLog;
 
-/// Deduplication window. A read that continues for longer is recorded again.
+/// Time during which repeated reads share one audit record. A read that continues for longer is recorded again.
 const DEDUP_WINDOW: Duration = Duration::from_secs(600);
 /// Maximum number of cached reads. The cache is cleared when it is full.
 const MAX_ENTRIES: usize = 10_000;
@@ -59,8 +60,9 @@ impl ReadAudit {
         Self { audit, recent: RecentReads::default() }
     }
 
-    /// Audits a read of findings. Call it before returning any data. An empty name means that the read is not filtered
-    /// by that name.
+    /// Audits a read of findings. Must be called before any data is returned.
+    ///
+    /// `tenant`, `ruleset` and `corpus` are the read's filters. An empty string means no filter.
     pub(crate) async fn record_read(
         &self,
         action: AuditAction,
@@ -72,8 +74,10 @@ impl ReadAudit {
         self.record_once(cache_key(&action.caller, &action.call, tenant, &about), action, tenant, about).await
     }
 
-    /// Audits a read of one findings object. Call it before returning any data. If the caller's earlier listing covers
-    /// the object, the read shares that listing's record, so that reading 100 hunts does not create 100 records.
+    /// Audits a read of one findings object. Must be called before any data is returned.
+    ///
+    /// No new audit record is written if the same caller has already made an audited list call that covers the object.
+    /// Reading 100 hunts therefore does not create 100 records.
     pub(crate) async fn record_object_read(
         &self,
         action: AuditAction,
@@ -117,7 +121,7 @@ fn describe(ruleset: &str, corpus: &str) -> String {
     format!("ruleset {ruleset}, corpus {corpus}")
 }
 
-/// Returns the cache key of a read. It is hashed because callers can send names of any length.
+/// Returns the cache key of a read. The key is a hash, because callers can send names of any length.
 fn cache_key(caller: &str, call: &str, tenant: &str, about: &str) -> Digest {
     Digest::of(format!("{caller} {call} {tenant} {about}").as_bytes())
 }

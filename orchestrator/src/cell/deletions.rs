@@ -1,7 +1,7 @@
-//! Keeps garbage collection from deleting the objects of a tenant that is moving to this cell.
+//! Keeps garbage collection from deleting the stored objects of a tenant that is moving to this cell.
 //!
-//! Until the tenant is activated, its objects look like garbage. This affects newly copied objects. It also affects
-//! objects that remain from when this cell last owned the tenant, which the move does not copy again.
+//! Until the tenant is activated here, its newly copied objects look like garbage. So do any objects left from an
+//! earlier stay in this cell. The move reuses those leftover objects instead of copying them again.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::cluster::Replica;
 /// Synchronizes garbage collection with tenant imports.
 pub(crate) struct Deletions {
     replica: Arc<Replica>,
-    /// Held while a batch is deleted.
+    /// The lock that garbage collection holds while deleting a batch of objects.
     batch: Mutex<()>,
 }
 
@@ -23,8 +23,10 @@ impl Deletions {
         Self { replica, batch: Mutex::default() }
     }
 
-    /// Returns whether deletions are paused, which is the case during an import and while a tenant is suspended after a
-    /// restore. A restored state may lack the references to the tenant's newest objects.
+    /// Returns whether garbage collection must not delete objects at the moment.
+    ///
+    /// Deletions pause during a tenant import. They also pause while a tenant is suspended after a restore, because the
+    /// restored state may lack references to that tenant's newest objects.
     pub(crate) fn are_paused(state: &State) -> bool {
         state.is_importing() || state.tenancies().any(|(_, tenancy)| tenancy.suspended)
     }
@@ -42,8 +44,8 @@ impl Deletions {
         Ok(batch)
     }
 
-    /// Waits for the running batch of deletions, which may have started before the import did. After this returns, no
-    /// objects are deleted during the import.
+    /// Waits until garbage collection has finished its current batch of deletions. That batch may have started before
+    /// the tenant import. No further objects are deleted during the import.
     pub(super) async fn wait_for_batch(&self) {
         drop(self.batch.lock().await);
     }

@@ -71,7 +71,7 @@ impl Cell {
         }
     }
 
-    /// Adds another cell's prefilter false negatives to this cell's, and returns all of them.
+    /// Merges another cell's known prefilter false negatives into this cell's list, and returns the merged list.
     pub(crate) async fn merge_prefilter_misses(
         &self,
         request: v1::PrefilterMisses,
@@ -80,11 +80,11 @@ impl Cell {
         Ok(v1::PrefilterMisses { json: self.prefilter_misses.merge(&request.json).await? })
     }
 
-    /// Commits a command.
+    /// Commits a command to the Raft log.
     ///
-    /// If this cluster is not in a site, the command is first tried on a copy of the state, and is not proposed if it
-    /// is rejected. A rejected command would leave a log entry that older releases cannot read, and the state would not
-    /// record that the log uses the newer format.
+    /// A standalone cluster first tries the command on a copy of the state, and proposes it only on success. Otherwise
+    /// a rejected command would leave a log entry that older releases cannot read. The state would not even record that
+    /// the log now uses the newer format.
     async fn propose(&self, command: CellCommand, action: Option<AuditAction>) -> Result<(), Status> {
         let command = Command::Cell(command);
         if self.replica.view.read(|state| state.site().is_none()) {
@@ -117,8 +117,8 @@ impl MoveId {
         Ok(Self { tenant: Tenant(parse_name("tenant", &tenant)?), epoch })
     }
 
-    /// Returns the tenancy if this move is in progress here, and `fits` accepts its phase. Fails with `ABORTED`
-    /// otherwise.
+    /// Checks that this move is in progress in this cell and that `fits` accepts the move's phase. Returns the tenant's
+    /// ownership record, or fails with `ABORTED`.
     fn check<'s>(&self, state: &'s State, fits: impl Fn(scheduling::Phase) -> bool) -> Result<&'s Tenancy, Status> {
         let Self { tenant, epoch } = self;
         let tenancy = state.tenancy(tenant).filter(|tenancy| *epoch > 0 && tenancy.move_epoch == *epoch);
@@ -150,7 +150,8 @@ fn storage_failure(error: store::Error) -> Status {
     }
 }
 
-/// Runs `work` on a blocking thread. It has normal priority, because a frozen tenant may be waiting for it.
+/// Runs `work` on a blocking thread. The thread has normal priority, because a moving tenant may stay frozen until
+/// `work` finishes.
 async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
     if cfg!(test) {
         return Ok(work()); // another thread would not use the simulator's clock

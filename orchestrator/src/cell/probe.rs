@@ -1,8 +1,8 @@
-//! Checks that workers can read the corpora of an arriving tenant. For each corpus, a worker opens one file and looks
-//! it up in the corpus's datasets.
+//! Checks that this cell's workers can read the corpora of a tenant that is moving here. For each corpus, a worker
+//! opens one file and looks the file up in the corpus's datasets.
 //!
-//! Without this check, a cell whose workers see an empty directory would report every file as gone. The probe is an
-//! on-demand scan with a rule that always matches, so it also works with workers of older releases.
+//! Without this check, workers that see an empty directory would report every file as deleted (`gone`). The probe is an
+//! ordinary on-demand scan with a rule that always matches, so workers of older releases support it too.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,8 +35,8 @@ const MAX_PROBLEMS: usize = 20;
 
 /// The segments that are being probed, keyed by a temporary corpus ID.
 ///
-/// To find a file, a worker requests the corpus's segments from the leader by corpus ID. A staged corpus has no real ID
-/// yet.
+/// To find a file, a worker requests the corpus's segments from the leader by corpus ID. A corpus that is still being
+/// imported has no real ID yet.
 #[derive(Default)]
 pub(crate) struct ProbedSegments(Mutex<BTreeMap<u32, (Tenant, v1::Segment)>>);
 
@@ -47,7 +47,8 @@ struct TemporaryId<'p> {
 }
 
 impl ProbedSegments {
-    /// Returns the only segment of a corpus with a temporary ID, or `None` if the request is for another corpus.
+    /// Answers a `ListSegments` request for a temporary corpus ID with the one segment that is being probed. Returns
+    /// `None` for any other corpus.
     pub(crate) fn list(&self, request: &v1::ListSegmentsRequest) -> Option<v1::ListSegmentsResponse> {
         let (owner, segment) = self.lock().get(&request.corpus_id).cloned()?;
         let is_visible = request.tenant.is_empty() || request.tenant == owner.0.as_str();
@@ -73,7 +74,7 @@ impl Drop for TemporaryId<'_> {
     }
 }
 
-/// Probes corpora with the workers of a cell.
+/// Checks that a cell's workers can read the corpora of an imported tenant.
 pub(crate) struct WorkerProbe<'n> {
     pub(crate) cell: &'n Cell,
     pub(crate) dispatcher: &'n Dispatcher,
@@ -87,8 +88,8 @@ enum Outcome {
 }
 
 impl WorkerProbe<'_> {
-    /// Returns the reasons why workers cannot serve the corpora in `scratch`. Skips corpora that are suspended or have
-    /// no files.
+    /// Probes the corpora in `scratch`, a temporary state built from the tenant's imported data. Returns the problems
+    /// found. Skips corpora that are suspended or have no files.
     pub(super) async fn run(&self, tenant: &Tenant, scratch: &State) -> Result<Vec<String>, Status> {
         let rules = store_rule(&self.cell.store).await?;
         let mut problems = Vec::new();
@@ -167,7 +168,7 @@ impl WorkerProbe<'_> {
     }
 }
 
-/// Stores the probe's ruleset and returns its digest. Garbage collection removes it after the import.
+/// Stores the probe's ruleset and returns its digest. Garbage collection removes the ruleset after the tenant import.
 async fn store_rule(store: &Store) -> Result<Digest, Status> {
     let artifact = rules::split(vec![RulesetSource { namespace: "probe".to_owned(), text: RULE.to_owned() }]);
     let json = serde_json::to_vec(&artifact).map_err(|error| Status::internal(error.to_string()))?;
@@ -175,7 +176,8 @@ async fn store_rule(store: &Store) -> Result<Digest, Status> {
     Ok(artifact.digest())
 }
 
-/// Returns a segment and the key of its smallest file that is not gone, or `None` if its manifest is lost.
+/// Returns a segment and the key of its smallest file, ignoring files that are marked as gone. Returns `None` if the
+/// segment's manifest is lost.
 async fn smallest_file(
     store: &Store,
     corpus: &Corpus,
@@ -217,7 +219,7 @@ fn unavailable_datasets(worker: &str, response: &v1::ScanFileResponse) -> Vec<St
     problems.collect()
 }
 
-/// Returns the reason why the file has no result, if it has none.
+/// Returns the reason why the file could not be scanned, or `None` if it has a scan result.
 fn failure(result: &v1::FileAnswer) -> Option<String> {
     match result.exception() {
         v1::FileException::Unspecified => Some(result.failed.clone()).filter(|reason| !reason.is_empty()),

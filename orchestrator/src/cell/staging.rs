@@ -1,4 +1,5 @@
-//! Exports a tenant's state as chunks at the source, and stages them at the target.
+//! Transfers a moving tenant's state in chunks. The source cell exports the chunks, and the target cell stores (stages)
+//! them until the tenant is activated.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +19,8 @@ use super::{Cell, MoveId, blocking, parse_digest};
 use crate::leader::rejection_status;
 
 impl Cell {
-    /// Streams the manifest of the tenant's current state, followed by each chunk that the caller lacks.
+    /// Streams the tenant's current state: first a manifest that lists the state's chunks, then each chunk that the
+    /// caller lacks.
     pub(crate) async fn export_state(
         &self,
         request: v1::ExportStateRequest,
@@ -40,7 +42,8 @@ impl Cell {
         Ok(stream::iter(parts.map(|part| v1::StatePart { part: Some(part) }).map(Ok)).boxed())
     }
 
-    /// Stages a manifest and chunks. A request with neither only reports what is staged. Staging is not audited.
+    /// Stores (stages) the manifest and chunks of an arriving tenant's state. If the request has no manifest and no
+    /// chunks, only reports what is already staged. Writes no audit record.
     pub(crate) async fn import_state(
         &self,
         request: v1::ImportStateRequest,

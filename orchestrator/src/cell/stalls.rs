@@ -1,4 +1,5 @@
-//! Aborts moves whose controller has stalled, so that a tenant does not stay frozen or without jobs.
+//! Aborts a tenant's move between cells if the move controller has stalled. Otherwise the tenant could stay frozen, or
+//! never get new jobs.
 
 use std::collections::BTreeSet;
 
@@ -7,12 +8,14 @@ use types::{Tenant, Timestamp};
 
 use super::steps;
 
-/// The stalled moves whose abort this leader has proposed in its term.
+/// The stalled moves that this leader has already proposed to abort in its current term. Each entry is a tenant and a
+/// move epoch.
 #[derive(Default)]
 pub(crate) struct StalledMoves(BTreeSet<(Tenant, u64)>);
 
 impl StalledMoves {
-    /// Returns the aborts that are due and not proposed yet, each with its audit record.
+    /// Returns an abort command and an audit record for each stalled tenant move. Skips moves whose abort was already
+    /// proposed.
     pub(crate) fn take_due(&mut self, state: &State, now: Timestamp) -> Vec<(Command, AuditAction)> {
         let proposed = std::mem::take(&mut self.0);
         let mut due = Vec::new();

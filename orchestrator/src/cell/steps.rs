@@ -1,4 +1,4 @@
-//! Performs the steps of a move, each with an audit record.
+//! Performs the steps of moving a tenant between cells, and writes an audit record for each step.
 
 use protocol::{ConvertError, v1};
 use scheduling::{AuditAction, CellCommand, MoveStep};

@@ -74,7 +74,7 @@ impl Cell {
         self.change_tenancy(&tenant, command, action.with_change(change)).await
     }
 
-    /// Commits a command with its audit record, and returns the tenancy afterwards.
+    /// Commits a command with its audit record, and returns the tenant's updated ownership status.
     pub(super) async fn change_tenancy(
         &self,
         tenant: &Tenant,

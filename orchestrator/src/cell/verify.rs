@@ -1,4 +1,4 @@
-//! Checks that this cell can serve a staged tenant, before the source gives it up.
+//! Checks that this cell can serve an imported tenant, before the source cell gives up ownership.
 
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use protocol::v1;
@@ -14,7 +14,8 @@ use super::{
 use crate::storage::object::Object;
 
 impl Cell {
-    /// Checks the staged state. A thorough check also looks for its objects, and then runs `probe`.
+    /// Checks that the tenant's imported state is usable. With `request.thorough`, also checks that the required
+    /// objects exist in storage, and then runs `probe`.
     pub(crate) async fn verify_import(
         &self,
         request: v1::VerifyImportRequest,
@@ -29,7 +30,7 @@ impl Cell {
         }
         let tenant = id.tenant.clone();
         let assembled = blocking(move || {
-            let staging = state.staging(&tenant).ok_or("nothing is staged")?;
+            let staging = state.staging(&tenant).ok_or("no tenant state has been received")?;
             Ok::<_, String>(staging.assemble().map_err(|error| telemetry::chain(&error))?.to_scratch_state())
         });
         match assembled.await? {
@@ -48,7 +49,8 @@ impl Cell {
     }
 }
 
-/// Returns the keys of the objects that must exist. The scrubber would report each missing one as damage.
+/// Returns the storage keys of the objects that `state` requires. The background integrity check (scrubber) would
+/// report any missing object as damage.
 fn required_keys(state: &State) -> Vec<String> {
     let segments = state.corpora().flat_map(|(id, corpus)| corpus.segments().map(move |(it, _)| (id, it)));
     let of_segments = segments.flat_map(|(corpus, segment)| Object::of_segment(state, corpus, segment));

@@ -1,7 +1,7 @@
 //! The node's persistent identity: its node ID and cluster ID.
 //!
-//! Reusing an ID with an empty log could let two majorities form. The identity is therefore stored next to the log, so
-//! that a node that loses its volume loses both and rejoins as a new member.
+//! If a node kept its ID but lost its Raft log, two majorities could form. The identity is therefore stored on the same
+//! volume as the log. A node that loses the volume also loses its ID, and rejoins as a new member.
 
 use std::{
     fs::{self, File},
@@ -27,7 +27,7 @@ pub(crate) struct Identity {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Origin {
-    /// The identity predates this field.
+    /// The identity was written by a release that did not record the origin.
     #[default]
     Unknown,
     #[serde(rename = "founded")]
@@ -97,7 +97,7 @@ pub(crate) fn random_cluster_id() -> Result<String, Error> {
     Ok(format!("{:016x}", u64::from_be_bytes(bytes)))
 }
 
-/// Validates and returns `requested`, or generates a random cluster ID if it is empty.
+/// Validates and returns the cluster ID `requested`. Generates a random ID if `requested` is empty.
 pub(crate) fn cluster_id_or_random(requested: &str) -> Result<String, Error> {
     if requested.is_empty() {
         return random_cluster_id();

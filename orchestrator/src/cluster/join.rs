@@ -20,7 +20,7 @@ use crate::{
     maintenance::backup,
 };
 
-/// Timeout for reserving a node ID, long enough for an election or catch-up. The process exits if it expires.
+/// Timeout for reserving a node ID, long enough for an election or catch-up. On timeout, the process exits.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const ADD_MEMBER_TIMEOUT: Duration = Duration::from_secs(90);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

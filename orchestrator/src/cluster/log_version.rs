@@ -1,8 +1,8 @@
-//! Negotiates the log format among members.
+//! Negotiates the Raft log format among members.
 //!
-//! During a rolling upgrade, two releases read the same log, and a member cannot continue past a command that it does
-//! not know. Each member therefore reports the newest format that it reads, and a command is proposed only once all
-//! members can read it.
+//! During a rolling upgrade, two releases read the same log, and a member stops at the first unknown command. Each
+//! member therefore reports the newest format that it can read. A command is proposed only once all members support the
+//! command's format.
 
 use std::{
     sync::{
@@ -21,25 +21,28 @@ use tonic::Status;
 use super::{Member, Replica};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for checking the members' log formats when a change can fall back to an older format. It limits how long an
-/// unreachable member can delay that change.
+/// Timeout for asking the members which log formats they support. Applies to changes that can fall back to an older
+/// format, so that an unreachable member delays such a change only briefly.
 const OPTIONAL_FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Log format required for results that list failed rules.
 const RULE_FAILURES_FORMAT: u32 = 2;
 /// Log format required for results that give reasons for unreadable files.
 const REASONS_FORMAT: u32 = 6;
-/// Interval between polls of the members, any of which may be upgraded or rolled back.
+/// Interval between polls of the members' supported log formats. Any member may be upgraded or rolled back at any time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval between checks for leadership. Until its first poll, a new leader writes only old formats.
+/// Interval between checks of whether this node has become the leader. A new leader writes only old log formats until
+/// it has polled the members for their supported formats.
 const LEADERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The newest format that the leader knows every member can read.
+/// The newest Raft log format that every member can read, as far as the leader knows.
 #[derive(Debug, Default)]
 pub(crate) struct NegotiatedVersion(AtomicU32);
 
 impl NegotiatedVersion {
-    /// Returns whether every member can read `format`. Also returns `true` if the log already has an entry of that
-    /// format, because a member that cannot read the entry has already stopped.
+    /// Returns whether every member can read the log format `format`.
+    ///
+    /// Also returns `true` if the log already has an entry in that format. Any member without support for the format
+    /// has then already stopped.
     pub(crate) fn supports(&self, state: &State, format: u32) -> bool {
         self.newest(state) >= format
     }
@@ -54,8 +57,9 @@ impl NegotiatedVersion {
     }
 }
 
-/// Returns the newest format that the log may contain. `in_state` is the format recorded in the state, which is 0 for
-/// formats below 4.
+/// Returns the newest format that the Raft log may contain.
+///
+/// `in_state` is the log format recorded in the state. Formats below 4 are not recorded, and appear as 0.
 fn newest_in_log(in_state: u32, supported_by_all: u32) -> u32 {
     // If the state records no format, assume at most format 1. Formats 2 and 3 can be ignored: every release that reads
     // them also reads format 4, and writes format 4 with its first grant.
@@ -71,7 +75,7 @@ fn oldest_format(others: impl IntoIterator<Item = Option<u32>>) -> u32 {
 /// Queries the log formats that members can read.
 pub(crate) struct LogVersions {
     replica: Arc<Replica>,
-    /// Shared with the driver.
+    /// The newest log format that all members can read. Shared with the leader's scheduling loop (the driver).
     negotiated: Arc<NegotiatedVersion>,
 }
 
@@ -120,8 +124,10 @@ impl LogVersions {
         oldest_format(join_all(queries).await).max(in_state)
     }
 
-    /// Checks that a joining node can read the existing log. Leader only. Fails with `FAILED_PRECONDITION` if it
-    /// cannot, and with `UNAVAILABLE` if it is unreachable.
+    /// Checks that a joining node can read the existing Raft log. Leader only.
+    ///
+    /// Fails with `FAILED_PRECONDITION` if the node's release is too old, and with `UNAVAILABLE` if the node is
+    /// unreachable.
     pub(crate) async fn check_joining_node(&self, id: u64, address: &str) -> Result<(), Status> {
         let joining = Member { id, address: address.to_owned(), voter: false };
         let supported = self.query_format(&joining).await.ok_or_else(|| {
@@ -179,11 +185,11 @@ impl LogVersions {
         (status.node_id == member.id).then_some(status.log_format)
     }
 
-    /// Keeps the [`NegotiatedVersion`] up to date, and calls `on_supported` after each poll in which all members
-    /// support `format`. Never returns.
+    /// Polls the members' supported log formats to keep the [`NegotiatedVersion`] up to date. Calls `on_supported`
+    /// after each poll in which all members support `format`. Never returns.
     ///
-    /// Members are no longer queried once the log has an entry of the newest format, because every member that is still
-    /// running must be able to read that format.
+    /// Members are no longer queried once the log has an entry in the newest format. From then on, every running member
+    /// must support that format.
     pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, format: u32, on_supported: impl Fn() -> F) {
         let mut tick = interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -35,10 +35,10 @@ type ChangeGuard = OwnedMutexGuard<()>;
 pub(crate) struct Membership {
     replica: Arc<Replica>,
     log_versions: Arc<LogVersions>,
-    /// Runs changes independently of their callers.
+    /// The tasks that run membership changes, so that a change continues if its caller disconnects.
     tasks: TaskTracker,
     stop: CancellationToken,
-    /// Serializes changes, because each is computed from the current members.
+    /// Serializes membership changes, because each change is computed from the current set of members.
     lock: Arc<Mutex<()>>,
 }
 
@@ -174,8 +174,8 @@ impl Membership {
         })
     }
 
-    /// Changes the membership in a separate task, so that it completes even if the caller cancels between the two
-    /// steps.
+    /// Changes the membership in a separate task. The change therefore completes even if the caller cancels between the
+    /// two steps of joint consensus.
     async fn change(
         &self,
         guard: ChangeGuard,

@@ -13,9 +13,9 @@ use types::Digest;
 
 use crate::raft::codec;
 
-/// Digests that take no longer than this are not rate-limited.
+/// Threshold for rate limiting. If computing the state digest takes no longer than this, no pause follows.
 const UNTHROTTLED_DURATION: Duration = Duration::from_millis(50);
-/// Pause after a slow digest, as a multiple of its duration.
+/// Length of the pause after a slow digest computation, as a multiple of the time that the computation took.
 const COOLDOWN_FACTOR: u32 = 9;
 
 #[derive(Debug, Default)]

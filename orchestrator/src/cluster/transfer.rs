@@ -9,7 +9,7 @@ use super::Replica;
 use crate::raft::HEARTBEAT;
 
 /// Transfers leadership to the node with the ID `to`, or by default to the most up-to-date voter. Returns the ID of the
-/// target.
+/// chosen node.
 pub(crate) async fn transfer_leadership(
     replica: &Replica,
     to: Option<u64>,

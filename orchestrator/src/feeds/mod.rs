@@ -1,7 +1,7 @@
 //! Polls rule feeds on the leader, and commits their updates.
 //!
-//! The leader only fetches. A worker compiles the rules in its sandbox, and tests them on the known-good corpus. The
-//! schedule and the errors of polls are soft state, so a new leader polls every feed at once.
+//! The leader only downloads the rules. A worker compiles them in its sandbox, and tests them on the known-good corpus.
+//! The polling schedule and poll errors are kept only in memory, so a new leader polls every feed immediately.
 
 mod tracker;
 mod update;
@@ -28,15 +28,16 @@ use self::{
 use crate::{leader::rejection_status, node::Node};
 
 const TICK: Duration = Duration::from_millis(500);
-/// Timeout for a poll, including its wait for other polls.
+/// Timeout for one poll of a feed, including the time spent queued behind other polls.
 const POLL_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 /// Maximum number of concurrent polls. The limit applies separately to scheduled and user-requested polls. Each poll
 /// uses up to about 100 MiB of memory.
 const MAX_POLLS: usize = 4;
-/// Maximum number of concurrent scheduled polls for one tenant, so that its slow sources cannot delay all other feeds.
+/// Maximum number of concurrent scheduled polls per tenant. Keeps one tenant's slow feeds from delaying the feeds of
+/// all other tenants.
 const MAX_POLLS_PER_TENANT: usize = 2;
 
-/// The leader's state of the feeds.
+/// The leader's in-memory state for polling rule feeds.
 pub(crate) struct Feeds {
     keyring: Keyring,
     tracker: Tracker,
@@ -48,7 +49,7 @@ impl Feeds {
         Self { keyring, tracker: Tracker::default(), requested_polls: Semaphore::new(MAX_POLLS) }
     }
 
-    /// Returns the progress of polling a feed. It is empty except on the leader.
+    /// Returns a feed's polling status. The status is empty unless this node is the leader.
     pub(crate) fn status(&self, key: &RulesetKey) -> PollStatus {
         self.tracker.status(key)
     }
@@ -85,7 +86,10 @@ pub(crate) async fn run(node: &Node) {
     }
 }
 
-/// Polls a feed now. `accept` names a held revision to apply. `action` is the audit record of any change.
+/// Polls a feed immediately, at a user's request.
+///
+/// `accept` names a revision that was held for review and should now be applied. `action` is the audit record to write
+/// if the poll changes anything.
 pub(crate) async fn poll(
     node: &Node,
     key: &RulesetKey,
@@ -102,7 +106,7 @@ fn poll_once(node: &Node, key: RulesetKey, trigger: Trigger) -> BoxFuture<'_, Re
     poll.boxed()
 }
 
-/// Waits until no other poll of the feed is running, polls it, and records the result.
+/// Polls a feed and records the result. First waits for any other poll of the same feed to finish.
 async fn poll_in_turn(node: &Node, key: &RulesetKey, trigger: Trigger) -> Result<PollOutcome, Status> {
     let Feeds { keyring, tracker, requested_polls } = &node.feeds;
     let _permit = match trigger {

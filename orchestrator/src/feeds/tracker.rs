@@ -18,7 +18,7 @@ struct Entry {
     generation: u64,
     status: PollStatus,
     cached: Option<CachedDownload>,
-    /// The lock that serializes polls of the feed. Each running or waiting poll holds a reference to it.
+    /// The lock that serializes polls of the feed. Each running or waiting poll holds a clone of this `Arc`.
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
@@ -41,7 +41,7 @@ impl Tracker {
         self.lock().get(key).map(status).unwrap_or_default()
     }
 
-    /// Forgets all feeds except those with the given keys and generations, which must be sorted.
+    /// Stops tracking all feeds that are not in `feeds`, a sorted list of feed keys and generations.
     pub(super) fn retain(&self, feeds: &[(RulesetKey, u64)]) {
         self.lock().retain(|key, entry| {
             entry.is_in_use() || feeds.binary_search_by_key(&(key, entry.generation), |it| (&it.0, it.1)).is_ok()
@@ -63,14 +63,15 @@ impl Tracker {
         Turn { tracker: self, key, _guard: turn.lock_owned().await }
     }
 
-    /// Ignores poisoning, because the entries are only informative.
+    /// Locks the feed status entries. Ignores lock poisoning, because the entries are only informational.
     fn lock(&self) -> MutexGuard<'_, BTreeMap<RulesetKey, Entry>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Turn<'_> {
-    /// Starts a poll of this generation of the feed, and returns the result of its previous download.
+    /// Starts a poll, and returns the feed's cached download, if any. First resets the feed's status and cache if they
+    /// belong to a different `generation` of the feed.
     pub(super) fn start(&self, generation: u64) -> Option<CachedDownload> {
         let mut entries = self.tracker.lock();
         let entry = entries.get_mut(self.key)?;

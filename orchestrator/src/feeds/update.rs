@@ -22,7 +22,8 @@ use crate::{node::Node, storage::artifacts};
 /// The cause of a poll.
 pub(super) enum Trigger {
     Schedule,
-    /// A user's request, which arrived at `at`. `accept` names a held revision to apply.
+    /// A user requested the poll at the time `at`. `accept` names a revision that was held for review and should now be
+    /// applied.
     Request {
         accept: Option<String>,
         action: Box<AuditAction>,
@@ -35,20 +36,21 @@ pub(super) struct Poll<'a> {
     node: &'a Node,
     key: &'a RulesetKey,
     feed: &'a Feed,
-    /// The applied revision, unless it must be compiled again.
+    /// The feed's last applied revision. `None` if there is no such revision, or if this poll must compile it again.
     applied: Option<&'a str>,
-    /// The blocked revision, unless it must be checked again.
+    /// The feed revision that was rejected or held for review. `None` if there is no such revision, or if this poll
+    /// must check it again.
     blocked: Option<&'a BlockedRevision>,
-    /// The held revision that a user has accepted.
+    /// The feed revision that a user has accepted after it was held for review.
     accepted: Option<&'a str>,
     action: AuditAction,
 }
 
 impl<'a> Poll<'a> {
-    /// Prepares a poll. Fails if the user asks to accept a revision that is not held.
+    /// Prepares a poll. Fails if the user accepts a revision that is not being held for review.
     ///
-    /// Unlike a scheduled poll, a user-requested poll rechecks a blocked revision. It also reapplies the current
-    /// revision if a user has pushed other rules since the last update.
+    /// A user-requested poll does two things that a scheduled poll does not. It rechecks a rejected or held revision.
+    /// It also reapplies the feed's current revision if a user has pushed other rules since the last update.
     pub(super) fn new(node: &'a Node, key: &'a RulesetKey, feed: &'a Feed, trigger: Trigger) -> Result<Self, Status> {
         let current = node.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
         // If the feed's settings changed, compile the applied revision again, because it may now yield different rules.
@@ -115,7 +117,8 @@ impl<'a> Poll<'a> {
         ::feeds::fetch(request).await.map_err(|error| Status::failed_precondition(error.to_string()))
     }
 
-    /// Handles a revision that was blocked or applied before.
+    /// Finishes a poll without changing the rules, because the fetched revision was already applied, rejected or held
+    /// for review.
     async fn keep(&self, revision: String) -> Result<PollOutcome, Status> {
         if let Some(blocked) = self.blocked.filter(|blocked| blocked.revision == revision) {
             return Ok(blocked_outcome(revision, blocked.kind, blocked.reason.clone()));
@@ -138,7 +141,7 @@ impl<'a> Poll<'a> {
         Ok(changed.false_positives(corpus.as_str(), matches))
     }
 
-    /// Returns the number of rules and the units of the version that an update would replace.
+    /// Returns the rule count and unit digests of the ruleset's current version, which a feed update would replace.
     fn current_rules(&self) -> (usize, Vec<Digest>) {
         let applied = self.feed.applied.as_ref();
         let current = self.node.replica.view.read(|state| {
@@ -194,8 +197,9 @@ impl<'a> Poll<'a> {
     }
 }
 
-/// Returns the held revision that `text` identifies. Returns `None` if that revision is already applied, which happens
-/// when a request is retried.
+/// Resolves `text` to the feed revision that is held for review.
+///
+/// Returns `None` if `text` names a revision that is already applied. This happens when a request is retried.
 fn held_revision<'f>(feed: &'f Feed, text: &str) -> Result<Option<&'f str>, Status> {
     let is_named = |revision: &str| policy::names_revision(text, revision);
     Err(Status::failed_precondition(match &feed.blocked {

@@ -15,7 +15,8 @@ use crate::{
 const COMPILE_TIME_LIMIT: Duration = Duration::from_secs(120);
 /// Timeout for compiling an update. It includes time for the worker to finish an earlier, cancelled compilation.
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(250);
-/// The time limit of the test, which also limits its sample to 150,000 files.
+/// Time limit for testing a feed update on the known-good corpus. The sample size is derived from this limit, and is at
+/// most 150,000 files.
 const TEST_SECONDS: u32 = 30;
 
 /// Builds the worker request that compiles the given rule files and their included files.
@@ -28,7 +29,7 @@ pub(super) fn files_order(
     v1::CompileFeedOrder { files: list(rules), includes: list(includes), ..v1::CompileFeedOrder::default() }
 }
 
-/// Compiles the files of `order` with the feed's options.
+/// Compiles the rule files in the worker request `order`, using the feed's options.
 pub(super) async fn compile(
     node: &Node,
     tenant: &Tenant,

@@ -1,4 +1,4 @@
-//! The service that lists, adds and revokes approvals.
+//! The gRPC service that lists, adds and revokes approvals of corpus locations.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -1,4 +1,4 @@
-//! Decides whether a corpus that is added or updated opens archives.
+//! Decides whether to scan inside archive files when a corpus is added or updated.
 
 use protocol::v1;
 use scheduling::ARCHIVES_FORMAT;
@@ -7,7 +7,8 @@ use types::{ArchiveLimits, CorpusSpec};
 
 use crate::cluster::LogVersions;
 
-/// Returns the limits for a corpus, or `None` if it does not open archives. `before` is `None` for a new corpus.
+/// Returns the archive extraction limits for a corpus, or `None` if archive scanning is off. `before` holds the
+/// corpus's current settings, and is `None` for a new corpus.
 pub(super) async fn resolve(
     log_versions: &LogVersions,
     requested: Option<v1::ArchiveSetting>,
@@ -24,7 +25,8 @@ pub(super) async fn resolve(
     }
 }
 
-/// Adds the name of the rejected `change` to `status`, which reports that a member cannot read a log format.
+/// Adds the name of the rejected `change` to an error message. `status` is the error for a member that cannot read the
+/// required log format.
 pub(super) fn explain(change: &str, status: Status) -> Status {
     let is_redirect = status.metadata().contains_key(protocol::LEADER_METADATA);
     if status.code() != Code::FailedPrecondition || is_redirect {

@@ -1,5 +1,5 @@
-//! The `Batch` service. Each write is passed to the handler of the equivalent single RPC, so it gets the same checks
-//! and audit record.
+//! The `Batch` service. Each write is passed to the handler of the equivalent single RPC, so batched writes get the
+//! same checks and audit records as single writes.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -72,12 +72,13 @@ impl Service {
     }
 }
 
-/// Returns a request from the batch's caller.
+/// Wraps `message` in a request with the batch's `extensions`, so that the handler sees the same caller.
 fn request<T>(extensions: &Extensions, message: T) -> Request<T> {
     Request::from_parts(MetadataMap::new(), extensions.clone(), message)
 }
 
-/// Returns whether the remaining writes would fail too, so that the client must send the batch to the next leader.
+/// Returns whether `status` means that this node lost leadership. The remaining writes would then fail too, and the
+/// client must send the batch to the next leader.
 fn has_lost_leadership(status: &Status) -> bool {
     leader_hint(status).is_some()
         || (status.code() == Code::Unavailable && !status.metadata().contains_key(FAILING_METADATA))

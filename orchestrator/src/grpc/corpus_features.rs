@@ -1,4 +1,5 @@
-//! Validates a corpus's settings for discovery, compaction and indexing, and merges them with its current ones.
+//! Validates the requested discovery, compaction and indexing settings of a corpus, and merges them with the current
+//! settings.
 
 use auth::identity::Role;
 use protocol::v1;
@@ -19,7 +20,7 @@ pub(super) struct Requested {
     pub(super) no_compaction: Option<bool>,
 }
 
-/// Sets the requested features in `spec`. `before` is `None` for a new corpus.
+/// Sets the requested features in `spec`. `before` holds the corpus's current settings, and is `None` for a new corpus.
 pub(super) async fn resolve(
     node: &Node,
     caller: &Caller,
@@ -66,7 +67,8 @@ fn merge(requested: Requested, before: Option<&CorpusSpec>, spec: &mut CorpusSpe
     Ok(())
 }
 
-/// Checks that `caller` may make workers read and delete the messages of a queue.
+/// Checks that `caller` may choose `queue` as a corpus's source of change events. Workers will read and delete the
+/// queue's messages.
 fn authorize_queue(state: &State, caller: &Caller, key: &CorpusKey, queue: &EventSource) -> Result<(), Status> {
     if caller.role().is_some_and(|role| role != Role::Admin) {
         return Err(Status::permission_denied(

@@ -1,4 +1,4 @@
-//! The `Discovery` service: passes change events from webhooks to the driver.
+//! The `Discovery` service: passes file change events from webhooks to the leader's scheduling loop.
 
 use std::{sync::Arc, time::Duration};
 
@@ -18,7 +18,8 @@ use crate::{
     node::Node,
 };
 
-/// Time for which a call waits for its look-up. The keys stay queued afterwards.
+/// Maximum time that a call waits for a worker to look up the changed files. After a timeout, the files stay queued for
+/// look-up.
 const LOOK_UP_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);

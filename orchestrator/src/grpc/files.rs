@@ -121,7 +121,7 @@ impl Read {
     }
 }
 
-/// Makes `action` the audit record of an access to one file.
+/// Adds the accessed file's tenant, corpus, path and hash to the audit record `action`.
 pub(super) fn file_action(
     action: AuditAction,
     tenant: &Tenant,
@@ -133,8 +133,10 @@ pub(super) fn file_action(
     AuditAction { tenant: Some(tenant.clone()), ..action.about_cluster(about).with_digest(sha256) }
 }
 
-/// Passes a file from a worker to `client`. The worker gets one credit for each chunk that the client takes, so a slow
-/// client neither fills the leader's memory nor blocks the worker's connection.
+/// Relays a file from a worker to `client`, with credit-based flow control.
+///
+/// The worker may send one more chunk for each chunk that the client consumes. A slow client therefore neither fills
+/// the leader's memory nor blocks the worker's connection.
 async fn relay(node: &Node, tenant: &Tenant, order: Part, client: &ChunkSender) -> Result<(), Status> {
     let (assignment, result) = orders::assign(node, tenant, OrderKind::ReadFile).await?;
     let (worker, mut chunks) = (&assignment.worker, assignment.receive_chunks());

@@ -17,26 +17,27 @@ use types::{LeaseId, Name, RulesetKey, RulesetVersion, SegmentOrdinal};
 
 use super::{gate, lookup};
 
-/// Chunk size. Far below the message limit, but large enough to amortize the round trip to storage.
+/// Size of each streamed chunk of a findings object. Far below the gRPC message limit, but large enough to amortize the
+/// round trip to storage.
 const CHUNK_BYTES: u64 = 256 << 10;
 /// Maximum number of concurrent chunk reads for all clients. Bounds memory at 8 x 256 KiB and limits the leader's load.
 const MAX_CONCURRENT_READS: usize = 8;
 static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
-/// Timeout for one storage request. Healthy storage needs a fraction of it.
+/// Timeout for one storage request. Healthy storage responds much sooner.
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// A current findings object.
+/// A stored object with findings that have not been superseded.
 pub(super) struct Object {
-    /// Its key in the storage.
+    /// The object's storage key.
     pub(super) key: String,
     pub(super) ruleset: RulesetKey,
     pub(super) corpus: Name,
 }
 
-/// Returns the findings object that `request` identifies, if the object is current.
+/// Returns the findings object that `request` identifies. Fails if the findings have been superseded.
 ///
-/// A segment may be merged after a client has listed it, so the objects of a dropped segment are served too. They remain
-/// until garbage collection.
+/// Compaction may merge a segment away after a client has listed its findings. The findings of such segments are
+/// therefore still served until garbage collection removes them.
 pub(super) fn find(state: &State, request: v1::ReadFindingsRequest) -> Result<Object, Status> {
     let v1::ReadFindingsRequest { tenant, corpus, ruleset, corpus_id, ruleset_id, segment, object } = request;
     gate::check_read(state, &tenant)?;

@@ -1,7 +1,7 @@
-//! Keeps a cell from answering for tenants that it does not serve. In a standalone cluster, every check passes.
+//! Rejects requests for tenants that this cell does not serve. In a standalone cluster, every check passes.
 //!
-//! A read must be checked against the same state that it then reads. Otherwise a tenant that left in between would look
-//! empty.
+//! A handler must use the same state snapshot for the check and for the read. Otherwise the tenant could move to
+//! another cell between the two, and would appear to have no data.
 
 use scheduling::State;
 use tonic::Status;
@@ -17,8 +17,10 @@ pub(super) async fn read_snapshot(node: &Node, tenant: &str) -> Result<(u64, Sta
     Ok((index, state))
 }
 
-/// Checks that this cell serves reads of `tenant`. An empty name means every tenant and passes; such a read filters its
-/// rows with [`is_listed`].
+/// Checks that this cell serves reads of `tenant`.
+///
+/// An empty `tenant` means all tenants, and always passes the check. The caller must then filter the rows with
+/// [`is_listed`].
 pub(super) fn check_read(state: &State, tenant: &str) -> Result<(), Status> {
     let Ok(tenant) = tenant.parse() else { return Ok(()) };
     state.check_read(&tenant).map_err(|rejection| rejection_status(&rejection))

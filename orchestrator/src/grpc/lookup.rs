@@ -1,7 +1,7 @@
 //! Finds the corpus or ruleset that a request identifies by name or by ID.
 //!
-//! A name takes precedence, because IDs change when a tenant moves. An object of another tenant is not found, so that
-//! its existence does not leak.
+//! A name takes precedence, because IDs change when a tenant moves to another cell. Another tenant's corpora and
+//! rulesets are reported as not found, so that their existence does not leak.
 
 use scheduling::State;
 use tonic::Status;

@@ -1,4 +1,5 @@
-//! The gRPC services. They validate requests and delegate to the driver or the state.
+//! The gRPC services. They validate requests and delegate to the leader's scheduling loop (the driver) or to the
+//! replicated state.
 
 mod alerts;
 mod approvals;

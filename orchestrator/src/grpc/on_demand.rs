@@ -25,7 +25,7 @@ use crate::{
     node::Node,
 };
 
-/// Maximum size of an upload. Same as the default limit of a corpus.
+/// Maximum size of an uploaded file. Equals the default file size limit of a corpus.
 const MAX_FILE_BYTES: u64 = 512 << 20;
 const MAX_CHUNK_BYTES: usize = 1 << 20;
 /// Maximum number of messages buffered for one worker.
@@ -34,7 +34,8 @@ const ORDER_QUEUE_CAPACITY: usize = 8;
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 /// Minimum transfer rate (0.5 Mbit/s), so that a slow client cannot monopolize a worker.
 const MIN_BYTES_PER_SECOND: u64 = 64 << 10;
-/// Timeout for the worker's result. Covers its per-file limit, usually 60 s, plus compiling thousands of rules.
+/// Timeout for the worker's scan result. Allows for the time limit per file, usually 60 s, plus the time to compile
+/// thousands of rules.
 const RESULT_TIMEOUT: Duration = Duration::from_secs(300);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);

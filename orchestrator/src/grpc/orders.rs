@@ -19,8 +19,10 @@ use crate::{
     node::Node,
 };
 
-/// Runs an order on a worker that supports it, and returns the worker's name and its result, which is never `Missing`
-/// or `Hindered`. Dropping the future cancels the order.
+/// Runs an on-demand request (order) on a worker that supports this kind of request. Dropping the future cancels the
+/// request.
+///
+/// Returns the worker's name and the result. The result is never `Missing` or `Hindered`.
 pub(crate) async fn run(
     node: &Node,
     tenant: &Tenant,
@@ -33,7 +35,7 @@ pub(crate) async fn run(
     Ok((assignment.worker.clone(), wait(&assignment.worker, result, time_limit).await?))
 }
 
-/// Reserves a worker that supports orders of this kind.
+/// Reserves a worker that supports this kind of on-demand request.
 pub(super) async fn assign<'n>(
     node: &'n Node,
     tenant: &Tenant,
@@ -50,7 +52,8 @@ pub(super) async fn assign<'n>(
     })
 }
 
-/// Waits for a worker's result. Clients do not retry a failure or a timeout, because a user is waiting for the reason.
+/// Waits for a worker's result. Failures and timeouts are returned as errors that clients do not retry, because a user
+/// is waiting to see the reason.
 pub(super) async fn wait(worker: &str, result: ResultReceiver, time_limit: Duration) -> Result<Report, Status> {
     match timeout(time_limit, result).await {
         Ok(Ok(Report::Missing(message))) => Err(Status::not_found(message)),

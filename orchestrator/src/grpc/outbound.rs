@@ -1,4 +1,4 @@
-//! The steps that the services for alert destinations and rule feeds share.
+//! Helpers shared by the gRPC services for alert destinations and rule feeds.
 
 use std::fmt::Display;
 
@@ -38,8 +38,8 @@ pub(super) async fn writable_state(node: &Node, tenant: &Tenant) -> Result<State
 
 /// Like [`writable_state`], but also blocks other updates and deletions until the guard is dropped.
 ///
-/// An update copies the stored secrets into the new configuration. Without the lock, it could bring back secrets that a
-/// concurrent call has just replaced.
+/// An update copies the stored secrets into the new configuration. Without the lock, the update could restore old
+/// secrets that a concurrent call has just replaced.
 pub(super) async fn lock_for_put<'a>(node: &'a Node, tenant: &Tenant) -> Result<(MutexGuard<'a, ()>, State), Status> {
     writable_state(node, tenant).await?;
     // This can wait for an unreachable member, so it must not hold the lock.
@@ -48,7 +48,7 @@ pub(super) async fn lock_for_put<'a>(node: &'a Node, tenant: &Tenant) -> Result<
     Ok((guard, node.replica.view.freeze().1))
 }
 
-/// Runs a step that reads the keyring's files.
+/// Calls `step` with the keyring on a blocking thread, because the keyring reads files.
 pub(super) async fn with_keyring<T: Send + 'static>(
     node: &Node,
     step: impl FnOnce(&::outbound::Keyring) -> Result<T, Status> + Send + 'static,

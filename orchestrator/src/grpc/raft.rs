@@ -18,8 +18,8 @@ use crate::{
 /// Maximum snapshot size in bytes. Larger than any state that fits in a node's memory.
 const MAX_SNAPSHOT_BYTES: usize = 8 << 30;
 
-/// Limits concurrent incoming snapshots. The second permit serves a new leader while the previous leader's broken
-/// stream is still open.
+/// Limits the number of snapshots received at once. With two permits, a new leader can send a snapshot while the
+/// previous leader's broken stream is still open.
 static SNAPSHOT_PERMITS: Semaphore = Semaphore::const_new(2);
 /// Timeout for one snapshot chunk of 1 MiB.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);

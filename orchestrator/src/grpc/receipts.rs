@@ -1,7 +1,8 @@
-//! The `Receipts` service. Adds file names and rule failures from object storage to the exceptions in the state.
+//! The `Receipts` service, which lists the files that were not fully scanned (exceptions). The exceptions come from the
+//! replicated state, and their file names and rule failures come from object storage.
 //!
-//! Only the names of affected files leave the leader, never a whole manifest. An object that cannot be read is reported
-//! with its segment and does not end the stream. A stream reads one segment at a time.
+//! Only the names of affected files leave the leader, never a whole manifest. A stream reads one segment at a time. If
+//! an object cannot be read, the error is reported for that segment and the stream continues.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -30,7 +31,8 @@ use crate::{auth::admit, node::Node};
 /// Maximum size of one segment's list of rule failures (gaps), about 150,000 entries. A longer list is truncated and
 /// reported as incomplete.
 const MAX_GAP_BYTES: u64 = 32 << 20;
-/// Limits concurrent segment reads for all callers, which bounds the rule failures being decoded at 2 x 32 MiB.
+/// Limits concurrent segment reads across all callers. At most 2 x 32 MiB of rule failures are therefore decoded at
+/// once.
 static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for listing a hunt's objects. There is one object per segment, and the storage lists 1,000 objects per
@@ -85,11 +87,12 @@ impl receipts_server::Receipts for Service {
     }
 }
 
-/// The objects of one hunt.
+/// The result of listing one hunt's objects in storage.
 #[derive(Default)]
 struct Listing {
     is_empty: bool,
-    /// Sizes of the lists of rule failures, by segment and by the lease that wrote them.
+    /// The size of each stored list of rule failures, keyed by segment and then by the lease of the job that wrote the
+    /// list.
     gaps: BTreeMap<u32, BTreeMap<LeaseId, u64>>,
 }
 
@@ -98,7 +101,8 @@ struct Reader {
     with_gaps: bool,
     /// Cached listings, keyed by storage prefix.
     listings: BTreeMap<String, Listing>,
-    /// Set once the storage itself has failed, so that later segments do not each wait for a timeout.
+    /// The error from a storage outage. Once it is set, later segments fail immediately instead of each waiting for a
+    /// timeout.
     outage: Option<String>,
 }
 
@@ -136,7 +140,7 @@ impl Reader {
         (!files.is_empty() || !message.error.is_empty()).then_some(message)
     }
 
-    /// Appends the segment's rule failures to `gaps`. May append some even if it returns an error.
+    /// Appends the segment's rule failures to `gaps`. On error, some of the failures may already have been appended.
     async fn add_gaps(
         &mut self,
         state: &State,

@@ -1,4 +1,5 @@
-//! Looks up ruleset versions, and streams them with the costs of their units.
+//! Looks up ruleset versions and streams them to clients, together with the cost of each unit (a rule and its
+//! dependencies).
 
 use std::collections::BTreeMap;
 
@@ -19,12 +20,12 @@ use super::findings;
 pub(super) struct StoredVersion {
     number: RulesetVersion,
     digest: Digest,
-    /// Empty unless this is the current version.
+    /// The digests of this version's units. Empty unless this is the ruleset's current version.
     units: Vec<Digest>,
 }
 
 impl StoredVersion {
-    /// Finds the version with this number, or the current one.
+    /// Finds a ruleset version by `number`. `None` selects the current version.
     pub(super) fn find(state: &State, key: &RulesetKey, number: Option<RulesetVersion>) -> Result<Self, Status> {
         let ruleset = state.ruleset_id(key).and_then(|id| state.ruleset(id));
         let ruleset = ruleset.ok_or_else(|| Status::not_found(format!("there is no ruleset {key}")))?;
@@ -57,7 +58,7 @@ pub(super) fn check_base_version(state: &State, key: &RulesetKey, base: u32, dig
     }))
 }
 
-/// Streams the version and its costs, followed by the artifact in chunks.
+/// Streams a ruleset version: first its metadata and unit costs, then the stored ruleset artifact in chunks.
 pub(super) async fn read(
     store: &Store,
     version: StoredVersion,
@@ -78,8 +79,9 @@ pub(super) async fn read(
     Ok(stream::iter([Ok(first)]).chain(chunks).boxed())
 }
 
-/// Returns the costs of `units`. Returns an empty list if the stored object `costs` is corrupt or has a newer format,
-/// in which case workers rebuild that object.
+/// Extracts the costs of `units` from the stored object `costs`.
+///
+/// Returns an empty list if the object is corrupt or has a newer format. Workers rebuild such an object.
 fn costs_of(units: &[Digest], costs: &Bytes) -> Vec<v1::UnitCost> {
     let known: BTreeMap<Digest, StoredCost> = match serde_json::from_slice::<UnitCosts>(costs) {
         Ok(costs) if costs.format == UnitCosts::FORMAT => costs.units,

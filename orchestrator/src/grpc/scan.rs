@@ -23,9 +23,10 @@ use crate::{
     storage::artifacts,
 };
 
-/// Default size limit of a corpus. Larger files get the outcome `too_large`.
+/// Default limit on the size of each file in a corpus. Larger files get the outcome `too_large`.
 const DEFAULT_MAX_FILE_BYTES: u64 = 512 << 20;
-/// Highest allowed size limit. libyara uses 31-bit offsets in places, so it would scan larger files only partly.
+/// Highest allowed value for a corpus's file size limit. libyara uses 31-bit offsets in places, so it would scan larger
+/// files only partly.
 const MAX_FILE_BYTES_LIMIT: u64 = 2_000_000_000;
 const MAX_PATTERNS: usize = 64;
 const MAX_PATTERN_BYTES: usize = 256;
@@ -452,8 +453,9 @@ pub(super) fn check_url(node: &Node, url: &str) -> Result<(), Status> {
     Ok(())
 }
 
-/// Returns whether `url` is `file:///` with a plain path. URL parsers treat a backslash as a slash and drop control
-/// characters, so both are rejected.
+/// Returns whether `url` is `file:///` with a plain path.
+///
+/// Rejects backslashes, which URL parsers treat as slashes. Also rejects control characters, which URL parsers drop.
 fn is_directory(url: &str) -> bool {
     url.starts_with("file:///") && !url.contains(|letter: char| letter == '\\' || letter.is_control())
 }

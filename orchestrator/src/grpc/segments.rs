@@ -10,7 +10,8 @@ use super::lookup;
 /// Maximum number of segments per stream message.
 const SEGMENTS_PER_MESSAGE: usize = 1_000;
 
-/// Returns the messages with the dropped ordinals, the corpus's segments, its gone files, and the scanned segments.
+/// Builds the response messages of `ListSegments`. They list the ordinals of removed segments, the current segments,
+/// the deleted or changed (gone) files, and the scanned segments.
 pub(super) fn list(state: &State, request: v1::ListSegmentsRequest) -> Result<Vec<v1::ListSegmentsResponse>, Status> {
     let v1::ListSegmentsRequest {
         tenant,
@@ -57,7 +58,10 @@ pub(super) fn list(state: &State, request: v1::ListSegmentsRequest) -> Result<Ve
     Ok(header.into_iter().chain(segments).chain(gone).chain(scanned).collect())
 }
 
-/// Returns the live segments from `first` on. Unless `ordinals` is empty, returns only those in it.
+/// Returns the ordinals of the segments to list, starting at `first`.
+///
+/// A non-empty `ordinals` restricts the result to those segments. `tail_only` omits segments that the corpus's catalogs
+/// already cover.
 fn select(corpus: &Corpus, first: SegmentOrdinal, ordinals: &[u32], tail_only: bool) -> Vec<SegmentOrdinal> {
     let mut selected: Vec<_> = match ordinals {
         [] => corpus.segments_from(first).map(|(ordinal, _)| ordinal).collect(),
@@ -67,7 +71,8 @@ fn select(corpus: &Corpus, first: SegmentOrdinal, ordinals: &[u32], tail_only: b
     selected
 }
 
-/// Returns the gaps between live segments. Runs in O(live segments), however many were dropped.
+/// Returns the ordinal ranges of the segments that were removed from the corpus. Runs in O(remaining segments),
+/// regardless of how many were removed.
 fn dropped(corpus: &Corpus) -> Vec<v1::OrdinalRange> {
     let (mut gaps, mut start) = (Vec::new(), 0);
     for end in corpus.segments().map(|(ordinal, _)| ordinal.0).chain([corpus.next_ordinal().0]) {

@@ -69,7 +69,8 @@ fn routes(node: &Arc<Node>) -> Routes {
         .add_service(service!(WorkerServer, worker))
 }
 
-/// Returns an interceptor that rejects calls whose addressee metadata does not match `address`.
+/// Returns an interceptor that rejects calls intended for another cluster. A client may put an address suffix in the
+/// call's metadata, and this node's `address` must then end with that suffix.
 fn check_addressee(address: String) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
     move |request| {
         let addressee = request.metadata().get(ADDRESSEE_METADATA);

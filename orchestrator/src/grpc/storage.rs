@@ -57,7 +57,7 @@ impl storage_server::Storage for Service {
         let storage_url = self.0.storage.store.url().to_owned();
         self.0.audit.record(caller.audit_action("Storage/AdoptStorage").about_cluster(&*storage_url)).await?;
         let adopted = self.0.storage.force_adoption().await.map_err(|error| {
-            protocol::client::failing_persistently(format!("failed to write the marker: {}", error.summary()))
+            protocol::client::failing_persistently(format!("failed to write the storage marker: {}", error.summary()))
         })?;
         Ok(Response::new(v1::AdoptStorageResponse { storage_url, adopted }))
     }

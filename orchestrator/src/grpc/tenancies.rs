@@ -10,7 +10,8 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::{cell::WorkerProbe, node::Node};
 
-/// Maximum size of a request message: 1 MiB of chunks and the manifest of several gigabytes of state.
+/// Maximum size of a request message. Leaves room for 1 MiB of state chunks, plus a manifest that describes several
+/// gigabytes of tenant state.
 pub(super) const MAX_REQUEST_BYTES: usize = 4 << 20;
 /// Timeout between two messages of an upload.
 const PART_TIMEOUT: Duration = Duration::from_secs(60);
@@ -131,7 +132,8 @@ impl tenancies_server::Tenancies for Service {
 }
 
 impl Service {
-    /// Writes the marker of a new cell, whose storage may be used for the first time.
+    /// Ensures that the cluster's marker object has been written to object storage. A new cell may not have used its
+    /// storage before this call.
     async fn adopt_storage(&self) {
         let _ = self.0.storage.await_adoption().await; // the call's own use of the storage reports a failure
     }

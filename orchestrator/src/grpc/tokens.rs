@@ -82,7 +82,7 @@ impl tokens_server::Tokens for Service {
     }
 }
 
-/// Returns the role of a new token, if the caller may create a token with it.
+/// Parses the role requested for a new token. Fails if the caller may not grant that role.
 fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
     if caller.token_id().is_some() {
         return Err(Status::permission_denied("a token cannot create tokens; log in, or use `dragnet token create`"));
@@ -99,8 +99,8 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
 
 /// Returns the unexpired tokens that the caller may list and revoke.
 ///
-/// Users with different roles can have the same name. A token whose role is higher than the caller's is therefore
-/// treated as another user's.
+/// Two users with different roles can have the same name. If a token has a higher role than the caller, it is therefore
+/// assumed to belong to another user.
 fn managed_by<'a>(
     caller: &'a Caller,
     state: &'a State,
@@ -114,7 +114,8 @@ fn managed_by<'a>(
     })
 }
 
-/// Returns the current time. The state's own time stands still while the cluster is idle.
+/// Returns the current time. The timestamp in the replicated state is not enough, because it does not advance while the
+/// cluster is idle.
 fn now(state: &State) -> Timestamp {
     state.now().max(clock::wall())
 }

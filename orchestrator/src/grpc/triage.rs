@@ -29,7 +29,7 @@ const MESSAGE_BYTES: usize = 256 << 10;
 /// 16 MB for 1,000,000 findings.
 const MAX_CONCURRENT_READS: usize = 16;
 static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
-/// Time after which a stream is cut off, so that a stalled client does not keep its permit.
+/// Maximum duration of a stream, so that a stalled client cannot keep one of the `MAX_CONCURRENT_READS` slots.
 const STREAM_TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -110,8 +110,8 @@ fn parse_command(request: v1::SetTriageRequest, user: String) -> Result<SetTriag
 
 /// Returns an ID for the tenant's triage history. Revision numbers are comparable only within one history.
 ///
-/// The ID changes after a restore, because the restored cluster reuses the revision numbers that were issued after its
-/// backup. It also changes after a move, because another cell may reuse those numbers too.
+/// The ID changes whenever revision numbers may be reused. A restored cluster reuses the numbers issued after its
+/// backup. Numbers may also be reused when the tenant moves to another cell.
 fn history_id(cluster_id: &str, index: u64, state: &State, tenant: &Tenant) -> String {
     let restored_at = first_index_since_restore(index);
     let epoch = state.tenancy(tenant).map_or(0, |tenancy| tenancy.epoch);
@@ -119,7 +119,7 @@ fn history_id(cluster_id: &str, index: u64, state: &State, tenant: &Tenant) -> S
     Digest::of(format!("{cluster_id} {restored_at} {tenant} {epoch} {started_at}").as_bytes()).short()
 }
 
-/// Returns the messages with the changes after `revision`. There is at least one.
+/// Splits the triage changes after `revision` into response messages. Always returns at least one message.
 fn messages(triage: &Triage, revision: u64, header: &v1::ReadTriageResponse) -> Vec<v1::ReadTriageResponse> {
     let (mut messages, mut decisions, mut bytes) = (Vec::new(), Vec::new(), 0);
     for (decision, findings) in triage.changes_after(revision) {

@@ -226,8 +226,10 @@ pub(crate) fn hunts(index: u64, state: &State, tenant: &str, include_superseded:
     v1::ListHuntsResponse { hunts: hunts.map(hunt).collect(), applied_index: index }
 }
 
-/// Adds to each running hunt its retries and its tenant's share of the workers. Watches do not call this function,
-/// because they send several responses per second.
+/// Adds the details that explain why a running hunt may be slow: the segments being retried, and the tenant's share of
+/// the workers.
+///
+/// Watch streams omit these details, because they send several responses per second.
 pub(crate) fn explain_waits(state: &State, now: Timestamp, hunts: &mut [v1::Hunt]) {
     let shares = state.worker_shares(now);
     for hunt in hunts.iter_mut().filter(|hunt| hunt.state() == v1::HuntState::Running) {
@@ -242,7 +244,7 @@ pub(crate) fn explain_waits(state: &State, now: Timestamp, hunts: &mut [v1::Hunt
     }
 }
 
-/// Returns an error message if all of a corpus's workers are too old to list it.
+/// Returns an error message if all workers for a corpus run a release that is too old to list the corpus.
 fn outdated_listers(state: &State, sessions: &Sessions, corpus: &Corpus) -> Option<String> {
     let is_incremental = corpus.discovery.has_ranges() || !corpus.dropped().is_empty();
     let ids = state.sessions().map(|(id, _)| id);
@@ -250,7 +252,8 @@ fn outdated_listers(state: &State, sessions: &Sessions, corpus: &Corpus) -> Opti
         .then(|| "the workers are too old to list a corpus with key ranges or merged segments; upgrade them".to_owned())
 }
 
-/// Flags the hunts that wait because none of their workers can list the corpus or open archives.
+/// Flags the hunts that are blocked by outdated workers. A hunt is blocked if none of its workers can list the corpus,
+/// or if none can open the corpus's archives.
 pub(crate) fn flag_outdated_workers(state: &State, sessions: &Sessions, hunts: &mut [v1::Hunt]) {
     let mut by_tenant = BTreeMap::new();
     for hunt in hunts {
@@ -318,7 +321,8 @@ pub(crate) struct HuntFilter<'a> {
 /// Identifies the result of one ruleset for one segment.
 pub(crate) type ResultId = (CorpusId, SegmentOrdinal, RulesetId);
 
-/// These methods return only IDs. Callers build the messages lazily, because millions would not fit in memory.
+/// These methods return only the IDs of results. Callers build the response messages lazily, because millions of
+/// messages would not fit in memory.
 impl HuntFilter<'_> {
     fn coverage<'s>(&'s self, state: &'s State) -> impl Iterator<Item = (CorpusId, RulesetId, &'s Coverage)> {
         let is_match = |wanted: &str, name: &types::Name| wanted.is_empty() || wanted == name.as_str();
@@ -370,8 +374,11 @@ pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) ->
     })
 }
 
-/// Returns a segment's files that have no result, for the latest ruleset version that has finished scanning the
-/// segment. `with_findings` adds what only readers of findings may see: archives that matched, and member names.
+/// Returns the files of a segment that have no scan result. Uses the latest ruleset version that has finished scanning
+/// the segment.
+///
+/// `with_findings` adds archives that matched, and the names of archive members. Set it only for callers who may read
+/// findings.
 pub(crate) fn exceptions(
     state: &State,
     storage_url: &str,

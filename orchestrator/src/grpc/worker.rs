@@ -1,4 +1,4 @@
-//! The `Worker` service: a bidirectional stream per worker, which the driver attaches to a session.
+//! The `Worker` service. Each worker opens one bidirectional stream, which the leader attaches to the worker's session.
 
 use std::{
     pin::{Pin, pin},
@@ -20,7 +20,8 @@ use crate::{
     node::Node,
 };
 
-/// Capacity of a worker's outgoing queue: a grant for each credit, plus responses and headroom.
+/// Capacity of the queue of messages to one worker. Has room for the maximum number of jobs that a worker may request,
+/// plus responses and headroom.
 const QUEUE_CAPACITY: usize = 2048;
 const MAX_NAME_BYTES: usize = 253;
 
@@ -77,7 +78,8 @@ impl worker_server::Worker for Service {
     }
 }
 
-/// Returns a worker's name in the cluster, and the tenant that its certificate restricts it to.
+/// Returns a worker's name in the cluster. If the worker's certificate is restricted to one tenant, also returns that
+/// tenant.
 pub(super) fn identify(extensions: &Extensions, worker: &str) -> Result<(String, Option<Tenant>), Status> {
     match extensions.get() {
         Some(RequestContext { caller: Caller::Certified(caller), .. }) => {

@@ -1,10 +1,12 @@
-//! Completes the result of a rescan that covered only some of a segment's exceptions.
+//! Completes the result of a partial rescan, which retried only some of a segment's unscanned files.
 
 use scheduling::{AttemptResult, Command, State, Work};
 use types::Exception;
 
-/// Copies the stored error reasons into a rescan's result, for the unreadable files that the rescan did not retry. The
-/// worker cannot report those reasons itself.
+/// Preserves the error reasons of unreadable files that a rescan did not retry.
+///
+/// The worker cannot report reasons for files that it skipped, so the reasons are copied from the state into the result
+/// in `command`.
 pub(super) fn keep_reasons(state: &State, command: &mut Command) -> Option<()> {
     let Command::SettleAttempt { lease, results } = command else { return None };
     let Work::Scan { corpus, segment, targets } = &state.lease(*lease)?.work else { return None };

@@ -1,4 +1,4 @@
-//! Converts a compaction to its job message, and a worker's report to its result.
+//! Builds the job message for a compaction, and converts the worker's report to a compaction result.
 
 use protocol::{ConvertError, v1};
 use scheduling::{CompactionResult, MergeSource, MergeTarget, MergedResult, State};
@@ -6,7 +6,7 @@ use types::{LeaseId, RulesetId};
 
 use super::job::version_ref;
 
-/// Returns the job of a running compaction.
+/// Builds the job message for the compaction that runs under `lease`.
 pub(super) fn job(state: &State, lease: LeaseId) -> Option<v1::CompactJob> {
     let job = state.compaction_job(lease)?;
     let source = |source: &MergeSource| v1::CompactSource {

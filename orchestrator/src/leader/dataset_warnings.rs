@@ -1,6 +1,7 @@
-//! Collects workers' warnings about datasets, for display with the corpora that use them.
+//! Collects workers' warnings about datasets. Each warning is displayed with the corpora that use the dataset.
 //!
-//! This is soft state: a worker resends its warnings on each stream, and the leader drops them when the stream ends.
+//! Warnings are kept only in the leader's memory. The leader drops a worker's warnings when its stream ends, and the
+//! worker resends them on each new stream.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -31,7 +32,7 @@ struct WorkerReport {
     warnings: Vec<v1::DatasetNote>,
 }
 
-/// A handle for updating the warnings of one worker's stream. Removes them when dropped.
+/// A handle for updating the dataset warnings of one worker's stream. Dropping the handle removes the warnings.
 pub(crate) struct Registration<'n> {
     warnings: &'n DatasetWarnings,
     stream: u64,
@@ -67,7 +68,8 @@ impl DatasetWarnings {
         all
     }
 
-    /// Ignores poisoning: each change is a single insertion or removal, so the data stays consistent.
+    /// Locks the workers' reports. Ignores lock poisoning: each change is a single insertion or removal, so the data
+    /// stays consistent.
     fn lock(&self) -> MutexGuard<'_, Streams> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

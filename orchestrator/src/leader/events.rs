@@ -1,4 +1,5 @@
-//! Connects the sources of change events to look-up jobs, and answers each source once its changes are committed.
+//! Turns file change events into look-up jobs, which check the reported files. Acknowledges each event to its sender
+//! once the job's result is committed.
 
 use std::collections::BTreeSet;
 
@@ -16,14 +17,14 @@ use super::{
 };
 use crate::metrics::{EventStatus, EventStatuses};
 
-/// Maximum number of queued keys to examine, oldest first, when deciding whether a corpus can start a look-up. It
-/// bounds the cost of that check.
+/// Maximum number of queued file keys to examine when deciding whether a corpus can start a look-up job. The oldest
+/// keys are examined first. The limit bounds the cost of the decision.
 const CHECKED_KEYS: usize = 1024;
 
-/// Returns the result of a webhook's hints to the gRPC service.
+/// A channel that tells the gRPC service whether a webhook's change events were processed.
 pub(crate) type HintReply = oneshot::Sender<Result<Result<(), HintError>, Error>>;
 
-/// The source of a batch of hints.
+/// The sender of a batch of file change events (hints).
 pub(crate) enum Sender {
     Caller(HintReply),
     Watch { stream: Attached, request: u64 },
@@ -58,7 +59,8 @@ impl Events {
         &self.ready
     }
 
-    /// Validates a worker's hints. Only the worker that is assigned to watch a corpus may send hints for it.
+    /// Validates the file change events that a worker sent. Only the worker assigned to watch a corpus may send events
+    /// for that corpus.
     pub(super) fn parse(&self, state: &State, from: SessionId, hints: v1::Hints) -> Result<Changes, HintError> {
         let id = CorpusId(hints.corpus_id);
         let is_watching = self.watches.get(id).is_some_and(|(session, _)| session == from);
@@ -71,8 +73,8 @@ impl Events {
         self.refresh(state, corpus);
     }
 
-    /// Adds queued keys, and the key ranges that contain them, to a newly granted look-up job. Skips keys whose range
-    /// is currently being listed.
+    /// Fills a newly granted look-up job with queued file keys and their key ranges. Skips keys in any range that is
+    /// currently being listed.
     pub(super) fn start_look_up(&mut self, state: &State, id: CorpusId, lease: LeaseId, look_up: &mut v1::LookUpJob) {
         let Some(discovery) = state.corpus(id).map(|corpus| &corpus.discovery) else { return };
         look_up.keys = self.hints.start(id, lease, &|key| !discovery.is_being_listed(key));
@@ -95,7 +97,8 @@ impl Events {
         self.refresh(state, id);
     }
 
-    /// Reassigns watches, drops the hints of inactive corpora, and publishes the status of all others.
+    /// Does the periodic upkeep for change events. Reassigns watched corpora to workers, drops the queued events of
+    /// inactive corpora, and publishes each corpus's event status.
     pub(super) fn tick(&mut self, state: &State, now: Timestamp, sessions: &mut Sessions, statuses: &EventStatuses) {
         for (session, watches) in self.watches.reconcile(state, now, &|session| sessions.has_stream(session)) {
             sessions.send(session, Message::Watches(watches));
@@ -111,7 +114,7 @@ impl Events {
         statuses.replace(with_events.map(|(id, _)| (id, status(id))).collect());
     }
 
-    /// Sends the answers that are due.
+    /// Replies to the senders of change events whose requests have succeeded or failed.
     pub(super) fn flush(&mut self, sessions: &mut Sessions) {
         for (sender, result) in self.hints.take_answers() {
             sender.answer(sessions, result);

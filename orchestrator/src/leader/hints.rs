@@ -1,4 +1,5 @@
-//! Queues the keys from change events until a look-up job has committed its result.
+//! Queues the file keys from change events (hints). A key stays queued until a look-up job has checked the file and the
+//! result is committed.
 //!
 //! The queues are not replicated. A request is acknowledged only after the commit, so a sender can resend any keys that
 //! were not acknowledged.
@@ -8,20 +9,21 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use protocol::{MAX_CHANGES, v1};
 use types::{CorpusId, LeaseId};
 
-/// Maximum size of one corpus's queue: about 100,000 keys of 100 bytes. An empty queue accepts any request.
+/// Maximum size of one corpus's queue of changed file keys: about 100,000 keys of 100 bytes. An empty queue accepts a
+/// request even if it exceeds this limit.
 const MAX_CORPUS_BYTES: usize = 16 << 20;
-/// Maximum size of all queues.
+/// Maximum total size of the queued file keys of all corpora.
 const MAX_TOTAL_BYTES: usize = 128 << 20;
 /// Memory overhead in bytes per queued key and per request, excluding the key itself.
 const KEY_OVERHEAD: usize = 48;
 const REQUEST_OVERHEAD: usize = 256;
-/// Maximum total length of the keys in one job.
+/// Maximum total length of the file keys in one look-up job.
 const MAX_BATCH_BYTES: usize = 2 << 20;
-/// Number of failed look-ups after which a request fails. The leader retries look-ups because some event senders never
-/// retry.
+/// Number of failed look-up jobs after which the sender of a change event gets an error. The leader retries the jobs
+/// itself, because some senders never retry.
 const MAX_ATTEMPTS: u32 = 3;
 
-/// The reason why hints were not looked up.
+/// The reason why the files named in change events were not looked up.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HintError {
     #[error("a request can report at most {MAX_CHANGES} changes; send them in parts")]
@@ -34,7 +36,7 @@ pub(crate) enum HintError {
     Failed(String),
 }
 
-/// Validated hints for one corpus.
+/// Validated file change events for one corpus.
 #[derive(Debug, Default)]
 pub(crate) struct Changes {
     pub(crate) keys: Vec<Vec<u8>>,
@@ -42,8 +44,8 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
-    /// Returns the hints for the corpus at `url`, and the number of hints that were ignored because they do not apply
-    /// to it.
+    /// Validates change events for the corpus at `url`. Ignores events that do not apply to the corpus, and also
+    /// returns how many were ignored.
     pub(crate) fn parse(changes: v1::Changes, url: &str) -> Result<(Self, usize), HintError> {
         if changes.count() > MAX_CHANGES {
             return Err(HintError::TooMany);
@@ -54,7 +56,7 @@ impl Changes {
     }
 }
 
-/// The queued requests of all corpora. `S` identifies the sender of a request.
+/// The queued requests to look up changed files, for all corpora. `S` identifies the sender of a request.
 pub(super) struct Hints<S> {
     corpora: BTreeMap<CorpusId, Queue<S>>,
     /// The corpus of each running look-up.
@@ -63,7 +65,7 @@ pub(super) struct Hints<S> {
 }
 
 struct Queue<S> {
-    /// Oldest first.
+    /// The queued requests, oldest first.
     requests: VecDeque<Request<S>>,
     bytes: usize,
 }
@@ -81,7 +83,8 @@ impl<S> Hints<S> {
         Self { corpora: BTreeMap::new(), leases: BTreeMap::new(), answers: Vec::new() }
     }
 
-    /// Queues `keys`. The sender is answered at once if there are none or they do not fit.
+    /// Queues file `keys` for a look-up job. The sender is answered immediately if `keys` is empty or does not fit in
+    /// the queue.
     pub(super) fn push(&mut self, corpus: CorpusId, keys: Vec<Vec<u8>>, sender: S) {
         if keys.is_empty() {
             return self.answers.push((sender, Ok(())));
@@ -122,7 +125,8 @@ impl<S> Hints<S> {
         self.corpora.get(&corpus).into_iter().flat_map(|queue| &queue.requests)
     }
 
-    /// Assigns the oldest keys that pass `is_allowed` to a look-up, and returns them sorted and without duplicates.
+    /// Assigns the oldest queued keys that pass `is_allowed` to a look-up job. Returns the assigned keys, sorted and
+    /// deduplicated.
     pub(super) fn start(
         &mut self,
         corpus: CorpusId,
@@ -146,7 +150,8 @@ impl<S> Hints<S> {
         batch.into_iter().collect()
     }
 
-    /// Records the end of a look-up, and the reason if it failed. Ignores other leases and repeated calls.
+    /// Records the end of a look-up job, including the reason for a failure. Does nothing if `lease` is not a running
+    /// look-up, so repeated calls are harmless.
     pub(super) fn finish(&mut self, lease: LeaseId, result: Result<(), &str>) {
         let Some(corpus) = self.leases.remove(&lease) else { return };
         self.answer_where(corpus, &mut |request| {
@@ -164,7 +169,7 @@ impl<S> Hints<S> {
         self.answer_where(corpus, &mut |_| Some(Err(HintError::Inactive)));
     }
 
-    /// Returns the answers that are due. Each request is answered once.
+    /// Removes and returns the sender and result of each finished request. Each request is returned only once.
     pub(super) fn take_answers(&mut self) -> Vec<(S, Result<(), HintError>)> {
         std::mem::take(&mut self.answers)
     }

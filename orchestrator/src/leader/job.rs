@@ -7,7 +7,7 @@ use scheduling::{
 };
 use types::{CorpusId, LeaseId, RulesetVersion, SegmentOrdinal, Tenant};
 
-/// Returns the grant message for a lease, or `None` if the lease has ended.
+/// Builds the message that assigns a lease's job to a worker. Returns `None` if the lease has ended.
 pub(crate) fn grant(state: &State, id: LeaseId) -> Option<v1::Grant> {
     let lease = state.lease(id)?;
     let job = match &lease.work {
@@ -32,7 +32,8 @@ pub(crate) fn grant(state: &State, id: LeaseId) -> Option<v1::Grant> {
     Some(v1::Grant { lease: Some(id.into()), attempt: lease.attempt, job: Some(job) })
 }
 
-/// Returns the command that ends a lease without a result. A scan is released without counting as a failure.
+/// Returns the command that ends a lease without a result. For a scan, this does not count as a failed attempt. Other
+/// kinds of job fail with `reason`.
 pub(super) fn release(state: &State, lease: LeaseId, reason: String) -> Command {
     match state.lease(lease).map(|lease| &lease.work) {
         Some(Work::Scan { .. }) | None => Command::SettleAttempt { lease, results: Vec::new() },
@@ -110,7 +111,7 @@ pub(crate) fn version_ref(ruleset: &Ruleset, number: RulesetVersion) -> Option<v
     Some(v1::VersionRef { number: number.0, digest: version.digest.as_bytes().to_vec() })
 }
 
-/// Describes a corpus to a worker. Returns `None` if it is deleted or suspended.
+/// Builds the description of a corpus that is sent to workers. Returns `None` if the corpus is deleted or suspended.
 pub(crate) fn corpus_ref(state: &State, id: CorpusId) -> Option<v1::CorpusRef> {
     let corpus = state.corpus(id).filter(|_| !state.is_outside_prefixes(id))?;
     let approved_url = match state.clearance(id) {

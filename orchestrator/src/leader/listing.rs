@@ -1,4 +1,4 @@
-//! Converts the results of listings, and chooses their log format.
+//! Converts the listing results that workers report into a Raft log format that every member can read.
 
 use protocol::{ConvertError, v1};
 use scheduling::{Command, ListedRange, ListingResult, NewRange, State, Work};
@@ -6,13 +6,16 @@ use types::{Mount, Skipped};
 
 use crate::cluster::log_version::NegotiatedVersion;
 
-/// Returns the result that a worker reported, without the mounts that exceed the limits.
+/// Converts a worker's report of a completed listing. Drops mount points whose key is too long, and any beyond the
+/// maximum number per corpus.
 pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResult {
     ListingResult::DoneWithMounts { skipped: skipped.into(), mounts: limit_mounts(mounts) }
 }
 
-/// Like [`done`], for a range listing. The end of each range is omitted, and a pending range keeps only its start. The
-/// state machine derives the rest.
+/// Like [`done`], for a listing of key ranges.
+///
+/// The result omits the end key of each range. A range that is not listed yet keeps only its start key. The state
+/// machine derives the omitted values.
 pub(super) fn ranges(ranges: Vec<v1::KeyRange>, mounts: Vec<v1::Mount>) -> Result<ListingResult, ConvertError> {
     let new_range = |range: v1::KeyRange| {
         let skipped = range.skipped.unwrap_or_default().into();

@@ -53,23 +53,24 @@ use proposal::{Completed, Origin};
 pub(crate) use proposer::{Proposer, rejection_status};
 use state::LeaderState;
 
-/// Capacity of the input queue. Each gRPC stream has only a few requests in flight, so this serves thousands of
-/// streams. A full queue applies backpressure up to the client's socket.
+/// Capacity of the event loop's input queue. Each gRPC stream has only a few requests in flight, so the capacity is
+/// enough for thousands of streams. A full queue applies backpressure up to the client's socket.
 const INPUT_QUEUE: usize = 4096;
 /// Maximum number of inputs per loop iteration, so that ticks and commits are not starved.
 const MAX_INPUTS_PER_ITERATION: usize = 1024;
-/// Maximum number of proposed, unapplied entries. A few entries are enough to keep the disk and network busy. A higher
-/// limit would make each batch smaller.
+/// Maximum number of Raft log entries that are proposed but not yet applied. A few entries keep the disk and network
+/// busy. With a higher limit, each entry would batch fewer commands.
 const MAX_IN_FLIGHT: usize = 4;
 const TICK: Duration = Duration::from_millis(100);
 
-/// Configuration of the driver.
+/// Configuration of the leader's event loop (the driver).
 #[derive(Clone, Debug)]
 pub struct Config {
     pub session_ttl: Duration,
     pub heartbeat: Duration,
     pub storage_url: String,
-    /// Key of the marker object that workers require before they use the storage.
+    /// Key of the marker object that identifies the cluster's object storage. Workers use the storage only if the
+    /// marker exists.
     pub storage_marker: String,
 }
 
@@ -77,7 +78,7 @@ pub struct Config {
 pub enum Error {
     #[error("this node is not the leader")]
     NotLeader,
-    /// The command may or may not have been committed. Commands are safe to retry.
+    /// Leadership changed, so the command may or may not have been committed. Commands are safe to retry.
     #[error("leadership changed before the command was committed")]
     Interrupted,
     #[error("the leader is overloaded; try again in a second")]
@@ -106,7 +107,7 @@ pub(crate) struct Registration {
     pub(crate) tenant: Option<Tenant>,
 }
 
-/// Returns the events of a command to the caller that proposed it.
+/// A channel that returns a command's resulting events to the caller that proposed the command.
 type Reply = oneshot::Sender<Result<Vec<Event>, Error>>;
 
 pub(crate) enum Input {
@@ -116,7 +117,7 @@ pub(crate) enum Input {
     Notify { corpus: CorpusId, changes: Changes, reply: HintReply },
 }
 
-/// A cheaply cloneable handle for sending requests to the driver.
+/// A cheaply cloneable handle for sending requests to the leader's event loop (the driver).
 #[derive(Clone, Debug)]
 pub struct Handle {
     inputs: mpsc::Sender<Input>,
@@ -128,7 +129,8 @@ impl Handle {
         self.propose_followed_by(command, action, Vec::new()).await
     }
 
-    /// Like [`Handle::propose`], and queues `follow_ups` so that no other caller's command comes between them.
+    /// Like [`Handle::propose`], but also queues `follow_ups` directly after the command. No other caller's command can
+    /// come in between.
     pub(crate) async fn propose_followed_by(
         &self,
         command: Command,
@@ -140,8 +142,8 @@ impl Handle {
         result.await.map_err(|_| Error::Stopping)?
     }
 
-    /// Queues changes to a corpus, and waits until the result of looking them up is committed. They stay queued if the
-    /// future is dropped.
+    /// Queues a corpus's changed files for a look-up job, and waits until the job's result is committed. The files stay
+    /// queued even if the future is dropped.
     pub(crate) async fn notify(&self, corpus: CorpusId, changes: Changes) -> Result<Result<(), HintError>, Error> {
         let (reply, result) = oneshot::channel();
         self.send(Input::Notify { corpus, changes, reply }).await?;
@@ -168,14 +170,15 @@ impl Handle {
     }
 }
 
-/// The driver task's state.
+/// The leader's event loop, which turns requests into Raft log entries and acts on committed entries.
 pub struct Driver {
     raft: Raft,
     view: StateView,
     config: Config,
     inputs: mpsc::Receiver<Input>,
     leader_state: Option<LeaderState>,
-    /// The term in which Raft rejected an entry although this node was the leader. Cleared when the driver resumes.
+    /// The term in which Raft rejected a log entry although this node was the leader. Cleared when the event loop
+    /// resumes proposing entries.
     rejected_in: Option<Term>,
     in_flight: FuturesUnordered<BoxFuture<'static, Completed>>,
     next_stream: u64,
@@ -254,12 +257,14 @@ impl Driver {
         }
     }
 
-    /// Creates or drops the leader state to match Raft. Each term starts with fresh state.
+    /// Creates or drops the leader's in-memory state when Raft leadership changes. Each term starts with fresh state.
     ///
-    /// The driver starts only once an entry of its own term is applied, so that the state has every lease granted by
-    /// previous leaders. Otherwise a worker could resume its session just before one of its leases is applied, and that
-    /// lease would never complete. For the same reason, after Raft rejects an entry, the driver waits until no entries
-    /// are in flight before it resumes that term. It never resumes a term from before this process started.
+    /// The driver starts acting as leader only once an entry of its own term is applied. By then, the replicated state
+    /// has every lease that previous leaders granted. Without this wait, a worker could resume its session just before
+    /// one of its leases is applied, and that lease would never complete.
+    ///
+    /// For the same reason, the driver pauses after Raft rejects an entry, until no entries are in flight. The driver
+    /// never resumes a term from before this process started.
     fn sync_leadership(&mut self) {
         let term = self.raft.as_leader().ok().map(|leader| leader.to_committed_leader_id());
         let term = term.filter(|term| self.startup_term != Some(*term));
@@ -342,8 +347,8 @@ impl Driver {
     }
 }
 
-/// Returns whether a majority responded within `limit`. If a majority did, and `limit` is below the minimum election
-/// timeout, no other leader can exist.
+/// Returns whether a majority of voters responded within the last `limit`. With a `limit` below the minimum election
+/// timeout, `true` means that no other leader can exist.
 pub(crate) fn quorum_is_fresh(raft: &Raft, limit: Duration) -> bool {
     let Ok(leader) = raft.as_leader() else {
         return false;

@@ -1,7 +1,7 @@
-//! Assigns on-demand scans and other orders to workers.
+//! Assigns on-demand requests (orders), such as single-file scans, to workers.
 //!
-//! Each worker reserves one scanner and registers it on a dedicated stream. This is soft state: clients retry scans
-//! that were in progress when the leader changed.
+//! Each worker reserves one scanner for these requests, and registers the scanner on a dedicated stream. Assignments
+//! are kept only in the leader's memory, so clients retry unfinished scans after a change of leader.
 
 use std::{
     collections::BTreeMap,
@@ -21,9 +21,10 @@ const MAX_WAITING: usize = 256;
 /// Timeout for finding a free worker. Long enough for other scans to finish and for workers to reconnect after a
 /// failover.
 const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Timeout for a suitable worker to connect, for orders other than scans. Workers try to reconnect every 200 ms.
+/// Time to wait for a suitable worker to connect. Applies to on-demand requests other than scans. Workers try to
+/// reconnect every 200 ms.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Number of chunks of a download that may be on their way from a worker. They take 1 MiB.
+/// Maximum number of chunks in flight from a worker during a file download. Together the chunks take 1 MiB.
 pub(crate) const DOWNLOAD_CREDITS: u32 = 4;
 
 pub(crate) type OrderSender = mpsc::Sender<v1::ScanOrder>;
@@ -32,7 +33,7 @@ pub(crate) type ResultReceiver = oneshot::Receiver<v1::scan_done_report::Result>
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NoWorker {
-    /// No connected worker serves the tenant and supports the order.
+    /// No connected worker both serves the tenant and supports this kind of request.
     Missing,
     /// All eligible workers are busy.
     Busy,
@@ -61,7 +62,7 @@ struct Inner {
 }
 
 impl Inner {
-    /// Returns an order if the worker is still executing it.
+    /// Returns the on-demand request with the ID `order`, if the worker on `stream` is still executing that request.
     fn current(&mut self, stream: u64, order: u64) -> Option<&mut Current> {
         self.workers.get_mut(&stream)?.current.as_mut().filter(|current| current.order == order)
     }
@@ -80,7 +81,7 @@ struct Worker {
     rules: Vec<Digest>,
 }
 
-/// The order that a worker is executing.
+/// The on-demand request that a worker is currently executing.
 struct Current {
     order: u64,
     reply: oneshot::Sender<v1::scan_done_report::Result>,
@@ -107,7 +108,7 @@ pub(crate) struct Registration<'d> {
     stream: u64,
 }
 
-/// A worker reserved for one file. Dropping it before the result arrives cancels the scan.
+/// A reservation of a worker for one file. Dropping the reservation before the result arrives cancels the scan.
 pub(crate) struct Assignment<'d> {
     dispatcher: &'d Dispatcher,
     stream: u64,
@@ -135,8 +136,9 @@ impl Dispatcher {
         Registration { dispatcher: self, stream }
     }
 
-    /// Waits for a free worker that serves the tenant, preferring one whose scanner has compiled these rules. A worker
-    /// that cannot open archives is chosen only if no other serves the tenant.
+    /// Waits for a free worker that serves the tenant. Prefers a worker that has already compiled these rules.
+    ///
+    /// A worker without archive support is chosen only if none of the tenant's workers has that support.
     pub(crate) async fn assign(
         &self,
         tenant: &Tenant,
@@ -145,7 +147,7 @@ impl Dispatcher {
         self.acquire(tenant, Need::Scan(rules), ACQUIRE_TIMEOUT).await
     }
 
-    /// Waits for a free worker that serves the tenant and has announced that it supports orders of this kind.
+    /// Waits for a free worker that serves the tenant and supports this kind of on-demand request.
     pub(crate) async fn assign_order(
         &self,
         tenant: &Tenant,
@@ -212,7 +214,8 @@ impl Dispatcher {
         Some((Assignment { dispatcher: self, stream, order, worker, opens_archives, orders }, receiver))
     }
 
-    /// Ignores poisoning: each change is a single assignment, so the data stays consistent.
+    /// Locks the worker registry. Ignores lock poisoning: each change is a single assignment, so the data stays
+    /// consistent.
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -238,8 +241,8 @@ impl Drop for WaitGuard<'_> {
 }
 
 impl Registration<'_> {
-    /// Forwards a chunk of a download without blocking. If the worker sends more chunks than it has credits for, the
-    /// download is aborted.
+    /// Forwards a chunk of a file download without blocking. Aborts the download if the worker sends more chunks than
+    /// flow control allows.
     pub(crate) fn deliver(&self, v1::ChunkReport { order, chunk }: v1::ChunkReport) {
         if let Some(current) = self.dispatcher.lock().current(self.stream, order) {
             current.chunks.take_if(|chunks| chunks.try_send(chunk.unwrap_or_default()).is_err());
@@ -267,7 +270,7 @@ impl Drop for Registration<'_> {
 }
 
 impl Assignment<'_> {
-    /// Returns the receiver for the chunks of a download. It closes when the order ends.
+    /// Returns the receiver for the chunks of a file download. The channel closes when the download request ends.
     pub(crate) fn receive_chunks(&self) -> mpsc::Receiver<v1::FileChunk> {
         let (sender, receiver) = mpsc::channel(DOWNLOAD_CREDITS as usize);
         if let Some(current) = self.dispatcher.lock().current(self.stream, self.order) {

@@ -1,4 +1,5 @@
-//! Chooses the grants for the next log entry, and reserves work whose grants are not applied yet.
+//! Chooses the job assignments (grants) for the next Raft log entry. Work stays reserved between planning its grant and
+//! applying that grant.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -21,7 +22,7 @@ pub(super) struct Planning {
     rechecks: Rechecks,
     archive_rescans: ArchiveRescans,
     format: Arc<NegotiatedVersion>,
-    /// True if the planner may be able to grant more than in its last run.
+    /// Whether the planner should run again, because it may now be able to assign more jobs.
     replan: bool,
 }
 
@@ -58,13 +59,15 @@ impl Planning {
         self.replan = true;
     }
 
-    /// Returns the archive rescans that are due. No log format check is needed, because enabling archives for a corpus
-    /// has already written an entry of the required format.
+    /// Returns the commands for the archive rescans that are due.
+    ///
+    /// The commands need no check that all members can read them. Enabling archives for a corpus has already written a
+    /// log entry in the same format.
     pub(super) fn archive_rescans(&mut self, state: &State) -> Vec<Command> {
         self.archive_rescans.take_due(state)
     }
 
-    /// Sets the corpora that have keys to look up.
+    /// Tells the planner which corpora have changed files waiting for a look-up job.
     pub(super) fn want_look_ups(&mut self, corpora: &BTreeSet<CorpusId>) {
         self.planner.want_look_ups(corpora.clone());
     }
@@ -94,7 +97,8 @@ impl Planning {
         }
     }
 
-    /// Schedules listings to recheck missing files. Returns the command that rescans such files, if one is due.
+    /// Rechecks files that a scan could not find. Schedules early listings of their corpora, and returns a rescan
+    /// command if a rescan is due.
     pub(super) fn recheck(&mut self, state: &State, now: Timestamp) -> Option<Command> {
         let DueRechecks { list, retry: hunts } = self.rechecks.take_due(state, now);
         self.planner.list_early(list);
@@ -110,25 +114,28 @@ impl Planning {
         Some(Command::Rescan { hunts, scope }).filter(|command| self.format.supports(state, command.format()))
     }
 
-    /// Returns whether the running listing of a corpus must not add files. New content is then left to the next
-    /// listing.
+    /// Returns whether a corpus's running listing may report only deleted or changed files. Such a listing leaves new
+    /// content to the next listing.
     pub(super) fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.rechecks.is_confirm_only(corpus)
     }
 
-    /// Returns whether every member can read the commands of key ranges, look-ups, compaction and indexes.
+    /// Returns whether every member can read the log commands for key ranges, look-ups, compaction and content indexes.
     pub(super) fn supports_scale(&self, state: &State) -> bool {
         self.format.supports(state, SCALE_FORMAT)
     }
 
-    /// Returns whether a worker reports the result of a job that cannot have been granted yet, because some member
-    /// cannot read its log format. A split is exempt, because an ordinary listing can produce it.
+    /// Returns whether a worker's job result needs a log format that some member cannot read yet. The leader cannot
+    /// have granted such a job.
+    ///
+    /// Returns `false` for a result that splits a corpus into key ranges, because an ordinary listing job can produce
+    /// that result.
     pub(super) fn is_premature(&self, state: &State, command: &Command) -> bool {
         let is_split = matches!(command, Command::SettleListing { result: ListingResult::Split { .. }, .. });
         !is_split && !self.supports_scale(state) && command.format() >= SCALE_FORMAT
     }
 
-    /// Records a worker's request, and returns it in the form to write to the log.
+    /// Records a worker's request, and returns the command to write to the Raft log.
     pub(super) fn accept(&mut self, state: &State, lease: LeaseId, mut command: Command) -> Command {
         // Workers report failed compactions and failed index jobs with the same message, so use the lease to choose the
         // command.
@@ -148,7 +155,7 @@ impl Planning {
         if self.supports_compact(state) { command.compact(state.lease(lease)) } else { command }
     }
 
-    /// Records the job cost that a worker reported. Call it before the result is applied.
+    /// Records the job cost that a worker reported. Must be called before the job's result is applied.
     pub(super) fn record_cost(&mut self, lease: LeaseId, cost_ms: Option<u64>) {
         if let Some(cost_ms) = cost_ms {
             self.planner.record_cost(lease, cost_ms);

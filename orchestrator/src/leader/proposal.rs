@@ -1,4 +1,4 @@
-//! Tracks a proposed log entry, the origin of each of its commands, and its result.
+//! Tracks a proposed Raft log entry: where each command came from, and whether the entry was committed.
 
 use futures::{FutureExt, future::BoxFuture};
 use openraft::{Instant as _, errors::ClientWriteError, impls::ProgressResponder};
@@ -13,7 +13,7 @@ use crate::raft::{Applied, AuditedCommand, Instant, LogEntry, Raft, Term};
 /// The source of a command. The command's result is sent back to this source.
 pub(crate) enum Origin {
     Caller {
-        /// The audit record, until it is moved into the entry.
+        /// The command's audit record. `None` once the record has been moved into the log entry.
         action: Option<Box<AuditAction>>,
         reply: oneshot::Sender<Result<Vec<Event>, Error>>,
     },
@@ -24,7 +24,8 @@ pub(crate) enum Origin {
         /// The lease, if the request reports a successful look-up.
         looked_up: Option<LeaseId>,
     },
-    /// Hints that requested a full listing. Their keys are queued once the listing request is committed.
+    /// Change events that requested a full listing. The events' file keys are queued for look-up once the listing
+    /// request is committed.
     Relist {
         corpus: CorpusId,
         keys: Vec<Vec<u8>>,
@@ -37,7 +38,7 @@ pub(crate) enum Origin {
         reply: oneshot::Sender<Result<Attached, Error>>,
     },
     Grants(Vec<Grant>),
-    /// A command of the driver itself, which needs no reply.
+    /// A command that the leader's event loop generated itself. No reply is needed.
     Driver,
 }
 
@@ -51,14 +52,15 @@ pub(crate) struct Proposal {
 pub(crate) struct Completed {
     pub(crate) term: Term,
     pub(crate) origins: Vec<Origin>,
-    /// `None` if this leader did not commit the entry. Another leader may still commit it.
+    /// The events from applying the entry, or `None` if this leader did not commit it. Another leader may still commit
+    /// the entry.
     pub(crate) applied: Option<Applied>,
     pub(crate) submitted_at: Instant,
 }
 
 impl Proposal {
-    /// Submits the entry to Raft, fenced by the term in which it was planned. The returned future completes when the
-    /// entry is applied or has failed.
+    /// Submits the entry to Raft, which rejects the entry if the term has changed since planning. The returned future
+    /// completes when the entry is applied or has failed.
     pub(crate) async fn submit(self, raft: &Raft) -> BoxFuture<'static, Completed> {
         let Self { term, entry, origins } = self;
         let submitted_at = Instant::now();

@@ -12,7 +12,7 @@ use crate::{
     cluster::{LogVersions, Replica},
 };
 
-/// Writes commands to the log once every member can read them.
+/// Proposes commands to Raft, after checking that every member can read their log format.
 pub(crate) struct Proposer {
     replica: Arc<Replica>,
     driver: Handle,
@@ -36,8 +36,10 @@ impl Proposer {
         self.propose_followed_by(command, action, Vec::new()).await
     }
 
-    /// Like [`Proposer::propose`], and proposes `follow_ups` directly after the command, even if it is rejected. They
-    /// share its log entry unless that is full. Their results are not reported.
+    /// Like [`Proposer::propose`], but also proposes `follow_ups` directly after the command.
+    ///
+    /// The follow-ups run even if the command is rejected, and their results are not reported. They go into the same
+    /// log entry as the command unless the entry is full.
     pub(crate) async fn propose_followed_by(
         &self,
         command: Command,

@@ -1,5 +1,5 @@
-//! The leader's in-memory view of worker sessions: streams, job credits and the time of last contact. It is not
-//! replicated.
+//! The leader's in-memory view of worker sessions, which is not replicated. Tracks each session's stream, time of last
+//! contact, and credits. A credit is a worker's request for one more job.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,7 +14,7 @@ use types::SessionId;
 use super::{Attached, ToWorker};
 use crate::raft::Instant;
 
-/// Maximum number of outstanding job credits per session.
+/// Maximum number of jobs that a worker may have requested but not yet received. Each such request is one credit.
 const MAX_CREDITS: u32 = 1024;
 
 struct LiveSession {
@@ -32,7 +32,7 @@ impl LiveSession {
 
 pub(super) struct Sessions {
     live: BTreeMap<SessionId, LiveSession>,
-    /// Sessions that have credits and are not ending. Usually a few out of thousands.
+    /// Sessions that are waiting for jobs and are not ending. Usually a few out of thousands.
     free: BTreeSet<SessionId>,
     /// Sessions whose end has been proposed.
     ending: BTreeSet<SessionId>,
@@ -48,7 +48,8 @@ impl Sessions {
         Self { live, free: BTreeSet::new(), ending: BTreeSet::new(), outbox: Vec::new() }
     }
 
-    /// Attaches a stream to its session and resets the session's credits. The worker must then request jobs again.
+    /// Attaches a worker's stream to its session, and discards the session's outstanding job requests. The worker must
+    /// then request jobs again.
     pub(super) fn attach(&mut self, to: Attached, to_worker: ToWorker, now: Instant) {
         let live = LiveSession { last_contact: now, credits: 0, stream: to.stream, to_worker: Some(to_worker) };
         self.live.insert(to.session, live);
@@ -80,8 +81,9 @@ impl Sessions {
         }
     }
 
-    /// Returns the sessions that have credits and an open stream. A job granted to a disconnected worker would stall
-    /// until it reconnects or its session expires.
+    /// Returns the sessions that have requested jobs and have an open stream.
+    ///
+    /// Disconnected workers are omitted, because a job would stall until the worker reconnects or the session expires.
     pub(super) fn free(&self) -> Vec<FreeSlots> {
         let free = self.free.iter().filter_map(|session| Some((*session, self.live.get(session)?)));
         free.filter(|(_, live)| live.has_stream())
@@ -89,7 +91,7 @@ impl Sessions {
             .collect()
     }
 
-    /// Consumes one credit for a planned grant.
+    /// Decrements the number of jobs that a session is waiting for, because a job has been planned for that session.
     pub(super) fn take_credit(&mut self, session: SessionId) {
         if let Some(live) = self.live.get_mut(&session) {
             live.credits = live.credits.saturating_sub(1);
@@ -118,7 +120,8 @@ impl Sessions {
         self.outbox = outbox;
     }
 
-    /// Sends without blocking. If the worker is not reading, closes its stream instead of stalling the driver.
+    /// Sends a message to a worker without blocking. If the worker is not reading, closes its stream instead of
+    /// stalling the leader's event loop.
     fn send_now(&mut self, session: SessionId, message: Message) {
         let Some(live) = self.live.get_mut(&session) else {
             return;

@@ -30,13 +30,13 @@ use crate::{
     raft::{Applied, Instant, LogEntry, Term, machine::StateView},
 };
 
-/// Maximum number of queued commands. Beyond it, callers get an overload error.
+/// Maximum number of queued commands. When the queue is full, callers get an overload error.
 const MAX_QUEUE: usize = 65_536;
 /// Maximum number of commands per entry. Amortizes the cost of consensus while keeping entries quick to send.
 const MAX_COMMANDS: usize = 1024;
-/// Approximate maximum size of an entry, which must fit in one message.
+/// Approximate maximum size of a Raft log entry. An entry must fit in one replication message.
 const MAX_ENTRY_BYTES: usize = 8 << 20;
-/// Maximum size of a single command, so that its entry fits in one message.
+/// Maximum size of a single command, so that its log entry fits in one replication message.
 const MAX_COMMAND_BYTES: usize = 24 << 20;
 
 pub(crate) struct LeaderState {
@@ -81,7 +81,7 @@ impl LeaderState {
         }
     }
 
-    /// Queues the hints of a webhook or a watch.
+    /// Queues file change events from a webhook or from a worker that watches the corpus.
     pub(crate) fn enqueue_changes(&mut self, view: &StateView, corpus: CorpusId, changes: Changes, sender: Sender) {
         let Changes { keys, relist } = changes;
         if !relist {
@@ -264,8 +264,8 @@ impl LeaderState {
         }
     }
 
-    /// Ends expired sessions, but only if a majority has responded recently. A stalled former leader must not take work
-    /// from live workers.
+    /// Ends expired worker sessions, but only if a majority of voters has responded recently. Without that check, a
+    /// stalled former leader could take work away from live workers.
     pub(crate) fn tick(&mut self, config: &Config, quorum_is_fresh: bool) {
         self.planning.wake(); // listings fall due and back-offs end with time alone
         if quorum_is_fresh {
@@ -283,7 +283,7 @@ impl LeaderState {
         view.read(|state| self.work_stealing.tick(state, now, &mut self.sessions));
     }
 
-    /// Starts the listings and scans needed to recheck missing files, and the rescans of archives.
+    /// Starts the listings and scans that recheck missing files. Also starts any archive rescans that are due.
     pub(crate) fn recheck(&mut self, view: &StateView) {
         let now = view.time();
         if let Some(command) = view.read(|state| self.planning.recheck(state, now)) {
@@ -293,7 +293,8 @@ impl LeaderState {
         self.queue.extend(rescans.into_iter().map(|command| (command, Origin::Driver)));
     }
 
-    /// Assigns watches to workers, and updates the status of the corpora that take events.
+    /// Assigns workers to watch corpora for file changes, and updates the status of each corpus that has an event
+    /// source.
     pub(crate) fn update_watches(&mut self, view: &StateView) {
         let now = view.time();
         view.read(|state| self.events.tick(state, now, &mut self.sessions, &self.metrics.events));
@@ -333,7 +334,7 @@ impl LeaderState {
         Some(Proposal { term: self.term, entry, origins: batch.origins })
     }
 
-    /// Handles the events of an applied proposal of this term.
+    /// Handles the events from an applied log entry that this leader proposed in the current term.
     pub(crate) fn on_applied(
         &mut self,
         view: &StateView,
@@ -387,8 +388,8 @@ impl LeaderState {
         }
     }
 
-    /// Asks workers to cancel the jobs whose leases were ended by a caller's command. If a worker misses the message,
-    /// it finishes the job and its result is rejected.
+    /// Asks workers to cancel jobs after a client's command has ended the jobs' leases. A worker that misses the
+    /// message finishes the job, and the result is rejected.
     fn revoke_ended_leases(&mut self, events: &[Event]) {
         for event in events {
             if let Event::LeaseEnded { lease, session } = event {
@@ -398,8 +399,10 @@ impl LeaderState {
         }
     }
 
-    /// Sends grants to workers. If a grant failed, the session gets its credit back, because the worker will not repeat
-    /// its request for a job.
+    /// Sends job assignments (grants) to workers.
+    ///
+    /// If a grant was rejected, the worker's request for a job counts as outstanding again, because the worker will not
+    /// repeat the request.
     fn deliver(&mut self, view: &StateView, grants: &[Grant], events: &[Event]) {
         // There is one event per grant, or a single rejection of all.
         for (position, grant) in grants.iter().enumerate() {
@@ -434,7 +437,8 @@ impl LeaderState {
         Some(message)
     }
 
-    /// Adds a completed segment to the session's metrics, once regardless of the number of rulesets.
+    /// Adds a scanned segment to the session's throughput metrics. The segment counts once, even if several rulesets
+    /// scanned it.
     fn record_throughput(&self, view: &StateView, session: SessionId, events: &[Event]) {
         let done = events.iter().find_map(|event| match event {
             Event::SegmentDone { corpus, segment, .. } => Some((*corpus, *segment)),
@@ -475,7 +479,7 @@ impl LeaderState {
             Event::AttemptFailed { corpus, segment, ruleset, .. } => {
                 let attempts = view.read(|state| Some(state.coverage(*corpus, *ruleset)?.attempts_of(*segment)));
                 let reason = attempts.and_then(|attempts| attempts.last_error).unwrap_or_default();
-                tracing::warn!(%corpus, %segment, %ruleset, reason, "an attempt failed");
+                tracing::warn!(%corpus, %segment, %ruleset, reason, "scan attempt failed");
             }
             Event::SegmentAbandoned { corpus, segment, ruleset, version } => {
                 tracing::error!(%corpus, %segment, %ruleset, %version, "segment abandoned after repeated failures");

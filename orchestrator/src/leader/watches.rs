@@ -1,4 +1,4 @@
-//! Assigns each corpus that takes events from SQS or inotify to one worker. Assignments are not replicated.
+//! Assigns one worker to watch each corpus for file changes through SQS or inotify. Assignments are not replicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,13 +8,15 @@ use types::{CorpusId, EventSource, SessionId, Tenant, Timestamp};
 
 use super::job;
 
-/// Time after which a failing watch moves to another worker. It doubles with each move, up to 68 minutes.
+/// Time for which watching a corpus may keep failing before another worker takes over. The time doubles with each
+/// reassignment, up to 68 minutes.
 const MOVE_AFTER_MS: u64 = 2_000;
 const MAX_DOUBLINGS: u32 = 11;
 
 #[derive(Default)]
 pub(super) struct Watches {
-    /// The workers that run watches, each with the tenant that it is restricted to.
+    /// The workers that can watch corpora for changes. The value is the worker's tenant, or `None` if the worker serves
+    /// all tenants.
     workers: BTreeMap<SessionId, Option<Tenant>>,
     assigned: BTreeMap<CorpusId, Assignment>,
 }
@@ -29,7 +31,7 @@ struct Assignment {
 }
 
 impl Watches {
-    /// Registers a worker's new stream, on which it has no watches yet.
+    /// Registers a worker's new stream. Clears the worker's watch assignments, because a new stream starts without any.
     pub(super) fn attach(&mut self, session: SessionId, tenant: Option<Tenant>, is_capable: bool) {
         self.assigned.retain(|_, assignment| assignment.session != session);
         match is_capable {
@@ -38,7 +40,7 @@ impl Watches {
         };
     }
 
-    /// Returns the worker that watches a corpus, and its last error.
+    /// Returns the worker that watches a corpus, and the last error that the worker reported for the watch.
     pub(super) fn get(&self, corpus: CorpusId) -> Option<(SessionId, &str)> {
         self.assigned.get(&corpus).map(|assignment| (assignment.session, assignment.error.as_str()))
     }
@@ -51,7 +53,8 @@ impl Watches {
         assignment.error = error;
     }
 
-    /// Brings the assignments in line with the state. Returns the message for each worker whose watches changed.
+    /// Updates which worker watches each corpus, to match the replicated state. Returns a message for each worker whose
+    /// assignments changed.
     pub(super) fn reconcile(
         &mut self,
         state: &State,
@@ -85,8 +88,10 @@ impl Watches {
             .collect()
     }
 
-    /// Reassigns a failing watch to the next worker, in case only the current worker lacks the directory or the
-    /// credentials. Returns the sessions of the old and the new worker.
+    /// Reassigns a corpus to the next worker if watching keeps failing. Another worker may have the directory or
+    /// credentials that the current worker lacks.
+    ///
+    /// Returns the sessions of the old and the new worker.
     fn move_if_failing(&mut self, corpus: CorpusId, tenant: &Tenant, now: Timestamp) -> Option<[SessionId; 2]> {
         let from = self.assigned.get(&corpus).filter(|it| it.move_at.is_some_and(|at| at <= now))?.session;
         let to = self.serving(tenant).filter(|it| *it != from).min_by_key(|it| (*it < from, *it))?;
@@ -106,7 +111,7 @@ impl Watches {
     }
 }
 
-/// Returns whether a corpus with this source needs a watch.
+/// Returns whether this kind of event source needs a worker to watch it.
 pub(crate) fn needs_watch(source: &EventSource) -> bool {
     match source {
         EventSource::Sqs { .. } | EventSource::Inotify => true,

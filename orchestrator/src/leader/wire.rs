@@ -55,7 +55,7 @@ pub(super) fn refusal(events: &[Event]) -> String {
     refusals.collect::<Vec<_>>().join("; ")
 }
 
-/// Truncates a worker's error text. The state truncates it further.
+/// Truncates a worker's error text. The state machine later applies a tighter limit.
 pub(super) fn truncate(reason: String) -> String {
     reason.chars().take(MAX_REASON_CHARS).collect()
 }

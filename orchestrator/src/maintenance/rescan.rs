@@ -47,8 +47,10 @@ impl Rescans {
         Ok(segments.sum())
     }
 
-    /// Returns the widest scope that all members support for rescanning exceptions. Older releases can rescan files
-    /// that have no result at all, but cannot rescan files on which only some rules failed.
+    /// Returns the scope for rescanning files that were not fully scanned. Chooses the widest scope that all members
+    /// support.
+    ///
+    /// Older releases can rescan files that have no result at all, but not files on which only some rules failed.
     pub(crate) async fn widest_exception_scope(&self) -> RescanScope {
         match self.log_versions.require_format(RULE_FAILURE_RESCAN_FORMAT).await {
             Ok(()) => RescanScope::Incomplete,
@@ -56,8 +58,8 @@ impl Rescans {
         }
     }
 
-    /// Commits a command that changes a corpus's limits, and the rescans that the new limits call for. Returns the
-    /// command's events.
+    /// Commits a command that changes a corpus's file size or archive limits. Also commits the rescans that the new
+    /// limits require. Returns the command's events.
     pub(crate) async fn change_limits(
         &self,
         put: Command,
@@ -77,10 +79,11 @@ impl Rescans {
         Ok(events)
     }
 
-    /// Returns the rescans that will be due after `put`, or `None` if this cluster is not a cell or would reject `put`.
+    /// Returns the rescans that the corpus update `put` will require. Returns `None` if this cluster is not a cell or
+    /// would reject `put`.
     ///
-    /// A cell must propose the rescans together with `put`, because a move could freeze the tenant between two separate
-    /// proposals.
+    /// A cell must propose the rescans together with `put`. Between two separate proposals, a move to another cell
+    /// could block the tenant's writes.
     fn plan_in_cell(&self, put: &Command, is_size_raised: bool) -> Option<Vec<Command>> {
         let (index, mut state) = self.replica.view.freeze();
         state.site()?;
@@ -101,13 +104,15 @@ impl Rescans {
         }
     }
 
-    /// Rescans the archives that hit a limit, after that limit is raised. The driver would do this on its next tick,
-    /// but in the meantime the caller would wrongly see the hunts as caught up.
+    /// Rescans the archives that hit an extraction limit, after the limit is raised.
+    ///
+    /// The leader's event loop would start this rescan on its next tick. Until then, however, the caller would wrongly
+    /// see the hunts as caught up.
     async fn rescan_archives(&self, corpus: CorpusId) {
         let (_, state) = self.replica.view.freeze();
         for command in ArchiveRescans::due_by_limits(&state, corpus) {
             if let Err(status) = self.proposer.propose(command, None).await {
-                tracing::debug!(%corpus, error = status.message(), "failed to rescan archives; the driver will do so");
+                tracing::debug!(%corpus, error = status.message(), "failed to rescan archives; will retry");
                 return;
             }
         }
@@ -142,7 +147,8 @@ fn changed_corpus(events: &[Event]) -> Option<CorpusId> {
     })
 }
 
-/// Returns the command that rescans the `too_large` files of a corpus, if its active hunts have any.
+/// Returns the command that rescans a corpus's `too_large` files. Returns `None` if no active hunt in the corpus has
+/// such files.
 fn too_large_rescan(state: &State, corpus: CorpusId) -> Option<Command> {
     let too_large = |(ruleset, coverage): (RulesetId, &scheduling::Coverage)| {
         let mut files = coverage.excepted().flat_map(|(_, files)| files.values());

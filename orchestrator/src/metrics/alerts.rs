@@ -1,4 +1,4 @@
-//! The receipts and the status of alert destinations. Leader only.
+//! Metrics for alert destinations: delivery counts and status. Only the leader exports these metrics.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -1,4 +1,4 @@
-//! The status of discovery, compaction and content indexes.
+//! Metrics for file discovery, compaction and content indexes.
 
 use std::{
     collections::BTreeMap,
@@ -12,15 +12,17 @@ use types::{CorpusId, SessionId};
 use super::exposition::{MetricWriter, limit_names};
 use crate::{leader::watches::needs_watch, node::Node};
 
-/// The event status of each corpus that has an event source. The leader's driver replaces the map on every tick.
+/// The status of change event processing, for each corpus with an event source. The leader's event loop replaces the
+/// map on every tick.
 #[derive(Debug, Default)]
 pub(crate) struct EventStatuses(Mutex<BTreeMap<CorpusId, EventStatus>>);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct EventStatus {
-    /// Number of keys that are waiting or being looked up.
+    /// Number of changed files that are waiting for a look-up job or are being looked up.
     pub(crate) queued_keys: u64,
-    /// The session of the worker that watches the corpus, and its last error. The error is empty while the watch works.
+    /// The session of the worker that watches the corpus for changes, and that worker's last error. The error is empty
+    /// while watching works.
     pub(crate) watch: Option<(SessionId, String)>,
 }
 
@@ -62,7 +64,7 @@ pub(super) fn encode_totals(state: &State, out: &mut MetricWriter<'_>) -> fmt::R
     total("pending_key_ranges", help, |corpus| corpus.discovery.pending_ranges())
 }
 
-/// The name and help text of each series of a corpus that takes events.
+/// The name and help text of each metric that is exported per corpus with an event source.
 const EVENT_FAMILIES: [(&str, &str); 4] = [
     ("files_from_events", "Files of a corpus that were stored because of an event"),
     ("files_missed_by_events", "Files of a corpus that only a listing found while events were on"),
@@ -70,7 +72,7 @@ const EVENT_FAMILIES: [(&str, &str); 4] = [
     ("events_failing", "1 if a corpus has no working watch or its last look-up failed, otherwise 0"),
 ];
 
-/// Writes the series of the corpora that take events. Leader only.
+/// Writes the metrics of each corpus that has an event source. Leader only.
 pub(super) fn encode_events(node: &Node, state: &State, out: &mut MetricWriter<'_>) -> fmt::Result {
     let mut samples: BTreeMap<_, [u64; 4]> = BTreeMap::new();
     let corpora = state.corpora().filter(|(id, corpus)| corpus.spec.events.is_some() && state.is_corpus_active(*id));

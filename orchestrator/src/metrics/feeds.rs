@@ -1,4 +1,4 @@
-//! The status of rule feeds. Leader only.
+//! Metrics for the status of rule feeds. Only the leader exports these metrics.
 
 use std::{collections::BTreeMap, fmt};
 

@@ -1,7 +1,7 @@
 //! Prometheus metrics.
 //!
-//! Metrics of the state and of Raft are read at scrape time. All members export them, and the leader's are the most
-//! current.
+//! Metrics of the replicated state and of Raft are read at scrape time. All members export these metrics, but the
+//! leader's values are the most current.
 
 mod alerts;
 mod discovery;
@@ -24,7 +24,8 @@ pub(crate) use discovery::{EventStatus, EventStatuses};
 pub(crate) use exposition::register as register_node;
 pub(crate) use sessions::{Sessions, WorkerFeature};
 
-/// Latency buckets, ranging from a commit on a fast disk to one delayed by an election.
+/// Histogram buckets for commit latency. They cover everything from a commit on a fast disk to a commit delayed by an
+/// election.
 const LATENCY_BUCKETS: [f64; 14] =
     [0.000_5, 0.001, 0.002, 0.004, 0.008, 0.015, 0.03, 0.06, 0.125, 0.25, 0.5, 1.0, 2.5, 10.0];
 const COMMAND_BUCKETS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];

@@ -9,7 +9,8 @@ use std::{
 use tokio::time::Instant;
 use types::{SessionId, Tenant};
 
-/// Averaging window for the rate. Much longer than a segment's scan, but short enough to show changes.
+/// Time window over which a worker's throughput is averaged. Much longer than a segment takes to scan, but short enough
+/// to show changes.
 const WINDOW: Duration = Duration::from_secs(60);
 /// Minimum time over which throughput is averaged. Without it, a new session would report a very high rate after its
 /// first segment.
@@ -40,7 +41,7 @@ struct Totals {
     recent: VecDeque<(Instant, u64)>,
 }
 
-/// Totals since this node became the leader, and the rate over the last minute.
+/// A worker's scan totals since this node became the leader, and its scan rate over the last minute.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Throughput {
     pub(crate) files: u64,

@@ -1,4 +1,4 @@
-//! Metrics of a cell's tenancies.
+//! Metrics for the tenants that a cell serves, is receiving or has handed off.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use scheduling::{Phase, State, Tenancy};
 
 use super::exposition::MetricWriter;
 
-/// The label that replaces the phase of a tenancy that a restore has suspended.
+/// The phase label for a tenant that is suspended after a restore. Reported in place of the tenant's actual phase.
 const SUSPENDED: &str = "suspended";
 
-/// Writes the metrics. In a cluster that is not a cell, they have no series.
+/// Writes the tenant ownership metrics. In a standalone cluster, these metrics have no series.
 pub(super) fn encode(state: &State, out: &mut MetricWriter<'_>) -> fmt::Result {
     let label = |tenancy: &Tenancy| if tenancy.suspended { SUSPENDED } else { tenancy.phase.as_str() };
     let count = |phase| state.tenancies().filter(|(_, tenancy)| label(tenancy) == phase).count() as u64;

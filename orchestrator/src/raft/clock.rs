@@ -10,10 +10,11 @@ use super::Instant;
 /// A node's wall clock, which may be wrong and may jump.
 pub(crate) type WallClock = Box<dyn Fn() -> Timestamp + Send + Sync>;
 
-/// The clock for a leader's timestamps: its wall clock, but never behind a previous leader's timestamps.
+/// The source of cluster time. Follows the leader's wall clock, but never goes back behind a previous leader's
+/// timestamps.
 ///
 /// A leader with a fast clock may leave cluster time years ahead. Cluster time then advances from there at normal
-/// speed. If cluster time paused until the wall clock caught up, no listing would become due and no backoff would
+/// speed. It must not pause until the wall clock catches up, because no listing would become due and no backoff would
 /// expire.
 pub(super) struct Clock {
     wall: WallClock,

@@ -33,8 +33,10 @@ const FILE_BYTES: usize = 16 << 20;
 const CACHE_BYTES: usize = 32 << 20;
 /// Approximate maximum size of one read. A read returns at least one entry.
 const READ_BYTES: usize = 8 << 20;
-/// Time that a flush waits to batch more writes. Nearly zero, because batches form during the previous sync, and a real
-/// sleep would delay every grant by about 60 µs.
+/// Time that a log flush waits for more writes to batch.
+///
+/// The wait is nearly zero, because writes already accumulate during the previous disk sync. A real sleep would delay
+/// every job assignment by about 60 µs.
 const FLUSH_WAIT: Duration = Duration::from_micros(5);
 
 type Payload = EntryPayload<LogEntry, u64, openraft::BasicNode>;
@@ -268,8 +270,9 @@ mod tests {
         std::fs::read_dir(dir).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum()
     }
 
-    /// An entry that is only in memory is lost in a crash. Appends many entries, because a premature acknowledgement is
-    /// not always detected on the first.
+    /// Checks that each entry is on disk when acknowledged, because a crash loses entries that are only in memory.
+    ///
+    /// Appends many entries, because a single append does not always reveal a premature acknowledgement.
     #[tokio::test]
     async fn entry_is_on_disk_when_acknowledged() {
         let dir = tempfile::tempdir().unwrap();

@@ -1,4 +1,5 @@
-//! The replicated state machine: applies entries to the scheduling state, and freezes it for snapshots.
+//! The replicated state machine. Applies Raft log entries to the scheduling state, and makes copies of the state for
+//! snapshots.
 
 use std::{
     io,

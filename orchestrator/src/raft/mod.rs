@@ -51,7 +51,7 @@ pub struct LogEntry {
     /// Cluster time at which the leader proposed the entry.
     pub at: Timestamp,
     pub commands: Vec<Command>,
-    /// Audit records for those commands that have one. Older releases ignore this field.
+    /// The audit records of this entry's commands. Not every command has a record. Older releases ignore this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "deeds")]
     pub actions: Vec<AuditedCommand>,
@@ -98,7 +98,7 @@ impl fmt::Display for LogEntry {
     }
 }
 
-/// The events of one entry, per command in order.
+/// The events from applying one log entry, grouped by command in the order of the commands.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Applied {
     pub index: u64,
@@ -109,9 +109,11 @@ pub struct Applied {
 pub const HEARTBEAT: Duration = Duration::from_millis(200);
 /// Time after replicating entries during which heartbeats are suppressed, since entries also prove liveness.
 const HEARTBEAT_AFTER_ENTRIES: Duration = Duration::from_millis(150);
-/// Minimum and maximum election timeout. The timeout starts when the leader lease expires, and openraft uses the
-/// maximum as the length of that lease. An election therefore starts after 1.2 to 1.4 s. That tolerates scheduling
-/// delays when scanners use every core, and still keeps failover short.
+/// Minimum and maximum election timeout.
+///
+/// The timeout starts when the leader lease expires, and openraft uses the maximum timeout as the length of the lease.
+/// An election therefore starts after 1.2 to 1.4 s without a leader. This is long enough to tolerate CPU starvation
+/// when scanners use every core, and still keeps failover short.
 const ELECTION_TIMEOUT: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(700));
 
 /// Returns the openraft configuration.
@@ -156,7 +158,8 @@ mod tests {
         commands: Vec<Command>,
     }
 
-    /// Replication messages are split by estimated entry size, and an oversized message cannot be delivered.
+    /// Checks that a command's estimated size is close to its encoded size. Replication messages are split by the
+    /// estimate, and an oversized message cannot be delivered.
     #[test]
     fn command_weight_approximates_encoded_size() {
         let (tenant, name) = (Tenant::default(), Name::new("things").unwrap());

@@ -79,7 +79,8 @@ pub(crate) struct Peer {
     target: u64,
     dialer: Dialer,
     address: String,
-    /// `None` if the address is invalid, which is treated as unreachable.
+    /// The gRPC channel to the member. `None` if the address is invalid, in which case the member counts as
+    /// unreachable.
     channel: Option<Channel>,
     health: Arc<ConnectionHealth>,
 }
@@ -87,10 +88,13 @@ pub(crate) struct Peer {
 /// The health of a connection.
 #[derive(Debug)]
 struct ConnectionHealth {
-    /// Set if the connection must be replaced, because requests timed out or were rejected as unauthenticated.
-    /// Reconnecting resolves the member's name again, which finds a new IP address sooner than a keepalive failure
-    /// would. Reconnecting also tries TLS again if the connection had fallen back to plaintext. The member would
-    /// otherwise reject the plaintext requests indefinitely.
+    /// Whether the connection must be replaced, because requests timed out or were rejected as unauthenticated.
+    ///
+    /// After timeouts, reconnecting resolves the member's name again. This finds a changed IP address without waiting
+    /// for a keepalive to fail.
+    ///
+    /// After a rejection, reconnecting tries TLS again. Otherwise a connection that had fallen back to plaintext would
+    /// be rejected indefinitely.
     stale: AtomicBool,
     last_response: Mutex<Instant>,
 }
@@ -106,8 +110,9 @@ impl ConnectionHealth {
         *self.last_response.lock().unwrap_or_else(PoisonError::into_inner) = now;
     }
 
-    /// Records a timeout, and marks the connection stale only if it has been silent for `STALE_AFTER`. After a brief
-    /// stall, reusing it is faster than reconnecting, especially with TLS.
+    /// Records a request timeout. Marks the connection as stale only if no response has arrived for `STALE_AFTER`.
+    ///
+    /// After a brief stall, reusing the connection is faster than reconnecting, especially with TLS.
     fn record_timeout(&self, now: Instant) {
         let last_response = *self.last_response.lock().unwrap_or_else(PoisonError::into_inner);
         if now.saturating_duration_since(last_response) >= STALE_AFTER {
@@ -311,8 +316,10 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 }
 
-/// Drops a request that carries only a commit index if another request follows within `MAX_COMMIT_DELAY`. Under load,
-/// this removes every second request.
+/// Filters redundant requests out of a replication stream.
+///
+/// A request with only a new commit index is dropped if another request follows within `MAX_COMMIT_DELAY`. Under load,
+/// this halves the number of requests.
 fn coalesce_commit_updates<S>(requests: S) -> impl Stream<Item = AppendEntriesRequest<TypeConfig>> + Send
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + Send + Unpin,
@@ -374,7 +381,8 @@ fn network_error(error: &(impl Error + 'static)) -> RpcError {
     NetworkError::<TypeConfig>::new(error).into()
 }
 
-/// Converts an error status, and marks the connection stale if it was rejected as unauthenticated.
+/// Converts a gRPC error status to an openraft error. If the request was rejected as unauthenticated, marks the
+/// connection for replacement.
 fn on_error_status(health: &ConnectionHealth, status: &Status) -> RpcError {
     if status.code() == Code::Unauthenticated {
         health.stale.store(true, Ordering::Relaxed);
@@ -382,8 +390,10 @@ fn on_error_status(health: &ConnectionHealth, status: &Status) -> RpcError {
     rpc_error(status)
 }
 
-/// Converts a gRPC error status to an openraft error. The error `Unreachable` makes openraft back off. It is also
-/// returned if a different node than expected responds at the member's address.
+/// Converts a gRPC error status to an openraft error.
+///
+/// The error `Unreachable` makes openraft back off. A member also counts as unreachable if a different node responds at
+/// the member's address.
 fn rpc_error(status: &Status) -> RpcError {
     match status.code() {
         Code::Unavailable | Code::FailedPrecondition | Code::Unimplemented | Code::Unauthenticated => {

@@ -4,9 +4,9 @@ use std::{fmt, ops::Deref, sync::Arc};
 
 /// An [`Arc`] that hides a very large type behind a trait object, to reduce compile time.
 ///
-/// For every future that holds a value, the compiler proves `Send` and `Sync` by visiting all of the value's fields
-/// again. It does not look inside a trait object. Wrapping the Raft instance, the log and the state halves the time to
-/// type-check this crate.
+/// The compiler proves `Send` and `Sync` for a value by visiting all of its fields, and repeats the work for every
+/// future that holds the value. A trait object stops this traversal. Wrapping the Raft instance, the log and the state
+/// halves the time to type-check this crate.
 pub struct Shared<T>(Arc<dyn Deref<Target = T> + Send + Sync>);
 
 impl<T: Send + Sync + 'static> Shared<T> {

@@ -1,9 +1,11 @@
-//! Decides when to take a snapshot, based on the log's growth in bytes and on elapsed time. The number of entries would
-//! be a poor measure of both size and time.
+//! Decides when to take a Raft snapshot, based on the log's growth in bytes and on elapsed time. The number of entries
+//! would be a poor measure of both size and time.
 //!
-//! A snapshot's cost grows with the state, and taking a snapshot competes with scheduling for CPU and disk. Larger
-//! states are therefore snapshotted less often. Members take turns in slots of cluster time, which needs no
-//! coordination.
+//! Taking a snapshot competes with scheduling for CPU and disk, and the cost grows with the state. Larger states are
+//! therefore snapshotted less often.
+//!
+//! Members take turns: each member has its own time slots for snapshots. The slots are derived from cluster time, so no
+//! coordination is needed.
 
 use std::{path::Path, time::Duration};
 
@@ -18,12 +20,13 @@ use crate::{
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-/// Size to which the log may grow, as a multiple of the last snapshot's size. Bounds write amplification, and keeps the
-/// replay after a restart proportional to the state.
+/// Size to which the log may grow between snapshots, as a multiple of the last snapshot's size. Bounds write
+/// amplification, and keeps the log replay after a restart proportional to the size of the state.
 const LOG_TO_SNAPSHOT_RATIO: u64 = 4;
-/// Length of each member's time slot. Longer than most snapshots take.
+/// Length of the time slots in which members take turns to snapshot. Most snapshots finish within one slot.
 const SLOT_MS: u64 = 5_000;
-/// A member takes a snapshot without waiting for its time slot once the log exceeds its size threshold by this factor.
+/// Multiple of the log size threshold at which a snapshot becomes urgent. A member takes an urgent snapshot without
+/// waiting for its turn.
 const URGENT_FACTOR: u64 = 3;
 
 /// Growth of the log since the last snapshot.

@@ -24,7 +24,8 @@ pub(crate) enum Error {
     Snapshots { dir: PathBuf, source: io::Error },
     #[error("invalid raft configuration")]
     RaftConfig { source: openraft::ConfigError },
-    /// A fatal error. The process exits, and all acknowledged entries are on disk for the restart.
+    /// Raft stopped with a fatal error, so the process exits. All acknowledged entries are on disk and survive the
+    /// restart.
     #[error("raft has stopped: {reason}")]
     Raft { reason: String },
     #[error("failed to bootstrap the cluster: {reason}")]

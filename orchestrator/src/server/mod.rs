@@ -68,8 +68,8 @@ impl Server {
         Ok(server)
     }
 
-    /// Bootstraps a cluster, requests membership, or waits to be added, depending on the node's origin. Also resumes
-    /// any of these after a crash.
+    /// Makes this node part of a cluster. Depending on how its identity was created, the node bootstraps a cluster,
+    /// requests membership, or waits to be added. Also resumes an attempt that a crash interrupted.
     async fn enter_cluster(&mut self, config: &Config) -> Result<(), Error> {
         let Replica { identity, advertise, raft, dialer, .. } = &*self.node.replica;
         let client = |members: &[String]| LeaderClient::new(members.to_vec()).with_dialer(dialer.clone());

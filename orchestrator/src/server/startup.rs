@@ -58,7 +58,7 @@ pub(super) fn open_store(config: &Config) -> Result<Store, Error> {
         .map_err(|source| Error::Storage { url: config.storage_url.clone(), source })
 }
 
-/// Opens the snapshots and the log, and starts Raft. Also returns the last term that was on disk before.
+/// Opens the snapshots and the log, and starts Raft. Also returns the last term that was on disk before Raft started.
 pub(super) async fn start_replica(
     config: &Config,
     identity: Identity,

@@ -1,9 +1,10 @@
-//! Decides when to write the cluster's marker to storage that lacks it.
+//! Decides when the cluster may adopt an object storage by writing its marker object there.
 //!
-//! The marker is missing for a new cluster, and for one that was upgraded or restored under a new name. It is also
-//! missing from the empty mount point of an unmounted volume, where it must never be written. The presence of the
-//! cluster's oldest objects shows that the storage is not such a mount point. Newer objects prove nothing, because a
-//! worker of an earlier release may have written them to the mount point.
+//! The marker is legitimately missing if the cluster is new, was upgraded, or was restored under a new name. But the
+//! marker is also missing if the storage volume is unmounted, and it must never be written to the empty mount point.
+//!
+//! To tell these cases apart, this module looks for the cluster's oldest objects. Newer objects prove nothing, because
+//! a worker of an earlier release may have written them to the mount point.
 
 use std::{
     fs, io,
@@ -14,10 +15,11 @@ use std::{
 use scheduling::State;
 use store::{Error, Store, keys};
 
-/// Name of a file in the member's directory. The file records in which storage this member has seen the marker.
+/// Name of a file in the member's directory. The file identifies the object storage in which this member has seen the
+/// cluster's marker object.
 const FILE: &str = "storage-marker";
 
-/// Remembers, across restarts, whether this member has seen the marker in its storage.
+/// Remembers, across restarts, whether this member has seen the cluster's marker object in the object storage.
 pub(super) struct Adoption {
     file: PathBuf,
     content: String,
@@ -55,8 +57,11 @@ pub(super) fn oldest_objects(state: &State) -> Vec<String> {
     ruleset.into_iter().chain(segment.map(|(_, segment)| keys::manifest(&segment.manifest))).collect()
 }
 
-/// Returns whether the marker may be written. If this member has never seen the marker, one of the `oldest` objects may
-/// be missing. If the marker existed before (`had_marker`), all of those objects must be present.
+/// Returns whether the storage evidently belongs to this cluster, so that the cluster's marker object may be written.
+///
+/// `oldest` holds the keys of the cluster's oldest objects. If this member has seen the marker before (`had_marker`),
+/// the list must be non-empty and all of the objects must exist. Otherwise one existing object, or an empty list, is
+/// enough.
 pub(super) async fn is_adoptable(store: &Store, oldest: &[String], had_marker: bool) -> Result<bool, Error> {
     let unguarded = store.clone().requiring_marker("");
     let mut present = 0;
@@ -77,7 +82,8 @@ mod tests {
         Store::open(&format!("file://{}", dir.display())).unwrap().requiring_marker(&keys::marker(cluster))
     }
 
-    /// Returns whether storage with these objects is adopted: the first time, and after a marker was lost.
+    /// Returns whether the marker may be written to a storage that holds `objects`. The first result is for a member
+    /// that never saw the marker, and the second is for a lost marker.
     async fn adopts(state: &State, objects: &[&String]) -> [bool; 2] {
         let dir = tempfile::tempdir().unwrap();
         let store = store(dir.path(), "blue");

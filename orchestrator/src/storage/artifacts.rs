@@ -1,8 +1,8 @@
 //! Validates pushed rulesets and stores them in object storage.
 //!
-//! Only the sources of a push are trusted, and their digest identifies the ruleset. The leader and each worker
-//! recompute the units. Otherwise a client could forge the units of public rules and control what other users find with
-//! them.
+//! A push contains rule sources and the units derived from them. Only the sources are trusted, and their digest
+//! identifies the ruleset. The leader and each worker recompute the units. Otherwise a client could push public rules
+//! with forged units, and so control the findings of other users who run the same rules.
 
 use std::sync::Arc;
 
@@ -22,8 +22,8 @@ pub(crate) struct Artifacts {
     replica: Arc<Replica>,
     storage: Arc<Storage>,
     rescans: Arc<Rescans>,
-    /// Serializes pushes of the same sources, so that later pushes get the units that the first push stored. Sharded by
-    /// digest.
+    /// Locks that serialize pushes of identical rule sources, sharded by the sources' digest. Later pushes therefore
+    /// reuse the units that the first push stored.
     locks: [Mutex<()>; 16],
 }
 
@@ -32,12 +32,13 @@ impl Artifacts {
         Self { replica, storage, rescans, locks: Default::default() }
     }
 
-    /// Stores a pushed ruleset and returns it, or returns the stored copy if it is the same ruleset.
+    /// Stores a pushed ruleset and returns it. If the same ruleset is already stored, returns the stored copy.
     ///
-    /// If the stored units do not match the stored sources, replaces the object and rescans the hunts that used it.
-    /// Otherwise keeps the stored units, because the units of a version must not change. A push may omit one of two
-    /// duplicate rules. If a later push added that rule's unit to the same version, the unit would be treated as
-    /// already scanned.
+    /// If the stored copy's units do not match its sources, replaces the copy and rescans the affected hunts.
+    ///
+    /// Otherwise the stored units are kept, because the units of a ruleset version must not change. For example, a push
+    /// may omit one of two duplicate rules. If a later push added the omitted rule's unit to the same version, the unit
+    /// would wrongly count as already scanned.
     pub(crate) async fn store(&self, mut sent: RulesetArtifact) -> Result<RulesetArtifact, Status> {
         let digest = sent.digest();
         let _guard = self.locks[usize::from(digest.as_bytes()[0]) % self.locks.len()].lock().await;
@@ -80,7 +81,8 @@ impl Artifacts {
         Ok(sent)
     }
 
-    /// Rescans every hunt that has used these sources. Returns false on failure, in which case the next push retries.
+    /// Rescans every hunt that has used the rule sources with this digest. Returns false on failure, in which case the
+    /// next push retries the rescan.
     async fn rescan_hunts_using(&self, digest: Digest) -> bool {
         let hunts = self.replica.view.read(|state| hunts_with(state, digest));
         tracing::warn!(%digest, hunts = hunts.len(), "stored ruleset has incorrect units; rescanning its hunts");
@@ -108,8 +110,10 @@ fn hunts_with(state: &State, digest: Digest) -> Vec<(CorpusId, RulesetId)> {
     hunts.filter(|(corpus, ruleset)| state.coverage(*corpus, *ruleset).is_some()).collect()
 }
 
-/// Returns whether stored units are equivalent to the recomputed ones. A stored unit may apply to all file types while
-/// the recomputed unit is restricted to some. Earlier releases stored such units, and the difference is harmless.
+/// Returns whether a ruleset's stored units are equivalent to the units recomputed from its sources.
+///
+/// One harmless difference is allowed: a stored unit may lack the recomputed unit's restriction to certain file types.
+/// Earlier releases stored such units.
 fn are_equivalent(received: &[UnitSource], recomputed: &[UnitSource]) -> bool {
     let is_same = |(received, recomputed): (&UnitSource, &UnitSource)| {
         let file_types =

@@ -13,10 +13,10 @@ use types::{CorpusId, SegmentOrdinal};
 
 use super::{object::Object, repair};
 
-/// Maximum number of reported segments awaiting verification. If a report is dropped, the client reports the segment
-/// again the next time it fails to read the segment.
+/// Maximum number of segments that await verification after clients reported them as damaged. Further reports are
+/// dropped. A client repeats its report after the next failed read.
 const MAX_SUSPECTS: usize = 4_096;
-/// Maximum number of objects per response, about 3 MB.
+/// Maximum number of damaged objects listed per response. A full response takes about 3 MB.
 const MAX_LISTED: usize = 10_000;
 /// Initial delay before a repair is checked and, if necessary, repeated. The delay doubles each time, up to about an
 /// hour.
@@ -57,7 +57,7 @@ struct Found {
 }
 
 impl Damage {
-    /// Queues a segment that a client could not read.
+    /// Queues a segment for verification, because a client could not read it.
     pub(crate) fn suspect(&self, corpus: CorpusId, segment: SegmentOrdinal) {
         let mut inner = self.lock();
         if inner.suspects.len() < MAX_SUSPECTS {
@@ -93,7 +93,7 @@ impl Damage {
         }
     }
 
-    /// Returns up to `limit` objects whose repair is due, and postpones the next repair attempt of each.
+    /// Returns up to `limit` damaged objects that are due for a repair attempt, and schedules their next attempt.
     pub(super) fn take_due(&self, limit: usize) -> Vec<Object> {
         let (now, mut inner) = (Instant::now(), self.lock());
         let due = inner.found.iter_mut().filter(|(_, found)| found.repair_at <= now).take(limit);
@@ -105,7 +105,7 @@ impl Damage {
         .collect()
     }
 
-    /// Drops an object that the state no longer needs.
+    /// Removes an object from the list of damaged objects, because the state no longer needs the object.
     pub(super) fn remove(&self, object: Object) {
         if self.lock().found.remove(&object).is_some() {
             tracing::info!(?object, "damaged object replaced or no longer needed");

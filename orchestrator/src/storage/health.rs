@@ -12,7 +12,7 @@ use super::Storage;
 
 /// Probe interval for a healthy bucket, and the timeout of every probe.
 const BUCKET_INTERVAL: Duration = Duration::from_secs(30);
-/// Probe interval for a bucket that failed or is not adopted yet.
+/// Probe interval for a bucket that failed its last probe or does not have the cluster's marker object yet.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 /// Probe interval for a local directory.
 const LOCAL_INTERVAL: Duration = Duration::from_millis(500);
@@ -52,8 +52,10 @@ pub(crate) async fn probe_loop(storage: &Storage) {
     }
 }
 
-/// Probes the storage and returns the error message, which is empty on success. Returns `None` if the result is
-/// inconclusive: the marker is missing, but a leader may still write it.
+/// Probes the storage and returns the error message, which is empty on success.
+///
+/// Returns `None` if the result is inconclusive. This happens when the cluster's marker object is missing but may still
+/// be written by a leader.
 async fn probe(storage: &Storage) -> Option<String> {
     let is_decided = storage.adoption.has_seen_marker()
         || (storage.replica.raft.is_leader() && storage.replica.ensure_leader().await.is_ok());

@@ -28,7 +28,7 @@ use health::StorageHealth;
 pub(crate) use health::probe_loop;
 pub(crate) use scrub::scrub_loop;
 
-/// Maximum time that a call waits for the marker to be written.
+/// Maximum time that a call waits for the cluster's marker object to be written to the storage.
 const ADOPTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The cluster's object storage, with its health and known damage.
@@ -41,14 +41,15 @@ pub(crate) struct Storage {
 }
 
 impl Storage {
-    /// Wraps `store`. `dir` is the member's directory, which records whether the storage was adopted.
+    /// Wraps `store`. `dir` is the member's local directory, which records whether the member has seen the cluster's
+    /// marker object in the storage.
     pub(crate) fn new(replica: Arc<Replica>, store: Store, dir: &Path) -> Self {
         let adoption = Adoption::load(dir, &store);
         Self { replica, adoption, store, health: StorageHealth::default(), damage: Damage::default() }
     }
 
-    /// Checks that the storage has the cluster's marker. If the marker is missing, the leader writes it, provided that
-    /// the storage evidently belongs to this cluster.
+    /// Checks that the storage has the marker object that identifies this cluster. The leader writes a missing marker
+    /// if the storage evidently belongs to this cluster.
     pub(crate) async fn check(&self) -> Result<(), Error> {
         match self.store.check_marker().await {
             Ok(()) => {}
@@ -70,8 +71,8 @@ impl Storage {
         Ok(())
     }
 
-    /// Ensures that the marker exists before a new cluster's first writes. A timeout is not an error here, because the
-    /// caller's next write reports the problem.
+    /// Ensures that the cluster's marker object exists before a new cluster first writes to the storage. A timeout is
+    /// not an error here, because the caller's next write reports the problem.
     pub(crate) async fn await_adoption(&self) -> Result<(), Error> {
         if self.adoption.has_seen_marker() {
             return Ok(());
@@ -79,7 +80,7 @@ impl Storage {
         timeout(ADOPTION_TIMEOUT, self.check()).await.unwrap_or(Ok(()))
     }
 
-    /// Writes the marker at an administrator's request. Returns false if it already existed.
+    /// Writes the cluster's marker object at an administrator's request. Returns false if the marker already existed.
     pub(crate) async fn force_adoption(&self) -> Result<bool, Error> {
         match self.store.check_marker().await {
             Err(Error::MarkerMissing { .. }) => self.store.write_marker().await?,

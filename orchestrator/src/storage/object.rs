@@ -1,4 +1,4 @@
-//! The objects that the state refers to, derived from the state alone.
+//! Determines which objects must exist in storage, using only the replicated state.
 
 use scheduling::{RulesetState, State};
 use store::keys;
@@ -103,8 +103,8 @@ impl Object {
     }
 }
 
-/// Returns whether the current version of an active ruleset has a result for a file of the segment, which implies that
-/// hashes were stored.
+/// Returns whether the segment's file hashes must have been stored. That is the case once an active ruleset's current
+/// version has a result for any file in the segment.
 fn was_hashed(state: &State, id: CorpusId, segment: SegmentOrdinal) -> bool {
     let Some(corpus) = state.corpus(id) else { return false };
     let files = corpus.segment(segment).map_or(0, |segment| segment.files as usize);

@@ -13,11 +13,12 @@ struct Work {
     list_now: bool,
 }
 
-/// Returns one command for each corpus that has something to repair.
+/// Returns one repair command for each corpus with repairable damage.
 ///
-/// A listing rebuilds a lost manifest, or stores the manifest's files as a new segment. A scan rewrites lost findings
-/// and hashes. Lost rulesets must be pushed again, and ended hunts are not rescanned. Tenants that are frozen or
-/// suspended are left alone.
+/// A lost manifest is repaired by a listing, which either rebuilds the manifest or stores its files as a new segment.
+/// Lost findings and hashes are repaired by a rescan. Lost rulesets must be pushed again by a user.
+///
+/// Skips ended hunts, and tenants that are frozen or suspended.
 pub(crate) fn plan(state: &State, damaged: impl IntoIterator<Item = Object>) -> Vec<Command> {
     let mut work: BTreeMap<CorpusId, Work> = BTreeMap::new();
     for object in damaged.into_iter().filter(|object| object.key(state).is_some()) {
@@ -93,7 +94,8 @@ mod tests {
         commit(state, index + 1, Command::SettleCompact { lease, outcome, others: Vec::new() });
     }
 
-    /// Returns a corpus of 3 segments of which one is scanned, and that segment's manifest, hashes and findings.
+    /// Returns a state with a corpus of 3 segments, one of which is scanned. Also returns the scanned segment's
+    /// manifest, hashes and findings objects.
     fn scanned() -> (State, [Object; 3]) {
         let mut state = state_with(&[("red", 3)]);
         assert_eq!(Object::of_segment(&state, CORPUS, SEGMENT), [Object::Manifest(CORPUS, SEGMENT)]);

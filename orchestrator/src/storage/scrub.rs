@@ -18,13 +18,15 @@ use super::{Storage, damage::Problem, object::Object, repair};
 use crate::leader::Proposer;
 
 const TICK: Duration = Duration::from_secs(1);
-/// Minimum interval between the starts of two rounds.
+/// Minimum interval between the starts of two verification passes over the whole storage.
 const MIN_ROUND: Duration = Duration::from_secs(15);
-/// Maximum number of reported objects to read per tick.
+/// Maximum number of objects to verify per tick in response to clients' damage reports.
 const SUSPECTS_PER_TICK: usize = 32;
-/// Maximum number of steps per tick. Needed because missing objects are cheap and do not count against the rate.
+/// Maximum number of verification steps per tick. The rate limit alone is not enough, because missing objects are cheap
+/// to check and do not count against that limit.
 const MAX_STEPS_PER_TICK: usize = 1_000;
-/// Number of bytes that the rate limit counts as one extra object, so that large objects cost more.
+/// Size that counts as one extra object for the rate limit. The limit is in objects per second, so this makes large
+/// objects cost more.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
 
 /// Verifies and repairs objects while this node is the leader. `rate` is in objects per second. If the rate is 0, only
@@ -52,11 +54,12 @@ struct Scrub {
     suspects: VecDeque<Object>,
 }
 
-/// One pass over the rulesets and segments of all tenants that are neither frozen nor suspended.
+/// One verification pass over the stored objects of all rulesets and segments. Skips tenants that are frozen or
+/// suspended.
 struct Round {
     started: Instant,
     queue: VecDeque<Object>,
-    /// The first segment that is not queued yet; `None` after the last.
+    /// The next segment to queue for verification. `None` once all segments are queued.
     next: Option<(CorpusId, SegmentOrdinal)>,
 }
 
@@ -142,7 +145,7 @@ enum Verified {
         bytes: u64,
     },
     Damaged(Problem),
-    /// The object is no longer needed, or the storage failed.
+    /// The object was not verified, because it is no longer needed or the storage failed.
     Unknown,
 }
 
@@ -168,8 +171,10 @@ async fn verify(storage: &Storage, object: Object) -> Verified {
     verified
 }
 
-/// Reads and verifies an object. If the object seems damaged, checks the marker to make sure that the volume is
-/// mounted, then reads the object again and returns the second result.
+/// Reads and verifies an object.
+///
+/// An unmounted volume can look like damage. If the object seems damaged, checks that the cluster's marker object
+/// exists, then reads the object again and returns the second result.
 async fn confirm(store: &Store, object: Object, key: &str) -> Result<Verified, Error> {
     let first = read(store, object, key).await?;
     if !matches!(first, Verified::Damaged(_)) {

@@ -69,8 +69,8 @@ pub(crate) fn state_with(tenants: &[(&str, u8)]) -> State {
     state
 }
 
-/// Builds a state with pending alerts about a finding and an unscanned file of a deleted corpus. Also returns the
-/// sorted keys of the objects that they need.
+/// Builds a state with two pending alerts for a deleted corpus: one about a finding and one about an unscanned file.
+/// Also returns the sorted keys of the objects that the alerts need.
 pub(crate) fn state_with_alerts(tenant: &str) -> (State, [String; 2]) {
     let (mut state, key) = (state_with(&[(tenant, 2)]), destination_key(tenant));
     let corpus = CorpusKey { tenant: key.tenant.clone(), name: key.name.clone() };

@@ -1,6 +1,6 @@
-//! Reads the audit log in order, by merging the archive with the records in the state.
+//! Reads the audit log in order, by merging the archive in object storage with the records in the replicated state.
 //!
-//! The archive is read only if the state lacks requested records, and one batch at a time.
+//! The archive is read one batch at a time, and only if the state lacks some of the requested records.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -64,22 +64,24 @@ pub(crate) fn until_stopped<T>(
     records.chain(end.filter_map(|is_stopped| ready(is_stopped.then(|| Err(Status::unavailable(STOPPING))))))
 }
 
-/// Orders records by log index, tenant and number. Copies of a record have the same key.
+/// The sort key of an audit record: log index, tenant and record number. Duplicates of a record have the same key.
 type Key = (u64, Option<Tenant>, u64);
 
 struct Reader {
     store: Store,
-    /// The archive's name; `None` if it is not needed or cannot be read.
+    /// The name of the audit archive. `None` if the archive is not needed or cannot be read.
     archive: Option<String>,
     tenant: Option<Tenant>,
     after: u64,
-    /// The state has all records after this log index.
+    /// The last log index to read from the archive. The replicated state has all later records.
     archive_through: u64,
     /// The unread archive objects, sorted by their first log index. `None` until they are listed.
     objects: Option<VecDeque<AuditObject>>,
     merging: BTreeMap<Key, AuditEntry>,
-    /// The last evicted record of each tenant. These positions are checked for gaps at the end of the read, because
-    /// there might be no later record that links to them.
+    /// For each tenant, the position of the last audit record that was evicted from the replicated state.
+    ///
+    /// A missing record is normally detected through the link from the next record. These records may have no next
+    /// record, so they are checked separately at the end of the read.
     evicted: Vec<(Option<Tenant>, AuditPosition)>,
     gaps: GapDetector,
     /// The log index of the last record returned.
@@ -118,7 +120,7 @@ impl Reader {
         self.ready.pop_front()
     }
 
-    /// Loads every object that may hold the next record.
+    /// Loads every archive object that may hold the next audit record.
     async fn load(&mut self) -> Result<(), store::Error> {
         let Some(archive) = &self.archive else { return Ok(()) };
         if self.objects.is_none() {

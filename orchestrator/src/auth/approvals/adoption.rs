@@ -1,8 +1,10 @@
-//! Infers the author of each corpus that has no recorded author.
+//! Infers the missing authors of corpora.
 //!
-//! Such corpora were created by older releases, during a rolling upgrade, or before the cluster required certificates.
-//! Inference never suspends a corpus, because it attributes a corpus to an analyst only if an approval will cover the
-//! corpus's location.
+//! A corpus has no recorded author if it was created by an older release, during a rolling upgrade, or before the
+//! cluster required certificates.
+//!
+//! An analyst's corpus is suspended unless its location is approved. To avoid suspending any corpus, this module infers
+//! an analyst only for locations that an approval will cover.
 
 use std::collections::BTreeMap;
 
@@ -10,13 +12,13 @@ use auth::identity::{Identity, Role};
 use scheduling::{ApprovalCommand, Author, Command, State, location};
 use types::{CorpusId, Tenant};
 
-/// The author of an approval that was inferred from a corpus.
+/// The placeholder curator name for approvals that are inferred from an existing corpus.
 const UPGRADE: &str = "upgrade";
 
-/// Returns the command that records the missing authors, or `None` if none is missing.
+/// Returns the command that records the missing authors of corpora, or `None` if every corpus has an author.
 ///
-/// If the audit log still records the creation of a corpus, that record determines the author. Otherwise a corpus is
-/// attributed to an analyst if its location is inside the location of an older corpus.
+/// The audit record of a corpus's creation determines the author. Without that record, a corpus is attributed to an
+/// analyst if it lies inside an older corpus's location.
 pub(super) fn plan(state: &State) -> Option<Command> {
     let unrecorded: Vec<_> =
         state.corpora().filter(|(id, _)| state.clearance(*id).is_none() && state.is_corpus_writable(*id)).collect();
@@ -74,9 +76,10 @@ mod tests {
     const ANALYST: Option<&str> = Some("spiffe://d/ns/red/analyst/anna");
     const CURATOR: Option<&str> = Some("spiffe://d/ns/red/curator/cora");
 
-    /// Adds corpora as an older release did, each with the caller in its audit record, and adopts them.
+    /// Adds corpora without authors, as an older release did, and then infers the authors. Each item of `corpora` is a
+    /// path and the caller to put in the audit record.
     ///
-    /// Returns the location that confines each corpus.
+    /// Returns the location to which each corpus is restricted, if any.
     fn adopt(corpora: &[(&str, Option<&str>)]) -> Vec<Option<String>> {
         let mut state = State::default();
         let stamp = |index| Stamp { index, at: Timestamp(index), first_slot: 0 };

@@ -1,7 +1,9 @@
-//! Checks corpus changes against the approved locations, and proposes them in a format that every member can read.
+//! Checks corpus changes against the approved locations, and proposes the changes in a log format that every member can
+//! read.
 //!
-//! Until all members are upgraded, and in standalone clusters without certificates, authors are not written to the log.
-//! The leader then applies the same rules to a copy of the state in which the authors are inferred.
+//! The authors of corpora are not written to the log in two cases: until all members are upgraded, and in standalone
+//! clusters without certificates. In these cases the leader infers the authors in a copy of the state, and checks
+//! changes against the copy.
 
 mod adoption;
 
@@ -62,9 +64,10 @@ impl Approvals {
         self.choose_command(caller, command, Command::DeleteCorpus { key }).await
     }
 
-    /// Chooses the command to propose, after checking that it is allowed if the caller is an analyst. Returns `command`
-    /// if the cluster uses approvals and every member can read it. Otherwise returns `fallback`, which is the
-    /// equivalent command in an older log format.
+    /// Chooses between `command` and `fallback`, which is the equivalent command in an older log format.
+    ///
+    /// Returns `command` only if the cluster uses approvals and every member can read that command. For an analyst,
+    /// first checks that the change is allowed.
     async fn choose_command(
         &self,
         caller: &Caller,
@@ -89,15 +92,16 @@ impl Approvals {
         Ok(fallback)
     }
 
-    /// Returns whether the authors of corpora are recorded.
+    /// Returns whether this cluster records the authors of corpora.
     ///
-    /// A standalone cluster without certificates has no analysts, so it needs no authors. A cell always records them: a
-    /// tenant moves without its audit log, so the target cell could not infer them.
+    /// A standalone cluster without certificates has no analysts, so it needs no authors. A cell of a multi-cluster
+    /// site always records authors. Inferring them later would need the audit log, which stays behind when a tenant
+    /// moves to another cell.
     fn uses_approvals(&self) -> bool {
         self.has_certificates || self.replica.view.read(|state| state.has_approvals() || state.site().is_some())
     }
 
-    /// Records the authors of all corpora that have none.
+    /// Infers and records an author for each corpus that lacks an author.
     pub(crate) async fn adopt_corpora(&self) -> Result<(), Status> {
         self.replica.ensure_leader().await?;
         if let Some(command) = adoption::plan(&self.replica.view.freeze().1) {

@@ -1,4 +1,4 @@
-//! Parses the keys of a moving tenant's objects, and finds the tenants that use them.
+//! Parses the storage keys of a moving tenant's objects, and finds out which tenants use each object.
 
 use scheduling::State;
 use store::keys;
@@ -9,7 +9,7 @@ use types::{Digest, Tenant};
 /// other kinds of object can be shared by several tenants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ObjectKey {
-    /// Findings or rule failures.
+    /// The findings or rule failures written by one scan attempt.
     Attempt,
     Ruleset(Digest),
     Manifest(Digest),
@@ -22,7 +22,8 @@ pub(super) enum ObjectKey {
 }
 
 impl ObjectKey {
-    /// Parses a key. Fails with `PERMISSION_DENIED` if it names an object of the cluster or of another tenant.
+    /// Parses a storage key. Fails with `PERMISSION_DENIED` if the object belongs to the cluster itself or to another
+    /// tenant.
     pub(super) fn parse(key: &str, tenant: &Tenant) -> Result<Self, Status> {
         let of_segment = |manifest: Digest| match key {
             _ if key == keys::manifest(&manifest) => Self::Manifest(manifest),
@@ -40,7 +41,8 @@ impl ObjectKey {
         })
     }
 
-    /// Returns whether the object is in the tenant's own directory, or the tenant's state refers to it.
+    /// Returns whether the tenant uses the object: either the object is in the tenant's own directory, or the tenant's
+    /// state refers to the object.
     pub(super) fn is_used_by(self, state: &State, tenant: &Tenant) -> bool {
         self == Self::Attempt || self.has_user(state, |user| user == tenant)
     }

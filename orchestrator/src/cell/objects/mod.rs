@@ -22,7 +22,7 @@ use super::{Cell, MoveId, blocking, storage_failure};
 use key::ObjectKey;
 pub(super) use write::WriteBudget;
 
-/// Maximum number of keys per request or response.
+/// Maximum number of object keys per request or response.
 pub(super) const MAX_KEYS: usize = 1_000;
 const MAX_PART_BYTES: usize = 256 << 10;
 /// Maximum number of objects that one call reads at a time. Each is held in memory.
@@ -63,10 +63,10 @@ impl Cell {
     }
 }
 
-/// Validates the keys in a request.
+/// Validates the object keys in a request, and returns the keys to process.
 ///
-/// In the source cell, `source` is the current state, and objects that the tenant does not use are omitted. Requesting
-/// them is not an error, because the tenant may have removed a corpus since the caller's last export.
+/// In the cell that the tenant is leaving, `source` holds the current state. Objects that the tenant does not use are
+/// then omitted without an error, because the tenant may have removed a corpus since the caller's last export.
 fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result<Vec<String>, Status> {
     if keys.len() > MAX_KEYS {
         return Err(too_many_keys());
@@ -98,7 +98,7 @@ async fn stat(store: &Store, key: String, with_checksum: bool) -> Result<Option<
     Ok(bytes.map(|bytes| v1::ObjectStat { key, bytes, sha256: Vec::new() }))
 }
 
-/// Reads an object and computes its checksum. Returns `None` if it does not exist.
+/// Reads an object and computes its checksum. Returns `None` if the object does not exist.
 async fn read(store: Store, key: String) -> Result<Option<(v1::ObjectStat, Bytes)>, Status> {
     let Some(content) = store.get_optional(&key).await.map_err(storage_failure)? else { return Ok(None) };
     blocking(move || {
@@ -108,7 +108,7 @@ async fn read(store: Store, key: String) -> Result<Option<(v1::ObjectStat, Bytes
     .await
 }
 
-/// Splits an object into at least one part.
+/// Splits an object into parts for streaming. Always returns at least one part.
 fn split((stat, content): (v1::ObjectStat, Bytes)) -> impl Iterator<Item = v1::ObjectPart> {
     let mut start = Some(stat);
     (0..content.len().max(1)).step_by(MAX_PART_BYTES).map(move |offset| {

@@ -1,4 +1,5 @@
-//! Stores hashes and change times with conditional writes, because several controllers may copy them at once.
+//! Stores a moving tenant's mutable objects, which hold file hashes and file change times. Uses conditional writes,
+//! because several move controllers may copy the same object at once.
 
 use bytes::Bytes;
 use corpus::Hashes;
@@ -9,9 +10,9 @@ use types::Digest;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Outcome {
     Written,
-    /// The object existed, and needs no further copy.
+    /// The existing object was kept, and does not need to be copied again.
     Kept,
-    /// Another writer changed the object, and its content may be older or newer.
+    /// Another writer changed the object. The stored content may be older or newer than the content of this write.
     Conflict,
 }
 

@@ -1,7 +1,8 @@
-//! Finds rule failure objects by listing the storage, because their keys cannot always be derived from the state.
+//! Finds the stored objects that record rule failures.
 //!
-//! The key contains the attempt's lease ID, which the state records only if the attempt had findings. In addition,
-//! results from older releases do not record whether any rule failed.
+//! The storage must be listed, because the object keys cannot always be derived from the state. A key contains the scan
+//! attempt's lease ID, and the state records that ID only for attempts with findings. In addition, results from older
+//! releases do not record whether any rule failed.
 
 use futures::{
     StreamExt as _, TryStreamExt as _,

@@ -1,8 +1,10 @@
-//! Stores the objects of an arriving tenant.
+//! Stores the objects of a tenant that is moving to this cell.
 //!
-//! Tenants share the objects that are named by a digest, so an import must not be able to damage them. Manifests and
-//! rulesets are checked against their keys and never replaced. Hashes and change times are replaced only if no other
-//! tenant uses them, and only if they have not changed since the controller compared them.
+//! Objects named by a digest are shared between tenants, so an import must not be able to damage such objects.
+//! Manifests and rulesets are checked against the digest in their key, and are never replaced.
+//!
+//! An object with file hashes or change times is replaced only if no other tenant uses it. The object must also be
+//! unchanged since the move controller read its checksum.
 
 use std::{collections::BTreeMap, pin::pin};
 
@@ -23,7 +25,8 @@ use super::{
 };
 use crate::cell::{Cell, MoveId, blocking, parse_digest, storage_failure};
 
-/// Maximum total size of the objects that all calls hold in memory, and therefore of one object.
+/// Maximum total size of the received objects held in memory, across all calls. This is also the size limit for a
+/// single object.
 const MAX_BUFFERED_KIB: u32 = 1 << 20;
 /// Maximum number of objects that one call writes at a time.
 const CONCURRENT_WRITES: usize = 16;
@@ -46,10 +49,11 @@ struct Received<'b> {
     _memory: SemaphorePermit<'b>,
 }
 
-/// The conditions under which one call stores hashes and change times.
+/// The conditions under which a call may replace existing objects that hold file hashes or change times.
 struct Conditions {
     overwrite: bool,
-    /// The checksum of each object when the controller looked it up, or `None` if it did not exist.
+    /// The expected checksum for each object key, as last seen by the move controller. `None` means that the object did
+    /// not exist.
     expected: BTreeMap<String, Option<Digest>>,
 }
 

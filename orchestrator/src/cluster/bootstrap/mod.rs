@@ -36,10 +36,11 @@ use crate::{
     maintenance::backup::{self, Backup},
 };
 
-/// Capacity of the request queue. A client that retries after a timeout may leave several requests in it.
+/// Capacity of the queue of bootstrap, join and restore requests. A client that retries after a timeout may have
+/// several requests queued.
 const QUEUE_CAPACITY: usize = 16;
-/// Shutdown timeout for the temporary server. It gives the response time to reach the client, and limits how long an
-/// idle connection can delay startup.
+/// Shutdown timeout for the temporary server that runs until bootstrap. The wait lets the last response reach the
+/// client. The timeout keeps an idle connection from delaying startup for long.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for reserving a node ID. Shorter than the client's timeout, so that the client receives the error.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);

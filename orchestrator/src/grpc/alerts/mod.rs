@@ -134,13 +134,15 @@ impl alerts_server::Alerts for Service {
 }
 
 impl Service {
-    /// Returns the stored destination, or fails if it does not exist. Call this before proposing a change, so that a
-    /// mistyped name does not add a log entry that older releases cannot read.
+    /// Returns the stored destination, or fails if it does not exist.
+    ///
+    /// Call this before proposing a change. Otherwise even a request with a mistyped name would add a Raft log entry
+    /// that older releases cannot read.
     async fn stored(&self, key: &DestinationKey) -> Result<Destination, Status> {
         writable_state(&self.0, &key.tenant).await?.destination(key).cloned().ok_or_else(unknown)
     }
 
-    /// Returns a destination after a write.
+    /// Reads back a destination that was just written, for the response.
     fn current(&self, key: &DestinationKey) -> Result<v1::Destination, Status> {
         let destination = self.0.replica.view.read(|state| state.destination(key).cloned());
         let destination =

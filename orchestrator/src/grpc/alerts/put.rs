@@ -1,4 +1,4 @@
-//! Builds the configuration to store from a request that creates or updates a destination.
+//! Converts a request to create or update an alert destination into the configuration to store.
 
 use outbound::{DestinationSecrets, Keyring, SecretsChange, UpdatedSecrets};
 use protocol::{ConvertError, v1};
@@ -9,12 +9,12 @@ use crate::grpc::outbound::{check_ca, invalid, keyring_status};
 
 #[derive(Debug)]
 pub(super) struct Plan {
-    /// Equal to the stored configuration if the request changes nothing.
+    /// The configuration to store. Equals the existing configuration if the request changes nothing.
     pub(super) spec: DestinationSpec,
     pub(super) generated_secret: Option<v1::Secret>,
 }
 
-/// Validates a request, merges its secrets with the stored ones, and seals them.
+/// Validates a request, merges its secrets with the stored secrets, and encrypts the result.
 pub(super) fn plan(
     keyring: &Keyring,
     tenant: &Tenant,

@@ -1,4 +1,4 @@
-//! Describes destinations for clients, without their secrets.
+//! Converts alert destinations to API responses, omitting secrets.
 
 use protocol::v1;
 use scheduling::Destination;
@@ -6,7 +6,8 @@ use types::DestinationKey;
 
 use crate::grpc::outbound::approval;
 
-/// The text that viewers see instead of a delivery error, because a receiver's response may quote findings.
+/// The text shown to the viewer role in place of a delivery error. The real error includes the receiver's response,
+/// which may quote findings.
 const HIDDEN_ERROR: &str = "delivery failed; an analyst can see the reason";
 
 pub(super) fn destination(

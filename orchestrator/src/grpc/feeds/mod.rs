@@ -103,13 +103,15 @@ impl feeds_server::Feeds for Service {
 }
 
 impl Service {
-    /// Returns the stored feed, or fails if it does not exist. Call this before proposing a change, so that a mistyped
-    /// name does not add a log entry that older releases cannot read.
+    /// Returns the stored feed, or fails if it does not exist.
+    ///
+    /// Call this before proposing a change. Otherwise even a request with a mistyped name would add a Raft log entry
+    /// that older releases cannot read.
     async fn stored(&self, key: &RulesetKey) -> Result<Feed, Status> {
         writable_state(&self.0, &key.tenant).await?.feed(key).cloned().ok_or_else(unknown)
     }
 
-    /// Returns a feed after a write.
+    /// Reads back a feed that was just written, for the response.
     fn current(&self, key: &RulesetKey) -> Result<v1::Feed, Status> {
         let feed = self.0.replica.view.read(|state| state.feed(key).cloned());
         let feed = feed.ok_or_else(|| Status::unavailable("the feed was just removed or moved"))?;

@@ -1,4 +1,4 @@
-//! Builds the configuration to store from a request that creates or updates a feed.
+//! Converts a request to create or update a feed into the configuration to store.
 
 use outbound::{FeedCredentials, Keyring};
 use protocol::{ConvertError, v1};
@@ -7,7 +7,8 @@ use types::{FeedSpec, Sealed, Tenant};
 
 use crate::grpc::outbound::{check_ca, invalid, keyring_status};
 
-/// Validates a request and seals its credentials. The result equals `stored` if the request changes nothing.
+/// Validates a request, encrypts its credentials, and returns the feed configuration to store. The result equals
+/// `stored` if the request changes nothing.
 pub(super) fn plan(
     keyring: &Keyring,
     tenant: &Tenant,

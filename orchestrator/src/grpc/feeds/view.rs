@@ -1,4 +1,4 @@
-//! Describes feeds for clients, without their credentials.
+//! Converts feeds to API responses, omitting credentials.
 
 use feeds::{PollOutcome, PollStatus};
 use protocol::v1;
@@ -7,7 +7,8 @@ use types::RulesetKey;
 
 use crate::grpc::outbound::approval;
 
-/// The text that viewers see instead of a feed's failure reason, which may quote rules and name matching files.
+/// The text shown to the viewer role in place of a feed's failure reason. The real reason may quote rules and name
+/// matching files.
 const HIDDEN_REASON: &str = "an analyst can see the reason";
 
 pub(super) fn feed(key: &RulesetKey, feed: &Feed, status: PollStatus, with_details: bool) -> v1::Feed {

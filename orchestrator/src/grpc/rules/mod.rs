@@ -1,4 +1,5 @@
-//! The `Rules` service: tests a draft on a worker, and saves a draft unless its ruleset has changed.
+//! The `Rules` service: tests draft rules on a worker, and saves drafts. A save fails if the ruleset has changed in the
+//! meantime.
 
 mod sample;
 
@@ -17,11 +18,12 @@ use crate::{auth::admit, leader::job, node::Node, storage::artifacts};
 const DEFAULT_SECONDS: u32 = 5;
 const MAX_SECONDS: u32 = 60;
 const MAX_CORPORA: usize = 64;
-/// Limits on the size of a test's sample, per second of the test's time limit.
+/// Limits on the size of the file sample for a rule test. Each limit is multiplied by the test's time limit in seconds.
 const FILES_PER_SECOND: u32 = 5_000;
 const SMALL_SEGMENTS_PER_SECOND: u32 = 400;
 const BYTES_PER_SECOND: u64 = 1 << 30;
-/// Time that a worker gets beyond the time limit, to compile thousands of rules and finish its last files.
+/// Extra time that a worker gets beyond a rule test's time limit, to compile thousands of rules and finish its last
+/// files.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);
@@ -56,7 +58,7 @@ impl rules_server::Rules for Service {
     }
 }
 
-/// Tests rules on a sample of a known-good corpus alone.
+/// Tests rules on a sample of a known-good corpus, without sampling any other corpus.
 pub(crate) async fn test_known_good(
     node: &Node,
     tenant: &Tenant,
@@ -116,7 +118,7 @@ fn time_limit(seconds: u32) -> Result<u32, Status> {
     }
 }
 
-/// The corpora of a test.
+/// The corpora selected for a rule test.
 struct Selection {
     hunted: Vec<(CorpusId, Name)>,
     known_good: Option<(CorpusId, Name)>,
@@ -154,7 +156,8 @@ impl Selection {
         known_good.chain(hunted).collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns the sample of each corpus that workers may read, and a result for each suspended one.
+    /// Samples the files of the selected corpora. Returns a sample for each readable corpus, and an error result for
+    /// each suspended corpus.
     fn sample(&self, state: &State, seconds: u32, seed: u32) -> (Vec<v1::CorpusSample>, Vec<v1::SampleResult>) {
         let (mut samples, mut suspended) = (Vec::new(), Vec::new());
         let hunted = self.hunted.iter().map(|corpus| (corpus, false));

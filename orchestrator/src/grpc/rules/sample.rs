@@ -19,8 +19,10 @@ pub(super) struct SampleSize {
     pub(super) small_segments: f64,
 }
 
-/// Returns a sample of the files that are not gone, and their totals. Runs in O(segments + gone files + sampled
-/// segments × their files).
+/// Returns a random sample of the corpus's files, with totals for the whole corpus. Excludes gone files, which were
+/// deleted or changed.
+///
+/// Runs in O(segments + gone files + sampled segments × files per segment).
 pub(super) fn of(corpus: &Corpus, size: SampleSize, seed: u32) -> v1::CorpusSample {
     let (ordinals, mut present): (Vec<_>, Vec<u32>) =
         corpus.segments().map(|(ordinal, segment)| (ordinal, segment.files)).unzip();
@@ -50,8 +52,9 @@ pub(super) fn of(corpus: &Corpus, size: SampleSize, seed: u32) -> v1::CorpusSamp
     }
 }
 
-/// Selects files, given the number of files in each segment. Returns positions in `segments`, each with
-/// the positions of its selected files.
+/// Selects the files to sample. `segments` holds the number of files in each segment.
+///
+/// Returns pairs of an index into `segments` and the indexes of the files selected from that segment.
 fn select(segments: &[u32], size: SampleSize, seed: u32) -> Vec<(u32, Vec<u32>)> {
     let nonempty = || (0..).zip(segments.iter().copied()).filter(|(_, files)| *files > 0);
     let total: f64 = nonempty().map(|(_, files)| f64::from(files)).sum();

@@ -17,7 +17,8 @@ use super::{gate, orders};
 use crate::{auth::admit, node::Node};
 
 const MAX_CORPORA: usize = 64;
-/// Time after which a worker starts no more files. Other on-demand requests get their turn between two pages.
+/// Time budget for one page of a search. After this time the worker starts no more files, so that other on-demand
+/// requests can run between pages.
 const PAGE_TIME_MS: u64 = 2000;
 /// Timeout for a worker to search one page. This timeout plus the wait for a free worker must stay below the router's
 /// timeout of 120 s.
@@ -73,7 +74,7 @@ async fn search(
     }
 }
 
-/// Returns the named corpora, or all of the tenant's if `names` is empty.
+/// Returns the named corpora, or all of the tenant's corpora if `names` is empty.
 fn select(state: &State, tenant: &Tenant, names: &[String]) -> Result<BTreeMap<CorpusId, Name>, Status> {
     if names.len() > MAX_CORPORA {
         return Err(Status::invalid_argument(format!("a search can name at most {MAX_CORPORA} corpora")));

@@ -12,10 +12,11 @@ use types::{CorpusId, Name, SegmentDescriptor, SegmentOrdinal};
 
 use crate::leader::job;
 
-/// Maximum number of segments in an order. Their lists of gone files take at most 4 MiB.
+/// Maximum number of segments in one search request to a worker. The request lists each segment's deleted or changed
+/// files, and this limit keeps those lists within 4 MiB.
 const MAX_SEGMENTS: usize = 512;
 
-/// The first file that has not been searched.
+/// The position of a search: the first file that has not been searched yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Cursor {
     corpus: u32,
@@ -43,11 +44,11 @@ impl Cursor {
     }
 }
 
-/// The next segments of one corpus.
+/// One page of a search: the next segments to search, all from one corpus.
 pub(super) struct Page {
     id: CorpusId,
     pub(super) name: Name,
-    /// `None` if the corpus is suspended.
+    /// The corpus to search, or `None` if it is suspended.
     pub(super) corpus: Option<v1::CorpusRef>,
     pub(super) segments: Vec<v1::SearchSegment>,
     /// Number of files from the cursor to the end of this corpus.
@@ -88,13 +89,14 @@ impl Page {
         })
     }
 
-    /// Adds the cursor and the number of remaining files to a worker's result.
+    /// Builds the response from a worker's search result. Adds the cursor for the next page and the number of remaining
+    /// files.
     pub(super) fn finish(&self, report: v1::SearchReport) -> v1::SearchResponse {
         let next = Cursor { corpus: self.id.0, segment: report.next_segment, file: report.next_file };
         self.continue_at(next, report.page.unwrap_or_default())
     }
 
-    /// Counts the rest of the corpus as unreadable.
+    /// Returns a response that skips a suspended corpus and counts its remaining files as unreadable.
     pub(super) fn skip_suspended(&self) -> v1::SearchResponse {
         let response = v1::SearchResponse {
             counts: Some(v1::SearchCounts { unreadable_files: self.corpus_files, ..Default::default() }),

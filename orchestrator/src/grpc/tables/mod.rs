@@ -1,5 +1,5 @@
-//! The `Tables` service, which exposes the state to SQL clients. Rows are generated from a frozen view on a blocking
-//! thread, at the pace of the client.
+//! The `Tables` service, which exposes the replicated state to SQL clients. A blocking thread generates rows from a
+//! snapshot of the state, only as fast as the client reads them.
 
 mod rows;
 
@@ -32,8 +32,8 @@ const ROWS_PER_MESSAGE: usize = 256;
 const QUEUE_CAPACITY: usize = 4;
 /// Timeout for the client to consume a message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for reaching the requested log index. A follower normally lags by a heartbeat, and by seconds after heavy
-/// load.
+/// Timeout for this member to apply the Raft log up to the index that the client requested. A follower normally lags by
+/// one heartbeat interval, but can lag by seconds after heavy load.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);

@@ -19,18 +19,24 @@ use types::{LeaseId, SessionId, Tenant, Timestamp};
 
 use super::{job, sessions::Sessions};
 
-/// Minimum age of a job before it is split. Most younger jobs finish before a borrower could start.
+/// Minimum age of a job before idle workers may take over parts of it. Most younger jobs finish before a second worker
+/// could start.
 const SPLIT_AFTER_MS: u64 = 200;
-/// Timeout for an owner's offer.
+/// Timeout for a job's owner to offer part of the job to an idle worker.
 const OFFER_TIMEOUT_MS: u64 = 5_000;
-/// Delay before an owner that had nothing to lend is asked again. The owner may still be compiling its rules.
+/// Delay before a busy worker is asked again to share a job, after it had no work to offer. The worker may still be
+/// compiling its rules.
 const OWNER_BACKOFF_MS: u64 = 300;
-/// Backoff for a borrower that returns no results. The borrower may be unable to read the corpus, and would otherwise
-/// keep taking pieces that other workers could scan.
+/// Time for which a worker may not steal work, after it returned no results for stolen work.
+///
+/// The worker may be unable to read the corpus. Without the backoff, it would keep taking files that other workers
+/// could scan.
 const BORROWER_BACKOFF_MS: u64 = 10_000;
-/// Maximum number of borrowers per owner. Each has one message of at most [`MAX_PIECE_BYTES`] in flight.
+/// Maximum number of workers (borrowers) that steal work from the same worker at once. Each borrower has one message of
+/// at most [`MAX_PIECE_BYTES`] in flight.
 const MAX_BORROWERS: u64 = 32;
-/// Maximum number of pairings per tick, so that thousands of idle workers do not stall the driver.
+/// Maximum number of idle workers to pair with busy workers per tick. Keeps thousands of idle workers from stalling the
+/// leader's event loop.
 const PAIRS_PER_TICK: usize = 256;
 const MAX_FORMAT_BYTES: usize = 256;
 
@@ -38,13 +44,13 @@ const MAX_FORMAT_BYTES: usize = 256;
 pub(super) struct StealCoordinator {
     /// Sessions that take part in work stealing.
     workers: BTreeMap<SessionId, Worker>,
-    /// Loans, keyed by borrower.
+    /// The work that is currently being stolen, keyed by the session of the worker that takes the work.
     loans: BTreeMap<SessionId, Loan>,
 }
 
 struct Worker {
     format: String,
-    /// The only tenant whose files the worker may borrow, if the worker is restricted to one.
+    /// The only tenant whose work this worker may steal. `None` if the worker serves all tenants.
     tenant: Option<Tenant>,
     lends_from: Timestamp,
     borrows_from: Timestamp,
@@ -62,7 +68,7 @@ enum Stage {
     Lent { lease: LeaseId },
 }
 
-/// The splittable jobs of one session.
+/// The jobs of one worker session that idle workers could help with.
 #[derive(Default)]
 struct Backlog {
     leases: Vec<LeaseId>,
@@ -71,7 +77,8 @@ struct Backlog {
 }
 
 impl StealCoordinator {
-    /// Registers a session's new stream and drops its loan, because messages on the old stream may be lost.
+    /// Registers a worker's new stream. Forgets any work that the worker was stealing, because messages on the old
+    /// stream may have been lost.
     pub(super) fn attach(&mut self, session: SessionId, format: String, tenant: Option<Tenant>) {
         self.remove(session);
         if (1..=MAX_FORMAT_BYTES).contains(&format.len()) {
@@ -85,10 +92,10 @@ impl StealCoordinator {
         self.loans.remove(&session);
     }
 
-    /// Removes finished and expired loans, and pairs each idle worker with the owner that has the most bytes per
-    /// worker.
+    /// Removes finished and expired work-stealing assignments, then pairs idle workers with busy workers. Each idle
+    /// worker helps the busy worker whose jobs have the most bytes per participating worker.
     ///
-    /// Runs in O(loans + free sessions), plus O(leases) while any worker is idle.
+    /// Runs in O(assignments + free sessions), plus O(leases) while any worker is idle.
     pub(super) fn tick(&mut self, state: &State, now: Timestamp, sessions: &mut Sessions) {
         self.loans.retain(|borrower, loan| match loan.stage {
             Stage::Requested { until } => now < until,
@@ -126,7 +133,8 @@ impl StealCoordinator {
         }
     }
 
-    /// Asks owners for pieces on behalf of at most `limit` idle workers. Returns the number of requests.
+    /// Asks busy workers to share parts of their jobs with at most `limit` idle workers. Returns the number of requests
+    /// sent.
     fn pair(
         &mut self,
         now: Timestamp,
@@ -154,8 +162,8 @@ impl StealCoordinator {
         pairs.len()
     }
 
-    /// Handles an owner's response to [`v1::AskForPiece`]. The job sent to the borrower is built from the state, not
-    /// taken from the owner.
+    /// Handles a busy worker's offer of part of its job, in response to [`v1::AskForPiece`]. The job description for
+    /// the idle worker is built from the replicated state, not taken from the offer.
     pub(super) fn on_offer(
         &mut self,
         state: &State,
@@ -187,7 +195,7 @@ impl StealCoordinator {
         }
     }
 
-    /// Forwards a borrower's results, and immediately asks the same owner for another piece.
+    /// Forwards the results of stolen work to the job's owner, and immediately asks the owner to share more work.
     pub(super) fn on_done(
         &mut self,
         state: &State,
@@ -243,7 +251,8 @@ impl StealCoordinator {
         self.workers.get(&session).is_some_and(|worker| worker.lends_from <= now) && sessions.has_stream(session)
     }
 
-    /// Returns the splittable jobs of each session that can lend now.
+    /// Returns the jobs that idle workers could help with, grouped by the owner's session. Skips owners that cannot
+    /// share work right now.
     fn backlogs(
         &self,
         state: &State,
@@ -269,14 +278,17 @@ impl StealCoordinator {
 }
 
 impl Backlog {
-    /// Returns the owner's priority for the next borrower (highest first), or `None` at the borrower limit.
+    /// Returns the priority of a job owner for help from the next idle worker. More bytes per participating worker mean
+    /// a higher priority. Returns `None` if the owner already has `MAX_BORROWERS` helpers.
     fn rank(&self, owner: SessionId) -> Option<(u64, SessionId)> {
         (self.borrowers < MAX_BORROWERS).then(|| (self.bytes / (self.borrowers + 1), owner))
     }
 }
 
-/// Returns the size of the lease's segment if the job may be split. Jobs of a tenant with a job quota are never split,
-/// because the quota also limits how many workers read its storage.
+/// Returns the size of the lease's segment, or `None` if the job may not be split among workers.
+///
+/// Jobs are never split if their tenant has a job quota, because the quota also limits how many workers read the
+/// tenant's storage.
 fn splittable_bytes(state: &State, now: Timestamp, lease: &Lease) -> Option<u64> {
     let Work::Scan { corpus, segment, .. } = &lease.work else { return None };
     let corpus = state.corpus(*corpus)?;

@@ -12,9 +12,11 @@ use crate::{
     raft::{LogId, SnapshotMeta, StoredMembership, Vote, log_store::LogStore, snapshot},
 };
 
-/// The first index of a restored log is a multiple of this step. Lease and session IDs are log indexes, and the lost
-/// cluster may have issued more IDs after the backup. Objects and workers may still refer to those IDs, so the restored
-/// cluster must never reuse them.
+/// Alignment of the first Raft log index after a restore.
+///
+/// Lease and session IDs are log indexes, and the lost cluster may have issued more IDs after the backup. Stored
+/// objects and workers may still refer to those IDs. To avoid reusing them, the restored log skips ahead to a multiple
+/// of this value.
 const INDEX_STEP: u64 = 1 << 32;
 
 /// Returns the first log index of a cluster restored from a backup at `index`. The result depends on a hash of the
@@ -24,8 +26,8 @@ fn first_index(index: u64, cluster_id: &str) -> u64 {
     (index / INDEX_STEP + 1 + u64::from(u16::from_be_bytes([high, low]))) * INDEX_STEP
 }
 
-/// Returns the log index at which a cluster was restored, given any `index` that its log has reached since. Returns 0
-/// if the cluster was never restored.
+/// Returns the log index at which a restored cluster started, or 0 if the cluster was never restored. `index` is any
+/// log index since the restore.
 pub(crate) fn first_index_since_restore(index: u64) -> u64 {
     index - index % INDEX_STEP
 }
@@ -102,8 +104,10 @@ async fn fetch(options: &RestoreOptions<'_>) -> Result<(Backup, bytes::Bytes), E
     Ok((backup, bytes))
 }
 
-/// Ends all sessions and their leases, and allocates a node ID that the lost cluster did not use. In a cell, also
-/// suspends all tenants, because they may have moved since the backup.
+/// Prepares a restored state for the new cluster. Ends all sessions and their leases, and allocates a node ID that the
+/// lost cluster did not use.
+///
+/// If the cluster is a cell, also suspends all tenants, which may have moved to other cells since the backup.
 fn reset_for_new_cluster(mut state: State, index: u64) -> (State, u64) {
     let stamp = Stamp { index, at: state.now(), first_slot: 0 };
     state.apply(stamp, Command::Cell(CellCommand::SuspendTenants)); // rejected without effect outside a site

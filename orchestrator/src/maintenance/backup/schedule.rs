@@ -171,9 +171,10 @@ impl BackupRunner {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(LastBackup { outcome, ended_at_ms });
     }
 
-    /// Takes a backup whenever the interval elapses or the log has grown enough, while this node is the leader. The
-    /// schedule continues from the newest backup, even if a previous leader wrote it. Returns when `stop` is cancelled
-    /// and no backup is running.
+    /// Takes scheduled backups while this node is the leader.
+    ///
+    /// A backup is due when the interval elapses or the log has grown enough. The interval counts from the newest
+    /// backup, even if a previous leader wrote that backup. Returns once `stop` is cancelled and no backup is running.
     pub(crate) async fn backup_loop(&self, schedule: Schedule, stop: &CancellationToken) {
         let Schedule { url, interval: period, log_bytes, keep } = schedule;
         let mut tick = interval(POLL_INTERVAL);
@@ -227,16 +228,19 @@ impl BackupRunner {
     }
 }
 
-/// Returns whether the state is unchanged between a backup's log index, `backed_up`, and the log index `index`. The
-/// audit record of the pruning that followed the backup does not count as a change. If it did, an idle cluster would
-/// replace its older backups with copies of one state.
+/// Returns whether the state is unchanged between a backup's log index, `backed_up`, and the log index `index`.
+///
+/// Pruning old backups writes an audit record, which does not count as a change. Otherwise each backup would cause
+/// another, and an idle cluster would replace its older backups with copies of the same state.
 fn is_up_to_date(backed_up: u64, index: u64, state: &State) -> bool {
     let is_pruning = || state.audit_after(backed_up).map(|record| record.action.call.as_str()).eq([AUDIT_CALL]);
     index == backed_up || (index.checked_sub(backed_up) == Some(1) && is_pruning())
 }
 
-/// Returns the retry delay after a failure. If the backup was written and only pruning failed, the delay lasts until
-/// the next backup is due, because pruning would probably fail again.
+/// Returns the retry delay after a failed backup.
+///
+/// If only the pruning of old backups failed, waits until the next regular backup. An earlier attempt to prune would
+/// probably fail again.
 fn retry_delay(period: Duration, until_next: Duration) -> Duration {
     until_next.max(period.min(RETRY_DELAY))
 }

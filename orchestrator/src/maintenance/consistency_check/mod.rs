@@ -26,11 +26,13 @@ pub(crate) use replay::{ReplayStart, replay};
 
 const DEFAULT_TIME_LIMIT: Duration = Duration::from_secs(60);
 const MAX_TIME_LIMIT: Duration = Duration::from_secs(3600);
-/// Time that a request waits for a running check, which is usually a short scheduled one.
+/// Maximum time that a requested consistency check waits for a running check to finish. The running check is usually a
+/// short, scheduled check.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum delay of the first scheduled check, so that a member that often restarts is still checked.
 const MAX_FIRST_DELAY: Duration = Duration::from_secs(3600);
-/// Minimum pause after a scheduled check, as a multiple of its duration. Limits the checks to 10% of a core.
+/// Minimum pause after a scheduled check, as a multiple of the time that the check took. Limits the checks to 10% of a
+/// core.
 const COOLDOWN_FACTOR: u32 = 9;
 
 /// Runs consistency checks on this member.
@@ -47,8 +49,8 @@ impl ConsistencyCheck {
         Self { replica, metrics, permit: Arc::new(Semaphore::new(1)) }
     }
 
-    /// Runs a consistency check for about `time_limit` (zero means 60 s). Entries not replayed by then are not checked,
-    /// but the whole state always is.
+    /// Runs a consistency check for about `time_limit` (zero means 60 s). The limit only cuts the log replay short. The
+    /// state itself is always checked in full.
     pub(crate) async fn run(&self, time_limit: Duration) -> Result<v1::CheckResponse, Status> {
         let Ok(Ok(permit)) = timeout(QUEUE_TIMEOUT, Arc::clone(&self.permit).acquire_owned()).await else {
             let message = "a consistency check is already running on this member; try again later";
@@ -59,7 +61,7 @@ impl ConsistencyCheck {
         checked.map_err(|error| Status::internal(format!("the consistency check failed: {error}")))
     }
 
-    /// Runs a check every `interval`. A leader leaves this to the other members, if there are any.
+    /// Runs a consistency check every `interval`. The leader skips these checks unless it is the only member.
     pub(crate) async fn check_loop(&self, interval: Duration) {
         self.metrics.set_check_interval(interval);
         let (mut pause, mut previous) = (interval.min(MAX_FIRST_DELAY), None::<ReplayStart>);

@@ -16,19 +16,19 @@ use tokio::time::Instant;
 
 use crate::raft::{LogEntry, log_store::LogStore};
 
-/// Maximum number of differences to describe. All are counted.
+/// Maximum number of differences to describe in the report. Further differences are only counted.
 const MAX_EXAMPLES: usize = 20;
 
-/// Bounds on the memory of a replay, apart from its copies of the state.
+/// Memory limits for replaying the log. They do not cover the replay's copies of the state.
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
     /// Maximum number of rows in the reference model.
     pub(super) rows: u64,
-    /// Estimated size of the commands in a window.
+    /// Limit on the estimated size of the log commands that are loaded at once (a window).
     pub(super) window_bytes: usize,
 }
 
-/// 100,000 rows of 300 bytes and the window take about 60 MB.
+/// The default memory limits. 100,000 model rows of 300 bytes, plus the loaded log entries, take about 60 MB.
 const LIMITS: Limits = Limits { rows: 100_000, window_bytes: 32 << 20 };
 
 /// The starting point of a replay: the empty state, the latest snapshot, or the end of the previous check.
@@ -37,7 +37,8 @@ pub(crate) struct ReplayStart {
     pub(crate) state: State,
 }
 
-/// Replays the log from `start` and compares the results. `applied` is this member's applied index and state.
+/// Replays the Raft log from `start`, and compares the results with the reference model and with this member's state.
+/// `applied` is this member's applied index and state.
 pub(crate) fn replay(
     log: &LogStore,
     start: ReplayStart,
@@ -85,7 +86,8 @@ struct Replay {
 #[derive(Default)]
 struct Window {
     entries: Vec<Option<LogEntry>>,
-    /// The entry that ended the window because it cannot be checked slice by slice, if any.
+    /// The log entry that ended this window early, if any. Such an entry cannot be checked against one part (slice) of
+    /// the state at a time, so it is applied separately.
     barrier: Option<LogEntry>,
 }
 
@@ -109,7 +111,7 @@ impl Replay {
         }
     }
 
-    /// Reads the next entries. Returns none if the log was purged during the check.
+    /// Reads the next batch of log entries. The batch is empty if the log was purged during the check.
     fn read_window(&self, log: &LogStore) -> io::Result<Window> {
         let (mut window, mut next, mut bytes) = (Window::default(), self.next, 0);
         let (mut rows, mut has_merge) = (Slice::rows_in(&self.state), false);
@@ -141,7 +143,8 @@ impl Replay {
         Ok(window)
     }
 
-    /// Checks every slice against as many of the entries as the deadline allows, and advances past those.
+    /// Replays `entries` against each part (slice) of the state in turn. Checks as many entries as the deadline allows,
+    /// and advances the replay past the checked entries.
     fn check_window(&mut self, mut entries: &[Option<LogEntry>]) {
         let added: u64 = entries.iter().flatten().flat_map(|entry| &entry.commands).map(Slice::rows_added_by).sum();
         let slices = Slice::divide(Slice::rows_in(&self.state) + added, self.limits.rows);
@@ -174,7 +177,8 @@ impl Replay {
     }
 }
 
-/// Applies an entry to the whole state and to the slice, and describes each command whose events differ.
+/// Applies a log entry to the real state (`whole`) and to the reference model of one part of the state (`check`).
+/// Returns a description of each command for which the two produce different events.
 fn follow(index: u64, entry: &LogEntry, whole: &mut State, check: &mut SliceCheck) -> Vec<String> {
     let mut stamps = Vec::with_capacity(entry.commands.len());
     let events = entry.clone().apply(index, whole, |stamp, _| stamps.push(stamp));

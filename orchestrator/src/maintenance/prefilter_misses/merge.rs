@@ -1,8 +1,9 @@
-//! Exchanges prefilter false negatives between the source and target cells of a move.
+//! Exchanges known prefilter false negatives between the source and target cells when a tenant moves.
 //!
-//! The target must bypass the prefilter for every unit for which the source bypasses it. The target must also rescan
-//! the tenant's results that predate the source's detection of a false negative, even if the target detected the same
-//! false negative earlier.
+//! The source bypasses the prefilter for the affected rule units, and the target must do the same.
+//!
+//! The tenant's results are unreliable up to the time at which the source detected a false negative. The target must
+//! redo those scans, even if its own detection of the same false negative was earlier.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,10 +17,11 @@ use types::{Digest, Timestamp};
 use super::{Detection, Error, MissTracker};
 
 const FORMAT: u32 = 1;
-/// Maximum compare-and-swap attempts. Workers write the same object, but rarely.
+/// Maximum number of compare-and-swap attempts to update the stored list of false negatives. Workers also write the
+/// list, but rarely.
 const MAX_ATTEMPTS: u32 = 20;
 
-/// The content of [`keys::PREFILTER_MISSES`].
+/// The known prefilter false negatives, as stored in [`keys::PREFILTER_MISSES`].
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Misses {
     format: u32,
@@ -32,7 +34,8 @@ struct Miss {
     /// Rulesets for which a worker has already requested a rescan, as `TENANT/NAME`.
     #[serde(rename = "hunted_again")]
     rescanned: BTreeSet<String>,
-    /// The sending cell's results from before this time may lack the unit's findings. Never stored.
+    /// The time at which the sending cell noticed the false negative. That cell's earlier scan results may lack the
+    /// affected rule's findings. This field is sent between cells but never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     noticed_at: Option<Timestamp>,
 }
@@ -48,7 +51,10 @@ impl Misses {
         }
     }
 
-    /// Adds the units of `other`. A known unit keeps its time, because a new time would cause another rescan.
+    /// Merges the false negatives of `other` into this list.
+    ///
+    /// A rule unit that is already listed keeps its detection time. The leader would treat a changed detection time as
+    /// a new false negative, and would rescan again.
     fn extend(&mut self, other: &Self) {
         for (unit, miss) in &other.units {
             let own = self.units.entry(*unit).or_insert_with(|| Miss { noticed_at: None, ..miss.clone() });
@@ -58,8 +64,9 @@ impl Misses {
 }
 
 impl MissTracker {
-    /// Adds the false negatives of another cell, and commits the rescans that they require. Returns all false
-    /// negatives in the same form, or nothing if there are none.
+    /// Merges another cell's prefilter false negatives, given as `json`, and commits the necessary rescans.
+    ///
+    /// Returns the merged list in the same JSON format. Returns an empty vector if there are no false negatives.
     pub(crate) async fn merge(&self, json: &[u8]) -> Result<Vec<u8>, Status> {
         let arriving = Misses::parse(json)
             .map_err(|reason| Status::invalid_argument(format!("failed to parse the false negatives: {reason}")))?;
@@ -78,8 +85,10 @@ impl MissTracker {
     }
 }
 
-/// Returns the detection time to send to the target cell: the latest of this cell's own time and the times recorded for
-/// departing tenants.
+/// Returns the detection time of a false negative, to be sent to the cell that tenants are moving to.
+///
+/// A departing tenant may have its own detection time from a previous cell. The result is the latest of these times and
+/// this cell's detection time.
 fn for_departing_tenants(state: &State, detection: &Detection) -> Timestamp {
     let departing = state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_owner() && tenancy.move_epoch > 0);
     departing.map(|(tenant, _)| detection.noticed_for(tenant)).fold(detection.noticed_at, Timestamp::max)

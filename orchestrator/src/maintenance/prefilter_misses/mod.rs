@@ -1,8 +1,8 @@
-//! Rescans every hunt that contains a unit with a prefilter false negative.
+//! Rescans the hunts affected by a prefilter false negative, in which the prefilter wrongly skipped a rule unit.
 //!
-//! Workers record such units in object storage and request a rescan of the rulesets in their current job. The leader
-//! handles all other hunts, including those that are caught up, paused or reactivated later. It uses only cluster time,
-//! because workers' clocks are unreliable.
+//! A worker records the affected unit in object storage, and requests a rescan of the rulesets in its current job. The
+//! leader handles all other hunts with that unit, including hunts that are caught up, paused or reactivated later. The
+//! leader uses only cluster time, because workers' clocks are unreliable.
 
 mod merge;
 
@@ -21,7 +21,8 @@ use types::{CorpusId, Digest, RulesetId, Tenant, Timestamp};
 use super::Rescans;
 use crate::cluster::Replica;
 
-/// Interval between polls. While there are no false negatives, a poll costs one storage request.
+/// Interval between checks of object storage for new false negatives. While there are no false negatives, a check costs
+/// one storage request.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -36,27 +37,32 @@ struct PrefilterMiss {
     found_at_ms: u64,
 }
 
-/// The time at which a leader first saw a unit's false negative. [`keys::PREFILTER_MISSES_SEEN`] holds one per unit.
+/// A record of when a leader first saw a rule unit's prefilter false negative. [`keys::PREFILTER_MISSES_SEEN`] holds
+/// one record per unit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Detection {
-    /// Detection time by the worker's clock. Used only to recognise that a unit was reported again after the workers'
-    /// list of false negatives was cleared.
+    /// Detection time by the worker's clock.
+    ///
+    /// Used only to tell reports apart. A changed value means that the workers' list of false negatives was cleared and
+    /// the unit was reported again.
     found_at_ms: u64,
     /// Cluster time at which the leader saw the false negative. Earlier results may lack the unit's findings.
     noticed_at: Timestamp,
-    /// The time at which a tenant's previous cell saw the false negative, for each tenant where that is later than
-    /// `noticed_at`.
+    /// For tenants that moved here, the time at which their previous cell saw the false negative. Holds only times
+    /// later than `noticed_at`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     imported: BTreeMap<Tenant, Timestamp>,
 }
 
 impl Detection {
-    /// Returns the time before which the tenant's results may lack the unit's findings.
+    /// Returns the false negative's detection time for this tenant. The tenant's earlier scan results may lack the
+    /// affected rule's findings.
     fn noticed_for(&self, tenant: &Tenant) -> Timestamp {
         self.imported.get(tenant).copied().unwrap_or(self.noticed_at)
     }
 
-    /// Records, for each tenant that is being imported, when its source cell saw the false negative.
+    /// Records the time at which a move's source cell saw the false negative. Applies to every tenant that is currently
+    /// moving to this cell.
     fn record_at_source(&mut self, state: &State, noticed_at: Timestamp) {
         for (tenant, _) in state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing()) {
             if noticed_at > self.noticed_for(tenant) {
@@ -83,7 +89,7 @@ pub(crate) struct MissTracker {
     replica: Arc<Replica>,
     store: Store,
     rescans: Rescans,
-    /// Allows one poll at a time, because each may rewrite the detections.
+    /// Allows one poll at a time, because each poll may rewrite the stored detection times.
     polling: Mutex<()>,
 }
 
@@ -134,8 +140,8 @@ impl MissTracker {
     }
 }
 
-/// Stores the time at which the leader noticed each newly reported unit, so that the next leader does not repeat the
-/// rescans.
+/// Stores the time at which the leader noticed each new false negative. The stored times keep the next leader from
+/// repeating the rescans.
 async fn record_detections(
     store: &Store,
     state: &State,
@@ -166,11 +172,11 @@ async fn record_detections(
     Ok(detections)
 }
 
-/// Returns the hunts that may have results from before a false negative was noticed, grouped by the time at which their
-/// most recent false negative was noticed.
+/// Returns the hunts that need a rescan because their results may predate the detection of a false negative. The map
+/// key is the latest detection time that affects the hunt.
 ///
-/// Skips ended hunts until they resume, because their results would not be replaced. Also skips tenants for which this
-/// cell does not accept writes.
+/// Skips ended hunts, because a rescan would not replace their results until they resume. Also skips tenants for which
+/// this cell does not accept writes.
 fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Vec<(CorpusId, RulesetId)>> {
     let mut latest: BTreeMap<(CorpusId, RulesetId), Timestamp> = BTreeMap::new();
     for (unit, detection) in detections {
@@ -190,7 +196,8 @@ fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Ve
     stale
 }
 
-/// Returns the hunts whose current version contains `unit`, each with a lower bound on the time of its results.
+/// Returns the hunts whose current ruleset version contains `unit`. Each hunt comes with the earliest time at which any
+/// of its results could have been produced.
 fn hunts_with(state: &State, unit: Digest) -> Vec<((CorpusId, RulesetId), Timestamp)> {
     let has_unit = |id: RulesetId| state.ruleset(id).is_some_and(|it| it.units().binary_search(&unit).is_ok());
     let mut hunts = Vec::new();

@@ -1,6 +1,7 @@
-//! Deletes replaced catalogs, even if no retention period is set.
+//! Deletes replaced catalogs, even if no retention period is set. A catalog lists the files in one key range of a
+//! corpus.
 //!
-//! Each listing of a changed key range writes a new catalog. The old one holds no history and no backup needs it.
+//! Each listing of a changed key range writes a new catalog. The old catalog is not needed for history or for backups.
 
 use std::time::Duration;
 

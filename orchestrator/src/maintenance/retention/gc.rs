@@ -27,8 +27,9 @@ use crate::cell::Deletions;
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// Number of objects per batch of deletions. Before each batch, the collector confirms that its plan is still valid.
 const BATCH_SIZE: usize = 256;
-/// Minimum retention of unreferenced manifests and sources, regardless of the storage's clock. A newly written manifest
-/// or source is referenced by the state within minutes.
+/// Minimum time for which unreferenced manifests and ruleset sources are kept, regardless of the storage's clock.
+///
+/// These objects are written before the state references them, and the reference follows within minutes.
 const MIN_RETENTION_MS: u64 = 3_600_000;
 
 pub(crate) struct GarbageCollector<'a> {
@@ -45,7 +46,7 @@ pub(crate) struct GarbageCollector<'a> {
 pub(crate) enum SweepError {
     #[error(transparent)]
     Storage(#[from] store::Error),
-    /// The leader changed, or a tenant began to move here.
+    /// Garbage collection stopped because the leader changed, or because a tenant began moving to this cell.
     #[error(transparent)]
     Interrupted(#[from] Status),
 }
@@ -57,7 +58,7 @@ pub(crate) struct Usage {
     pub(crate) bytes: u64,
 }
 
-/// Statistics of a collection.
+/// Statistics of one garbage collection run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct GcStats {
     pub(crate) removed: Usage,
@@ -65,11 +66,12 @@ pub(crate) struct GcStats {
     pub(crate) waiting: Usage,
 }
 
-/// The referenced objects that cannot be looked up in the state by their keys.
+/// An index of stored objects that are still in use. Covers the kinds of object whose storage key is not enough to find
+/// the reference in the state.
 struct LiveSet<'a> {
     manifests: BTreeSet<Digest>,
     rulesets: BTreeSet<Digest>,
-    /// Content indexes, by format and manifest.
+    /// The content indexes in use, as pairs of index format version and manifest digest.
     indexes: BTreeSet<(u32, Digest)>,
     /// The findings that alerts need, by tenant, ruleset and lease.
     for_alerts: BTreeSet<(&'a Tenant, &'a Name, LeaseId)>,
@@ -106,12 +108,12 @@ impl<'a> LiveSet<'a> {
 /// The time at which each object was first seen unreferenced, by key.
 type Marks = BTreeMap<String, Timestamp>;
 
-/// The result of one pass over object storage.
+/// A garbage collection plan, computed by listing the object storage once.
 pub(crate) struct Plan {
     pub(crate) stats: GcStats,
     overdue: Vec<ObjectInfo>,
     waiting: Marks,
-    /// Keys of the existing mark files.
+    /// Storage keys of the existing mark files, which record when each object was first seen unreferenced.
     mark_files: Vec<String>,
 }
 
@@ -187,7 +189,8 @@ impl GarbageCollector<'_> {
         started.min().unwrap_or(self.now)
     }
 
-    /// Deletes the objects that are due, and marks the remaining unreferenced ones.
+    /// Deletes the objects whose retention period has ended. For the other unreferenced objects, records when they were
+    /// first seen unreferenced.
     pub(crate) async fn sweep(&self, store: &Store, plan: Plan, deletions: &Deletions) -> Result<(), SweepError> {
         for batch in plan.overdue.chunks(BATCH_SIZE) {
             let _permit = deletions.permit(self.state).await?;
@@ -196,7 +199,10 @@ impl GarbageCollector<'_> {
         Ok(self.write_marks(store, &plan.waiting, plan.mark_files).await?)
     }
 
-    /// Returns whether an object is garbage. `first_listing` is the result of [`Self::first_listing`].
+    /// Returns whether an object is garbage.
+    ///
+    /// `first_listing` is the start time of the oldest running job that writes manifests. Newer manifests are kept,
+    /// because the state may not reference them yet.
     fn is_garbage(&self, object: &ObjectInfo, live: &LiveSet<'_>, first_listing: Timestamp) -> bool {
         if let Some(attempt) = keys::Attempt::parse(&object.key) {
             return !self.may_be_referenced(&attempt) && !live.is_needed_for_alerts(&attempt);
@@ -211,7 +217,8 @@ impl GarbageCollector<'_> {
         is_unreferenced && object.written_at_ms < first_listing.0
     }
 
-    /// Returns whether the state references an object that a scan or a merge wrote, or may reference it later.
+    /// Returns whether the output object of a scan or compaction is in use. Also returns `true` if the state could
+    /// still reference the object later.
     fn may_be_referenced(&self, attempt: &keys::Attempt) -> bool {
         let keys::Attempt { ruleset, version, corpus, segment, lease, is_findings } = attempt;
         // If another cell owns the tenant, no future lease here can reference the object. Should the tenant start
@@ -231,7 +238,8 @@ impl GarbageCollector<'_> {
         is_referenced || (!is_findings && coverage.done_version(*segment) == Some(*version))
     }
 
-    /// Writes a new mark file and deletes the previous ones.
+    /// Writes a new mark file, which records when each object was first seen unreferenced. Then deletes the previous
+    /// mark files.
     async fn write_marks(&self, store: &Store, waiting: &Marks, before: Vec<String>) -> Result<(), store::Error> {
         let now = keys::gc_candidates(self.now);
         if !waiting.is_empty() {
@@ -245,8 +253,10 @@ impl GarbageCollector<'_> {
     }
 }
 
-/// Deletes the listed objects. Skips an object that may have been rewritten since it was listed, because the state may
-/// soon reference it.
+/// Deletes the objects in `listed`.
+///
+/// Skips any object that may have been rewritten since the listing. The state may be about to reference a rewritten
+/// object.
 async fn remove(store: &Store, listed: Vec<ObjectInfo>) -> Result<(), store::Error> {
     let removals = stream::iter(listed).map(async |listed: ObjectInfo| match store.stat(&listed.key).await? {
         Some(now) if (1..=listed.written_at_ms).contains(&now.written_at_ms) => store.remove(&listed.key).await,
@@ -255,7 +265,10 @@ async fn remove(store: &Store, listed: Vec<ObjectInfo>) -> Result<(), store::Err
     removals.buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect().await
 }
 
-/// Returns the marks and the keys of their files. There are several files if a leader failed while replacing them.
+/// Reads the mark files, which record when each object was first seen unreferenced. Returns these times and the keys of
+/// the mark files.
+///
+/// There can be several mark files if a leader failed while replacing the old file.
 async fn read_marks(store: &Store) -> Result<(Marks, Vec<String>), store::Error> {
     let mark_files: Vec<String> = store.list(keys::GC_CANDIDATES).await?.into_iter().map(|object| object.key).collect();
     let mut marks = Marks::new();

@@ -1,4 +1,5 @@
-//! Retention: deletes expired hunts, versions and gone files from the state, then garbage-collects their objects.
+//! Retention: removes expired hunts, ruleset versions and records of deleted files from the state. Then
+//! garbage-collects their stored objects.
 //!
 //! A dry run works on a copy of the state and only counts objects.
 
@@ -30,12 +31,13 @@ pub(crate) use storage_heartbeat::heartbeat_loop;
 
 /// Minimum and maximum interval between automatic collections.
 const INTERVAL_RANGE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(3600));
-/// Maximum number of hunts or versions per command, which is a few hundred kilobytes of log.
+/// Maximum number of hunts or ruleset versions per command. A full command takes a few hundred kilobytes in the Raft
+/// log.
 const MAX_ITEMS_PER_COMMAND: usize = 20_000;
-/// Maximum number of commands per collection. The next collection handles the rest.
+/// Maximum number of commands per garbage collection run. The next run handles the remaining work.
 const MAX_COMMANDS: usize = 100;
 
-/// Deletes expired hunts, versions and objects.
+/// Deletes expired hunts, ruleset versions and stored objects.
 pub(crate) struct Retention {
     replica: Arc<Replica>,
     proposer: Arc<Proposer>,
@@ -43,7 +45,7 @@ pub(crate) struct Retention {
     storage: Arc<Storage>,
     cell: Arc<Cell>,
     metrics: Arc<Metrics>,
-    /// Allows one collection at a time, because each lists the whole object storage.
+    /// Allows one garbage collection run at a time, because each run lists the whole object storage.
     permit: Semaphore,
 }
 
@@ -59,8 +61,10 @@ impl Retention {
         Self { replica, proposer, audit, storage, cell, metrics, permit: Semaphore::new(1) }
     }
 
-    /// Deletes hunts and versions that ended at least `retention` ago, files that have been gone for as long, and the
-    /// objects that only they referenced. Leader only.
+    /// Runs garbage collection. Leader only.
+    ///
+    /// Deletes the hunts and ruleset versions that ended at least `retention` ago, and the records of files that have
+    /// been gone for that long. Then collects the stored objects that are no longer referenced.
     pub(crate) async fn collect_garbage(
         &self,
         retention: Duration,
@@ -194,7 +198,8 @@ fn truncate(command: Command) -> Command {
     }
 }
 
-/// Adds a deleted hunt, version or segment to `response`, looking up its names in the state before the deletion.
+/// Adds a deleted hunt, ruleset version or segment to `response`. Takes the names from `before`, the state before the
+/// deletion.
 fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetResponse) {
     let ruleset_key = |ruleset| before.ruleset(ruleset).map(|ruleset| (&ruleset.key).into());
     match event {

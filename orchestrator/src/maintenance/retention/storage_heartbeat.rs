@@ -1,9 +1,10 @@
 //! Storage heartbeats, which detect other clusters on the same object storage and measure clock skew.
 //!
 //! A cluster would treat another cluster's objects as garbage. Each leader therefore writes a heartbeat object
-//! periodically, and no objects are deleted while another cluster has a recent heartbeat. All times here use the
-//! storage's clock. The leader's clock is compared with the storage's, so that a leader with a fast clock does not
-//! expire data early.
+//! periodically, and no objects are deleted while another cluster has a recent heartbeat.
+//!
+//! Heartbeat times come from the storage's clock. Comparing them with the leader's clock keeps a leader with a fast
+//! clock from expiring data early.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(3600);
 /// Age at which another cluster's heartbeat is ignored.
 const HEARTBEAT_TTL_MS: u64 = 7 * 24 * 3_600_000;
-/// Tolerated clock skew. Clocks differ by seconds, and some storage has a resolution of 1 s.
+/// Tolerated skew between cluster time and the object storage's clock. Clocks normally differ by seconds, and some
+/// storage timestamps have a resolution of only 1 s.
 const TOLERANCE_MS: u64 = 300_000;
 
 pub(super) struct StorageUsers {

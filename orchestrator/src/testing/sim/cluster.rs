@@ -100,7 +100,7 @@ impl Cluster {
         lock(&self.processes).get(&member).map(|process| process.handle.clone())
     }
 
-    /// Offers a command to each member once, until one commits it.
+    /// Proposes a command to each member in turn, and stops when a member commits the command.
     pub(super) async fn propose(&self, command: Command) {
         for handle in self.members().into_iter().filter_map(|member| self.handle(member)) {
             let proposed = Runtime::timeout(Duration::from_secs(1), handle.propose(command.clone(), None));
@@ -125,7 +125,8 @@ impl Cluster {
         indexes.len() == self.hosts.len() && indexes.iter().all(|index| index.is_some() && *index == indexes[0])
     }
 
-    /// Compares all members with the reference. Runs after every step of any task.
+    /// Compares each member's state with the reference state built by replaying the log. Runs after every step of any
+    /// task.
     pub(super) fn inspect(&self) {
         let mut reference = lock(&self.reference);
         for (member, process) in &*lock(&self.processes) {
@@ -138,7 +139,8 @@ impl Cluster {
         lock(&self.reference).trace
     }
 
-    /// Starts a member. `on_start` runs in the new process, so tasks that it spawns end with a crash.
+    /// Starts a member. `on_start` runs in the new simulated process, so a crash of the member also ends any tasks
+    /// spawned by `on_start`.
     pub(super) fn start(self: &Arc<Self>, member: u64, on_start: impl FnOnce(&Process) + Send + 'static) {
         spawn_for(member, Arc::clone(self).run_member(member, on_start));
     }

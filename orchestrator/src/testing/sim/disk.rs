@@ -87,7 +87,7 @@ impl Waiter {
 struct Inner {
     visible: Image,
     flushed: Image,
-    /// Written and not flushed.
+    /// The writes that are not flushed yet.
     pending: Vec<Write>,
     is_full: bool,
     flaw: Flaw,

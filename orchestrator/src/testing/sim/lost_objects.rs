@@ -89,7 +89,8 @@ fn push(version: u64) -> Command {
     Command::PutRuleset { key: ruleset_key(), digest, units: vec![digest], corpora, source_bytes: 1, priority }
 }
 
-/// Creates the hunt, resumes it after others paused it, and retries abandoned segments as the leader does.
+/// Returns the commands that keep the simulated hunt running. They create the hunt, resume it if paused, and retry
+/// abandoned segments as the leader does.
 fn maintain_hunt(state: &State, shared: &Shared) -> Vec<Command> {
     let mut commands = Vec::new();
     if find_corpus(state).is_none() {
@@ -181,7 +182,7 @@ impl Storage {
     }
 }
 
-/// Returns the files of a manifest that no listing reported as gone, by index.
+/// Returns a manifest's files by index, except the files that a listing reported as gone.
 fn live_files(corpus: &Corpus, segment: SegmentOrdinal, files: &[u64]) -> BTreeMap<u32, u64> {
     let gone: BTreeSet<_> = corpus.gone_of(segment).map(|file| file.0).collect();
     (0..).zip(files.iter().copied()).filter(|(index, _)| !gone.contains(index)).collect()

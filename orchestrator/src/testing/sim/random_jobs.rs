@@ -12,7 +12,7 @@ use super::{
 
 /// Exclusive upper bound on the segments that one listing finds.
 const MAX_LISTED_SEGMENTS: u64 = 6;
-/// The worker that is always of an earlier release.
+/// The ID of the worker that always simulates an earlier release.
 const OLD_WORKER: u64 = 12;
 
 impl Workload for Shared {

@@ -47,7 +47,7 @@ struct Executor {
     ready: Ready,
     /// Owner of the running task.
     owner: u64,
-    /// Frozen owners, with those of their tasks that would be ready.
+    /// The simulated processes that are paused, each with the IDs of its tasks that would otherwise be ready to run.
     frozen: BTreeMap<u64, Vec<u64>>,
     rng: Rng,
 }

@@ -1,8 +1,8 @@
-//! Fault injection for a member's snapshot directory. The files are real, and a full disk or a crash interrupts the
-//! real code while it saves one.
+//! Fault injection for a member's snapshot directory. The files are real. A simulated full disk or crash interrupts the
+//! production code while it saves a snapshot.
 //!
-//! A saved snapshot is never lost: the real code syncs the file and its directory before it returns. A crash that
-//! undoes the rename leaves a complete temporary file, which is [`Fault::Torn`] at 100%.
+//! A saved snapshot is never lost, because saving syncs both the file and its directory. A crash that undoes the rename
+//! leaves a complete temporary file. [`Fault::Torn`] at 100% simulates that case.
 
 use std::{
     fs, io,
@@ -30,7 +30,8 @@ pub(super) enum Fault {
 #[derive(Debug, Default)]
 struct Inner {
     fault: Option<Fault>,
-    /// The temporary file as the crash leaves it. The real code removes it on an error, which a dead process cannot do.
+    /// The path and content of the temporary file that a crash would leave behind. Kept here because the production
+    /// code deletes the file on an error, whereas a crashed process could not.
     torn: Option<(PathBuf, Vec<u8>)>,
 }
 

@@ -1,5 +1,5 @@
-//! Simulates the leader-to-worker direction of a gRPC stream. Messages are delayed but stay in order. They are lost
-//! only when the stream breaks, along with all later ones.
+//! Simulates the leader-to-worker direction of a gRPC stream. Messages are delayed but stay in order. A message is lost
+//! only when the stream breaks, and all later messages are then lost too.
 
 use openraft::async_runtime::AsyncRuntime as _;
 use protocol::v1::{self, leader_message::Message};

@@ -5,7 +5,8 @@ use std::{cell::RefCell, collections::BTreeMap};
 use super::{DURATION, SEEDS, disk::Flaw, simulate};
 
 thread_local! {
-    /// A simulation runs in one thread, so each test has its own counts.
+    /// The number of times that each event has occurred. The counts are thread-local and a simulation runs in one
+    /// thread, so each test has its own counts.
     static COUNTS: RefCell<BTreeMap<String, u64>> = const { RefCell::new(BTreeMap::new()) };
 }
 

@@ -1,5 +1,7 @@
-//! Work stealing in a simulated worker. A piece is a few unique bytes that its result echoes, so the owner can verify
-//! the routing.
+//! Work stealing in a simulated worker.
+//!
+//! A stolen part of a job (a piece) is simulated by a few unique bytes. The result echoes these bytes, so the job's
+//! owner can verify that the leader routed the result correctly.
 
 use std::collections::BTreeSet;
 

@@ -1,5 +1,4 @@
-//! A simulated worker. It follows the protocol of the real worker's ledger and takes its results from a
-//! [`Workload`].
+//! A simulated worker. It follows the same protocol as the real worker, but takes its job results from a [`Workload`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -186,7 +185,8 @@ impl Worker {
         Runtime::timeout(SEND_TIMEOUT, sent).await.unwrap_or(false) && !self.rng.one_in(400)
     }
 
-    /// Resends unacknowledged requests and requests jobs for the free slots, as the real ledger does.
+    /// Handles the leader's `Welcome` as a real worker does: resends unacknowledged requests, and requests jobs for the
+    /// free slots.
     fn welcome(&mut self, welcome: &v1::Welcome) -> Vec<Message> {
         self.heartbeat = Duration::from_millis(welcome.heartbeat_ms);
         let session = welcome.session.map(SessionId::from);
@@ -223,7 +223,8 @@ impl Worker {
         }
     }
 
-    /// Drops a running job and requests another. Some workers ignore the message, as earlier releases do.
+    /// Handles a revoked lease by dropping its job and requesting a new job. Some simulated workers ignore revocations,
+    /// as earlier releases do.
     fn revoke(&mut self, lease: LeaseId) -> Vec<Message> {
         let is_running = self.holding.contains(&lease) && self.running.values().any(|(running, _)| *running == lease);
         if !is_running || self.number.is_multiple_of(2) {

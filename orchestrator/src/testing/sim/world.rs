@@ -35,12 +35,13 @@ pub(super) struct Shared {
     pub(super) cluster: Arc<Cluster>,
     pub(super) storage: lost_objects::Storage,
     mounts: Mutex<Mounts>,
-    /// Present if the run has the corpus of [`incremental`].
+    /// The files of the corpus that [`incremental`] simulates. `None` if this run does not include that corpus.
     pub(super) bucket: Option<Arc<Bucket>>,
 }
 
 impl Shared {
-    /// Returns the settings for all corpora except the incremental one. Their simulated jobs cannot merge segments.
+    /// Returns the settings for ordinary corpora, whose simulated jobs cannot merge segments. Only the corpus of the
+    /// `incremental` module uses other settings.
     pub(super) fn plain_spec(&self) -> CorpusSpec {
         CorpusSpec { no_compaction: self.bucket.is_some(), ..CorpusSpec::default() }
     }
@@ -197,7 +198,7 @@ impl World {
         Runtime::sleep(Duration::from_millis(1)).await;
     }
 
-    /// Freezes a member or worker, as on a machine that swaps, and resumes the previously frozen one.
+    /// Freezes a member or worker, as if its machine were swapping. Resumes the previously frozen process.
     fn stall(&mut self, owner: u64) {
         self.frozen.drain(..).for_each(thaw);
         freeze(owner);

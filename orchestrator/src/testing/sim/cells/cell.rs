@@ -38,7 +38,8 @@ use crate::{
 const COLLECTED: &str = "garbage was deleted";
 pub(super) const EVENTS: &[&str] = &[COLLECTED];
 
-/// Owner of the tasks that carry requests, which outlive their senders.
+/// The simulator's owner ID for tasks that deliver requests. A separate owner lets a request outlive a crash of its
+/// sender.
 const IN_TRANSIT: u64 = 90;
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const GC_INTERVAL: Duration = Duration::from_millis(400);
@@ -56,7 +57,7 @@ pub(super) struct Cell {
     pub(super) cluster: Arc<Cluster>,
     pub(super) bucket: Bucket,
     services: Mutex<BTreeMap<u64, Arc<Services>>>,
-    /// A replica must have a log store. This one stays empty, because Raft uses the simulated disk.
+    /// An empty log store, present only because `Replica` requires it. Raft uses the simulated disk instead.
     unused_log: LogStore,
     rng: Mutex<Rng>,
 }
@@ -105,15 +106,15 @@ impl Cell {
         Services { replica, proposer, tenancies }
     }
 
-    /// Returns a member that considers itself the leader, which may have been deposed.
+    /// Returns a member that considers itself the leader. That member may already have been deposed.
     pub(super) fn leader(&self) -> Option<u64> {
         let services = lock(&self.services);
         let leaders = services.iter().filter(|(_, services)| services.replica.raft.is_leader());
         lock(&self.rng).try_pick(&leaders.map(|(member, _)| *member).collect::<Vec<_>>())
     }
 
-    /// Runs `serve` in a leader's process. The request takes `extra_delay` longer than the network needs, and is
-    /// served even if the caller has timed out or crashed by then.
+    /// Simulates an RPC by running `serve` in a leader's process. `extra_delay` is added to the request's network
+    /// latency. The request is served even if the caller has timed out or crashed in the meantime.
     pub(super) async fn call<T, F>(
         self: &Arc<Self>,
         caller: u64,
@@ -152,10 +153,10 @@ impl Cell {
     }
 }
 
-/// Collects garbage at zero retention while the member is the leader.
+/// Runs garbage collection with a retention period of zero while the member is the leader.
 ///
-/// The collector's clock advances by more than an hour between passes, so that the minimum retention of manifests and
-/// sources has no effect.
+/// Manifests and ruleset sources are normally kept for at least an hour. To bypass this minimum, the collector's clock
+/// advances by more than an hour between runs.
 async fn collect_garbage(services: Arc<Services>, store: Store) {
     let started = wall_clock();
     loop {

@@ -29,7 +29,8 @@ impl site::Clock for Clock {
     }
 }
 
-/// Holds the placement. Requests and responses are delayed, and sometimes lost.
+/// Simulated storage for the site's placement, which maps tenants to cells. Requests and responses are delayed, and
+/// sometimes lost.
 pub(super) struct SiteStore {
     objects: Mutex<BTreeMap<String, Vec<u8>>>,
     rng: Mutex<Rng>,

@@ -15,7 +15,7 @@ use crate::testing::sim::{
     runtime::{Runtime, abort_tasks, freeze, spawn_for, thaw},
 };
 
-/// Owner of the tasks that end faults.
+/// The simulator's owner ID for the tasks that undo injected faults.
 const SUPERVISOR: u64 = 91;
 
 impl World {
@@ -47,8 +47,8 @@ impl World {
         }
     }
 
-    /// Injects a trap's fault during a move from the cell `source`. Returns false if the fault targets a leader and the
-    /// cell has no leader.
+    /// Injects `fault` while a tenant is moving out of the cell `source`. Returns false if the fault needs a leader and
+    /// the affected cell has no leader.
     pub(super) fn strike(self: &Arc<Self>, fault: Fault, controller: u64, source: usize, rng: &mut Rng) -> bool {
         let mut crash_leader = |cell: &Arc<Cell>| cell.leader().map(|leader| crash_member(cell, leader, rng)).is_some();
         match fault {

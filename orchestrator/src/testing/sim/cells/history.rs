@@ -31,12 +31,13 @@ struct TenantHistory {
     owner: Option<usize>,
     /// The tenant's state in each cell.
     summaries: [Summary; 2],
-    /// The state and receipts at the last handoff.
+    /// The tenant's state and receipts when it was last handed off to the other cell.
     handed_off: Option<(Summary, Vec<HuntView>)>,
     last_lease: Option<LeaseId>,
 }
 
-/// Returns a tenant's phase. A cluster that has not joined the site serves the tenants that it has.
+/// Returns a tenant's ownership phase in this cell. Before the cluster joins the site, all of its tenants count as
+/// `Serving`.
 pub(super) fn phase(state: &State, tenant: &Tenant) -> Phase {
     if state.site().is_none() && state.tenants().contains(tenant) {
         return Phase::Serving;
@@ -148,7 +149,7 @@ impl TenantHistory {
     }
 }
 
-/// Checks that a staged copy is only replaced by a newer one.
+/// Checks that the target cell's copy of a moving tenant's state is never replaced by an older copy.
 fn check_staging(step: &Step<'_>) {
     let Command::Cell(CellCommand::Stage { tenant, manifest, .. }) = step.command else { return };
     let staged = |state: &State| Some(state.staging(tenant)?.manifest()?.source_index);

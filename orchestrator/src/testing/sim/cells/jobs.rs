@@ -17,7 +17,7 @@ use crate::testing::sim::{
     worker::{JobContext, Workload},
 };
 
-/// Listings stop finding files at this size, so that hunts catch up.
+/// Number of segments at which listings stop finding new files, so that hunts can catch up.
 const MAX_SEGMENTS: usize = 6;
 const FILES_PER_SEGMENT: u32 = 3;
 const SLOW_SCAN: Duration = Duration::from_secs(20);
@@ -26,7 +26,8 @@ pub(super) struct Jobs {
     cell: usize,
     cluster: Arc<Cluster>,
     objects: Arc<Mutex<Objects>>,
-    /// The keys that each running job writes when it completes, even if its lease has ended by then.
+    /// The keys of the objects that each running job will write on completion. A job writes its objects even if its
+    /// lease has ended by then.
     outputs: Mutex<BTreeMap<LeaseId, Vec<String>>>,
     slow_tenant: Mutex<Option<Tenant>>,
 }

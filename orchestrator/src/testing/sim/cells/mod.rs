@@ -34,10 +34,11 @@ use super::{for_each_seed, runtime, seeds, tally};
 use traps::Trap;
 use world::World;
 
-/// Default number of seeds per test run. Together they set every trap at least once.
+/// Default number of seeds per test run. Together the seeds try every combination of fault and move step (`Trap`) at
+/// least once.
 const SEEDS: u64 = 20;
-/// Maximum number of extra seeds to run if some expected events have not occurred. It is enough to set every trap 10
-/// more times.
+/// Maximum number of extra seeds to run if some expected events have not occurred. This is enough to try every
+/// combination of fault and move step 10 more times.
 const MAX_EXTRA_SEEDS: u64 = 130;
 
 /// Runs one simulation and returns a hash of its trace.

@@ -1,6 +1,6 @@
-//! Tracks the objects that jobs write, and checks that a tenant's cell has all that it needs.
+//! Tracks the objects that jobs write, and checks that each cell has all the objects that its tenants need.
 //!
-//! The content of an object is its generation, a number that increases with every write in the site.
+//! A simulated object contains only a generation number, which increases with every write in the site.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,13 @@ use super::{bucket::Bucket, history::phase};
 pub(super) struct Objects {
     buckets: [Bucket; 2],
     generation: u64,
-    /// The keys and generations that each job wrote, by cell and lease, until its result is committed.
+    /// The objects written by jobs whose result is not committed yet. Maps a cell and lease to object keys and
+    /// generation numbers.
     uncommitted: BTreeMap<(usize, LeaseId), Vec<(String, u64)>>,
     /// The newest generation of each object that a committed job wrote.
     committed: BTreeMap<String, u64>,
-    /// Keys of committed rule failures, by their prefix before the lease. The state does not record that lease.
+    /// The storage keys of committed rule failure objects, indexed by the part of the key before the lease ID. The
+    /// state does not record the lease ID, so the full key cannot be derived.
     rule_failures: BTreeMap<String, String>,
 }
 
@@ -43,7 +45,7 @@ impl Objects {
         self.generation
     }
 
-    /// Follows the next command of a cell's log, and checks each tenant that it activates.
+    /// Processes the next command of a cell's log. If the command activates a tenant, checks that tenant's objects.
     pub(super) fn observe(&mut self, cell: usize, step: &Step<'_>) {
         if step.events.iter().any(|event| matches!(event, Event::Rejected { .. })) {
             return;

@@ -1,4 +1,5 @@
-//! A model of a router and its clients. Its placement is often outdated, so it depends on the cells' redirects.
+//! A model of a router and its clients. The router's map of tenants to cells is often outdated, so it relies on
+//! redirects from the cells.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +31,7 @@ pub(super) struct Router {
     pub(super) id: u64,
     pub(super) site: Site,
     pub(super) cells: [Arc<Cell>; 2],
-    /// The tenants that send requests. One that is listed twice sends twice as many.
+    /// The tenants that send requests. A tenant that is listed twice sends twice as many requests.
     pub(super) tenants: Vec<Tenant>,
     /// The newest version of each ruleset that any router has acknowledged.
     pub(super) acknowledged: Arc<Mutex<BTreeMap<RulesetKey, RulesetVersion>>>,
@@ -76,7 +77,8 @@ impl Router {
         }
     }
 
-    /// Checks that a read returns a version at least as new as any that was acknowledged before it.
+    /// Reads a ruleset and checks that the result is not stale. The version must be at least as new as every version
+    /// acknowledged before the read.
     async fn read(&mut self, key: RulesetKey) {
         let Some(expected) = lock(&self.acknowledged).get(&key).copied() else { return };
         let wanted = key.clone();

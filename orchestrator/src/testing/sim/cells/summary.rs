@@ -1,6 +1,6 @@
-//! A tenant's state in a form that is comparable between cells.
+//! A summary of a tenant's state that can be compared between cells.
 //!
-//! It is read through the state's accessors, so that it does not depend on the code that exports a tenant.
+//! The summary is built from the state's accessors, so it is independent of the code that exports a tenant.
 
 use std::collections::BTreeMap;
 

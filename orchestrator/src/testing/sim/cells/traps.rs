@@ -28,7 +28,7 @@ pub(super) enum Fault {
     TargetLeaderCrash,
 }
 
-/// A fault that occurs while a call is in flight, or just after it.
+/// A fault that is injected during or just after a specific call in a tenant's move.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trap {
     pub(super) call: Call,
@@ -36,7 +36,8 @@ pub(super) struct Trap {
 }
 
 impl Trap {
-    /// Returns the traps to use for a seed's moves. Consecutive seeds cycle through all traps.
+    /// Returns the faults to inject into this seed's tenant moves. Consecutive seeds cycle through all combinations of
+    /// fault and call.
     pub(super) fn for_seed(seed: u64) -> Vec<Self> {
         let all = Self::all();
         let first = usize::try_from(seed % all.len() as u64).unwrap() * TRAPS_PER_SEED;
@@ -60,7 +61,7 @@ impl fmt::Display for Trap {
     }
 }
 
-/// Watches the calls of all controllers.
+/// Watches the calls of all move controllers, to trigger a fault at the chosen call.
 pub(super) struct Traps(Mutex<Inner>);
 
 struct Inner {
@@ -81,8 +82,8 @@ impl Traps {
         receiver
     }
 
-    /// Triggers the trap if it is set for `call`, and returns an extra delay for the request. Some delays are long
-    /// enough that the request arrives well after the caller has timed out.
+    /// Triggers the prepared fault if it was set for `call`. Returns an extra delay for the request, which can be much
+    /// longer than the caller's timeout.
     pub(super) fn on_call(&self, call: Call, controller: u64) -> Duration {
         let mut inner = lock(&self.0);
         if let Some((_, sprung)) = inner.armed.take_if(|(armed, _)| *armed == call) {

@@ -46,7 +46,8 @@ const ROUTERS: [u64; 2] = [31, 32];
 const ADMINISTRATOR: u64 = 41;
 const RANDOM_FAULTS: u64 = 42;
 
-/// `red` and `blue` predate the site, one in each cell. The others are placed at their first write.
+/// The simulated tenants. `red` and `blue` exist before the site is created, one in each cell. The other tenants are
+/// assigned to a cell on their first write.
 const TENANTS: [&str; 4] = ["red", "blue", "green", "grey"];
 const SITE_FILE: &str = "
 storage: s3://site
@@ -174,7 +175,8 @@ impl World {
         Site::new(file, Arc::new(connections), self.site_store.clone(), Arc::new(Clock))
     }
 
-    /// Requests a move to the other cell, and injects the trap's fault when the move reaches its call.
+    /// Requests that a tenant move to the other cell. Injects the fault in `trap` when the controller makes the call
+    /// that `trap` names.
     async fn move_tenant(self: &Arc<Self>, trap: Trap, rng: &mut Rng) {
         let (site, tenant) = (self.site(ADMINISTRATOR), tenants()[rng.pick(&[0, 0, 0, 2])].clone());
         let is_at_rest =
@@ -209,7 +211,8 @@ impl World {
         self.jobs[source].slow_down(None);
     }
 
-    /// Waits for a placement that satisfies `condition`, and checks the cells' objects meanwhile.
+    /// Waits until the placement of tenants in cells satisfies `condition`. Keeps checking the cells' stored objects
+    /// while waiting.
     async fn wait_for(&self, timeout: Duration, condition: impl Fn(&Placement) -> bool) -> Option<Placement> {
         let (site, end) = (self.site(ADMINISTRATOR), Instant::now() + timeout);
         while Instant::now() < end {

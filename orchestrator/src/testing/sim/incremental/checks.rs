@@ -87,7 +87,8 @@ impl Contents {
         }
     }
 
-    /// Checks that a key's version at the time of its event is stored, unless the file has changed since.
+    /// Checks that an acknowledged change event took effect: the state must include `version` of the file at `key`.
+    /// Skips the check if the file has changed again since the event.
     pub(super) fn check_acknowledged(&self, state: &State, key: &[u8], version: Option<u64>) {
         if self.files.get(key).copied() != version {
             return;
@@ -114,7 +115,7 @@ impl Contents {
     }
 }
 
-/// Returns the names of the rare cases that this event represents. The simulation must cover each of them.
+/// Returns the names of the rare cases that this event represents. Each rare case must occur in some simulation run.
 fn rare_cases(step: &Step<'_>, id: CorpusId, corpus: &Corpus, event: &Event) -> Vec<&'static str> {
     let (discovery, range_jobs) = (&corpus.discovery, corpus.discovery.range_leases().len());
     let cases = match *event {

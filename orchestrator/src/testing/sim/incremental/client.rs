@@ -111,8 +111,8 @@ fn put_corpus() -> Command {
     Command::PutCorpus { key: corpus_key(), spec }
 }
 
-/// Creates the destination and then the hunt, resumes the hunt after others paused it, retries abandoned segments, and
-/// expires gone files.
+/// Returns the commands that keep the simulated hunt running. They create the alert destination and then the hunt,
+/// resume a paused hunt, retry abandoned segments, and expire the records of deleted files.
 fn maintain(state: &State) -> Vec<Command> {
     if state.alerts(&corpus_key().tenant).is_none() {
         return vec![put_destination(TENANT)];

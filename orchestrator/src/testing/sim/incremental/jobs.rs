@@ -86,7 +86,7 @@ impl Contents {
         Message::Settle(v1::Settle { request, lease, results: results.collect(), ask: 1, cost_ms: None })
     }
 
-    /// Concatenates the sources and the findings objects that the job names.
+    /// Simulates a compaction job by concatenating its source segments and their findings objects.
     fn merge(&mut self, job: &v1::CompactJob, lease: LeaseId) -> v1::CompactionDone {
         let mut files = Vec::new();
         for source in &job.sources {

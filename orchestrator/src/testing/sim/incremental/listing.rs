@@ -22,7 +22,7 @@ pub(super) const EVENTS: &[&str] = &[CUT, COALESCED, REBUILT, INTERRUPTED];
 /// The stored files that are not gone, each with its segment.
 type Known = Vec<(SegmentOrdinal, Stored)>;
 
-/// The result of comparing some keys with the stored files.
+/// The result of comparing part of the bucket with the files that the corpus has already recorded.
 #[derive(Default)]
 struct Report {
     append: v1::AppendSegments,
@@ -55,7 +55,8 @@ impl Contents {
         finish(report.append, Outcome::LookedUp(v1::LookedUp {}), context)
     }
 
-    /// Lists the first files of the job's ranges as one range, and divides the rest.
+    /// Simulates a listing of key ranges. Lists the first `RANGE_FILES` files as one range, and splits the remaining
+    /// keys into ranges to be listed later.
     pub(super) fn list_ranges(
         &mut self,
         corpus: &Corpus,
@@ -84,7 +85,7 @@ impl Contents {
         finish(append, Outcome::Ranges(v1::RangesListed { ranges }), context)
     }
 
-    /// Returns the known files of some ranges, or of the whole corpus if there are none.
+    /// Returns the files already recorded in `ranges`, or in the whole corpus if `ranges` is empty.
     fn known(&self, corpus: &Corpus, ranges: &[v1::KeyRange]) -> Known {
         let mut files: Vec<_> = ranges.iter().flat_map(|range| self.catalog_and_tail(corpus, range)).collect();
         if ranges.is_empty() {

@@ -37,9 +37,9 @@ struct Contents {
     versions_created: u64,
     manifests: BTreeMap<Digest, Vec<File>>,
     catalogs: BTreeMap<Digest, Vec<Stored>>,
-    /// The versions that each findings object reports.
+    /// The file versions that each findings object reports as matches.
     findings: BTreeMap<(SegmentOrdinal, LeaseId), Vec<u64>>,
-    /// The versions that have caused an alert.
+    /// The file versions that have caused an alert.
     alerted: BTreeSet<u64>,
 }
 

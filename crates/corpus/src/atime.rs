@@ -13,8 +13,7 @@ use std::{
 
 use rustix::fs::{Dir, Mode, OFlags, fcntl_setfl};
 
-/// Sets `O_NOATIME` on a descriptor that has not been read yet, if that is permitted, and makes the descriptor
-/// non-blocking.
+/// Sets `O_NOATIME` on a descriptor if permitted, and makes the descriptor non-blocking. Call it before the first read.
 ///
 /// Opening a file does not update its access time, so the flag can be set afterwards. Passing the flag to `open` would
 /// require a second `open` whenever the flag is not permitted.

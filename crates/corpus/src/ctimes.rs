@@ -22,18 +22,18 @@ pub(crate) const UNKNOWN: i64 = i64::MIN;
 pub struct Ctime {
     /// Nanoseconds since 1970.
     pub ns: i64,
-    /// Whether the change time equals the modification time. If so, nothing has touched the file since the write that
-    /// the file's etag records.
+    /// Whether the change time equals the modification time. If so, nothing has touched the file since its last write,
+    /// and the file's etag already reflects that write.
     pub is_mtime: bool,
 }
 
-/// The change times of a segment's files, indexed by file ordinal. Each is the latest change time at which the file
-/// still had the content that was scanned.
+/// The change times (ctime) of a segment's files, indexed by file ordinal. Each value is the file's latest ctime at
+/// which the scanned content was still unchanged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ctimes(Vec<i64>);
 
 impl Ctimes {
-    /// Creates the record for a segment with the given number of files. All change times are unknown.
+    /// Creates the list of change times for a segment with `files` files. All change times are initially unknown.
     pub fn unknown(files: usize) -> Self {
         Self(vec![UNKNOWN; files])
     }
@@ -62,8 +62,8 @@ impl Ctimes {
         frame::pack(KIND, &self.payload()).1
     }
 
-    /// Decodes a stored object. Fails with [`Error::Format`] for another kind of object or a newer format, and with
-    /// [`Error::Corrupt`] if it is corrupt.
+    /// Decodes stored change times. Fails with [`Error::Format`] for another kind of object or a newer format, and with
+    /// [`Error::Corrupt`] for corrupt data.
     pub fn decode(bytes: &[u8]) -> Result<Self, Error> {
         let (_, payload) = frame::unpack(KIND, MAX_SEGMENT_FILES * ROW_BYTES, bytes)?;
         let (rows, []) = payload.as_chunks::<ROW_BYTES>() else {

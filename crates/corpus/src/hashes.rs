@@ -19,7 +19,7 @@ const ROW_BYTES: usize = 1 + HASH_BYTES;
 pub struct Hashes(pub Vec<Option<Digest>>);
 
 impl Hashes {
-    /// Creates the record for a segment with the given number of files. Every hash is initially unknown.
+    /// Creates the list of hashes for a segment with `files` files. Every hash is initially unknown.
     pub fn unknown(files: usize) -> Self {
         Self(vec![None; files])
     }

@@ -13,7 +13,7 @@ use crate::{Ctime, FileEntry, ListingSummary, Manifest, ctimes};
 #[derive(Debug, Default)]
 pub struct FileIndex {
     keys: Vec<u8>,
-    /// Grouped by segment, and sorted by ordinal within a segment.
+    /// One row per file. Rows are grouped by segment, and sorted by file ordinal within a segment.
     rows: Vec<Row>,
     /// The range of rows for each segment.
     segments: BTreeMap<SegmentOrdinal, Range<usize>>,
@@ -28,12 +28,12 @@ struct Row {
     segment: SegmentOrdinal,
     file: FileOrdinal,
     etag: EtagHash,
-    /// The latest change time (ctime) at which the file is known to have had the content that its segment describes.
+    /// The file's change time (ctime) when its content was last known to be unchanged.
     ctime: i64,
 }
 
-/// A stored file whose etag is unchanged, but whose change time differs from the last verified one. Its content may
-/// have changed.
+/// A stored file that may have new content despite an unchanged etag. The file's change time (ctime) has moved since
+/// the content was last verified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TouchedFile {
     pub file: FileOrdinal,
@@ -49,7 +49,8 @@ pub enum Change {
     /// Already stored with the same content.
     Unchanged,
     New,
-    /// Stored with different content. It counts as a new file, and the old one is gone.
+    /// The key is already stored, but with different content. The listed version counts as a new file, and the stored
+    /// version counts as gone.
     Changed,
 }
 
@@ -183,8 +184,8 @@ impl Diff<'_> {
         self.classify_with_ctime(entry, None)
     }
 
-    /// Like [`Diff::classify`], but also records a known file if its change time differs from the last verified one.
-    /// [`Diff::take_touched`] returns the recorded files.
+    /// Classifies a listed file like [`Diff::classify`], and also checks its change time. If a known file's change time
+    /// has moved since its content was last verified, the file is saved for [`Diff::take_touched`].
     pub fn classify_with_ctime(&mut self, entry: &FileEntry, ctime: Option<Ctime>) -> Change {
         let index = self.index;
         let first = self.by_key.partition_point(|&row| index.key(row) < entry.key.as_slice());
@@ -204,7 +205,8 @@ impl Diff<'_> {
         Change::Unchanged
     }
 
-    /// Returns the known files seen so far whose content may have changed although their etag has not.
+    /// Returns the files listed so far that have an unchanged etag but a new change time. Their content may have
+    /// changed.
     pub fn take_touched(&mut self) -> BTreeMap<SegmentOrdinal, Vec<TouchedFile>> {
         std::mem::take(&mut self.touched)
     }

@@ -4,11 +4,12 @@ use types::{MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES};
 
 use crate::{FileEntry, Manifest};
 
-/// Number of segments after which the size limit doubles.
+/// Number of segments to create before each doubling of the segment size limit.
 const SEGMENTS_PER_SIZE: usize = 64;
-/// Number of doublings until segments reach their maximum size.
+/// Number of times that the segment size limit doubles before it reaches its maximum.
 const DOUBLINGS: usize = 4;
-/// Lowest limit on files per segment. For smaller jobs, the overhead outweighs the parallelism.
+/// Lower bound for the limit on files per segment. With smaller segments, the overhead per job outweighs the gain in
+/// parallelism.
 const MIN_FILE_LIMIT: usize = 512;
 
 /// Splits a stream of files into segments, keeping adjacent files together.
@@ -44,7 +45,7 @@ impl Packer {
         ((MAX_SEGMENT_FILES >> halvings).max(MIN_FILE_LIMIT), MAX_SEGMENT_BYTES >> halvings)
     }
 
-    /// Adds a file. If it does not fit in the current segment, returns that segment and starts a new one.
+    /// Adds a file. If the file does not fit in the current segment, returns the full segment and starts a new segment.
     pub fn push(&mut self, entry: FileEntry) -> Option<Manifest> {
         let (max_files, max_bytes) = self.limits();
         let fits = self.files.len() < max_files && self.bytes.saturating_add(entry.size) <= max_bytes;

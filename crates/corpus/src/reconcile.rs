@@ -15,12 +15,12 @@ pub struct Differences {
     pub new: Vec<ListedFile>,
     /// Stored files that were deleted or changed.
     pub gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>>,
-    /// The files in `kept` whose change time differs from the last verified one.
+    /// The files in `kept` whose change time has moved since their content was last verified.
     pub touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
 }
 
-/// Compares `known` with `found`, which must both be sorted and cover the same keys. The rules are those of
-/// [`crate::Diff`].
+/// Compares the stored files (`known`) with the listed files (`found`), in the same way as [`crate::Diff`]. Both lists
+/// must be sorted and cover the same key range.
 pub fn reconcile(known: Vec<CatalogEntry>, found: Vec<ListedFile>, summary: &ListingSummary) -> Differences {
     let unknown: HashSet<&[u8]> = summary.unreadable.iter().chain(&summary.unmounted).map(Vec::as_slice).collect();
     let mut differences = Differences { kept: Vec::with_capacity(known.len()), ..Differences::default() };
@@ -38,8 +38,10 @@ pub fn reconcile(known: Vec<CatalogEntry>, found: Vec<ListedFile>, summary: &Lis
 }
 
 impl Differences {
-    /// Classifies a file, and drains `versions`. A key has several stored versions if a job stopped between storing the
-    /// new one and reporting the old one as gone.
+    /// Classifies a listed file against its stored `versions`, and drains `versions`.
+    ///
+    /// A key can have several stored versions: a job may store a new version and then stop before reporting the old
+    /// version as gone.
     fn add_found(&mut self, file: ListedFile, versions: &mut Vec<CatalogEntry>) {
         match versions.iter().rposition(|stored| stored.etag == file.entry.etag) {
             Some(position) => {

@@ -91,8 +91,8 @@ impl Source {
         parsed.to_file_path().map_err(|()| invalid("the URL is not a local path"))
     }
 
-    /// Excludes these directories from listings, so that Dragnet does not endlessly scan its own output. A listing
-    /// counts them as skipped special entries, and fails if one of them is the corpus root.
+    /// Excludes `dirs` from listings, so that Dragnet does not endlessly scan its own output. A listing counts each
+    /// excluded directory as a skipped special entry. The listing fails if the corpus root itself is excluded.
     #[must_use]
     pub fn exclude_dirs(mut self, dirs: Vec<PathBuf>) -> Self {
         match &mut self.kind {
@@ -130,8 +130,8 @@ impl Source {
         self.opener().open_file(entry, max_bytes)
     }
 
-    /// Returns an opener for a batch of files, which opens the root only once. Do not keep the opener after the batch,
-    /// because it does not notice when the root directory is replaced.
+    /// Returns an opener for a batch of files. The opener opens the root directory only once, so it does not notice if
+    /// the root is replaced. Do not keep the opener after the batch.
     pub fn opener(&self) -> Opener<'_> {
         Opener { source: self, root: None }
     }
@@ -144,8 +144,8 @@ impl Source {
         }
     }
 
-    /// Returns whether the root that `recorded` describes has been replaced by a directory without files, as happens
-    /// when a volume is unmounted.
+    /// Returns whether the corpus's volume seems to be unmounted: the root directory now has no files and is not the
+    /// directory in `recorded`.
     pub fn seems_unmounted(&self, recorded: &Mount) -> bool {
         match &self.kind {
             Kind::Local(dir) => dir.seems_unmounted(recorded),
@@ -205,8 +205,8 @@ impl Listing {
         }
     }
 
-    /// Ends the listing at the first directory with more than `max_names` entries, so that its names need not fit in
-    /// memory. [`Listing::is_too_large`] then returns `true`.
+    /// Limits the number of entries per directory, to bound memory use. The listing ends at the first directory with
+    /// more than `max_names` entries, and [`Listing::is_too_large`] then returns `true`.
     pub fn limit_directories(&mut self, max_names: usize) {
         match &mut self.kind {
             ListingKind::Local(walk) => walk.limit_directories(max_names),

@@ -1,4 +1,4 @@
-//! Ranges of keys, and the result of listing one.
+//! Defines key ranges (spans) and the result of listing a key range.
 
 use crate::{Ctime, FileEntry, ListingSummary};
 
@@ -14,7 +14,7 @@ impl KeySpan {
         key >= self.start.as_slice() && self.ends_after(key)
     }
 
-    /// Returns whether `key` sorts before the end.
+    /// Returns whether `key` sorts before the end of this key range.
     pub fn ends_after(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| key < end)
     }
@@ -34,11 +34,12 @@ impl KeySpan {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ListedFile {
     pub entry: FileEntry,
-    /// `None` for an object in a bucket.
+    /// The file's change time. `None` for an object in a bucket.
     pub ctime: Option<Ctime>,
 }
 
-/// The result of listing a span. It covers only the first part of the span if the listing reached its limit.
+/// The result of listing a key range. If the listing reached its entry limit, the result covers only the first part of
+/// the range.
 #[derive(Debug, Default)]
 pub struct SpanListing {
     /// Sorted by key.

@@ -11,11 +11,12 @@ use crate::{
 };
 
 const KIND: Kind = Kind { name: "a catalog block", tag: b'B', format: 1 };
-/// Uncompressed size at which a block ends, unless the next entry has the same key. About 700 typical entries.
+/// Target uncompressed size of a block, about 700 typical entries. A block grows beyond this size to keep entries with
+/// the same key together.
 const TARGET_BYTES: usize = 64 << 10;
 const MAX_BYTES: usize = 16 << 20;
 
-/// Encodes the first entries as one block. Returns their number, and the block's digest and bytes.
+/// Encodes a prefix of `entries` as one block. Returns the number of entries encoded, and the block's digest and bytes.
 pub(super) fn encode(entries: &[CatalogEntry]) -> (usize, Digest, Bytes) {
     let (mut payload, mut count) = (Vec::with_capacity(TARGET_BYTES + 256), 0);
     for same_key in entries.chunk_by(|a, b| a.key == b.key) {

@@ -29,7 +29,7 @@ pub struct CatalogEntry {
     pub file: FileOrdinal,
     pub size: u64,
     pub etag: String,
-    /// The latest change time at which the file is known to have had the stored content.
+    /// The file's change time (ctime) when its content was last known to be unchanged.
     pub ctime_ns: Option<i64>,
 }
 
@@ -69,7 +69,8 @@ pub struct CatalogHeader {
     blocks: Vec<CatalogBlock>,
 }
 
-/// The location of about 64 KiB of entries. All entries with the same key are in one block.
+/// The location of one block in a catalog. A block holds about 64 KiB of entries. All entries with the same key are in
+/// one block.
 #[derive(Debug)]
 pub struct CatalogBlock {
     first_key: Vec<u8>,

@@ -31,7 +31,7 @@ use crate::{Error, FileEntry, ListedFile, OpenError};
 #[derive(Clone, Debug)]
 pub(crate) struct LocalDir {
     path: PathBuf,
-    /// The directories that `path` must not lead out of.
+    /// The approved directories. `path` must resolve to a location inside each of them.
     approved: Vec<PathBuf>,
     /// Directories that listings skip.
     pub(crate) exclude_dirs: Vec<PathBuf>,
@@ -48,13 +48,14 @@ impl LocalDir {
         Walk::new(self)
     }
 
-    /// Opens the root directory. Do not keep the result for long: it would still refer to the old directory after a
-    /// replacement, and all files would appear to be gone.
+    /// Opens the root directory. Do not keep the handle for long. If the directory is replaced, the handle still refers
+    /// to the old directory, and all files appear to be gone.
     pub(crate) fn root(&self) -> Result<Root, OpenError> {
         self.open_root().map(Root::new).map_err(|error| OpenError::Transient(error.to_string()))
     }
 
-    /// Returns whether the path now leads to a directory that has no files and differs from the one in `recorded`.
+    /// Returns whether the corpus's volume seems to be unmounted: the root directory now has no files and is not the
+    /// directory in `recorded`.
     pub(crate) fn seems_unmounted(&self, recorded: &types::Mount) -> bool {
         self.open_root().is_ok_and(|root| !mounts::is_recorded_root(&root, recorded)) && self.walk().next().is_none()
     }

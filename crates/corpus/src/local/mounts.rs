@@ -1,7 +1,8 @@
 //! Distinguishes an unmounted volume from a directory whose files were deleted.
 //!
-//! In both cases the directory is empty. An emptied directory is still the one that an earlier listing recorded,
-//! whereas an unmounted volume exposes its mount point, which is a different directory.
+//! In both cases the directory is empty, so its identity is compared with the identity from an earlier listing.
+//! Deleting files leaves the same directory in place. Unmounting a volume exposes the mount point, which is a different
+//! directory.
 
 use std::os::fd::OwnedFd;
 
@@ -59,8 +60,8 @@ impl MountTracker {
 
     /// Returns the mounts to record, and the keys of the directories whose volume seems to be unmounted.
     ///
-    /// `search` returns whether a directory contains any files. It is needed by walks that do not call
-    /// [`MountTracker::record_file`].
+    /// The `search` callback returns whether a directory contains any files. The callback is needed because some walks
+    /// do not call [`MountTracker::record_file`].
     pub(super) fn finish(&self, root: &OwnedFd, search: impl Fn(&[u8]) -> bool) -> (Vec<Mount>, Vec<Vec<u8>>) {
         let (mut mounts, mut unmounted) = (Vec::new(), Vec::new());
         for Visit { directory, has_files } in &self.visits {

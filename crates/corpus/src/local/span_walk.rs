@@ -1,7 +1,7 @@
 //! Walks a key range in byte order, up to a limit on the number of entries. Memory use depends only on that limit.
 //!
 //! A directory sorts as its name followed by `/`, so a depth-first walk yields the keys in byte order. Each directory
-//! is read in full, but only the names that the walk can reach before its limit are kept.
+//! is read in full, but names beyond the entry limit are not kept.
 
 use std::{os::fd::OwnedFd, vec};
 
@@ -160,8 +160,8 @@ impl SpanWalk<'_> {
         }
     }
 
-    /// Records a directory that was not read. A directory can overlap several spans, so only the span that contains
-    /// `prefix` counts it as skipped.
+    /// Records a directory that was not read. A directory can overlap several key ranges. To count the directory as
+    /// skipped only once, only the range that contains `prefix` counts it.
     fn skip_directory(&mut self, prefix: &[u8], reason: NotEntered) {
         let (summary, count) = (&mut self.listing.summary, u64::from(self.span.contains(prefix)));
         match reason {

@@ -1,4 +1,4 @@
-//! An open corpus root, with the rules that all listings and look-ups share.
+//! An open corpus root. Decides which directories are entered, so that listings and single-file look-ups agree.
 
 use std::os::fd::OwnedFd;
 
@@ -28,10 +28,10 @@ pub(super) struct Tree {
 /// The reason why a directory is not listed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum NotEntered {
-    /// Removed, or replaced by a non-directory, so its files are gone.
+    /// The directory was removed or replaced by a non-directory, so its files are gone.
     Vanished,
     Unreadable,
-    /// It holds Dragnet's own state or is on a pseudo file system.
+    /// The directory holds Dragnet's own state or is on a pseudo file system.
     Excluded,
 }
 

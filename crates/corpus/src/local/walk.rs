@@ -240,8 +240,8 @@ impl Walk {
         }
     }
 
-    /// Records a directory as unreadable. Repeated calls record it once, because a directory without search permission
-    /// causes one call for each of its entries.
+    /// Records a directory as unreadable, ignoring repeated calls. A directory without search permission causes one
+    /// call for each of its entries.
     fn mark_unreadable(&mut self, dir: &[u8]) {
         if self.summary.unreadable.last().is_none_or(|last| last != dir) {
             self.summary.unreadable.push(dir.to_vec());

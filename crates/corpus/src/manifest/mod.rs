@@ -19,8 +19,8 @@ const MAX_PAYLOAD_BYTES: usize =
 pub struct Manifest {
     /// 1 to [`MAX_SEGMENT_FILES`] files, in the order of the listing.
     pub files: Vec<FileEntry>,
-    /// Gives different digests to segments that have equal entries. Equal entries occur when files are restored after
-    /// deletion, or when only their change times differ.
+    /// A value that makes the manifest's digest unique when two segments have identical file entries. Entries can be
+    /// identical if deleted files are restored, or if only the files' change times differ.
     pub discriminator: u32,
 }
 

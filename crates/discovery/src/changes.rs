@@ -10,7 +10,8 @@ pub struct Object {
 
 /// Names of files that may have been created, changed or deleted.
 ///
-/// It does not record what happened to them. A worker looks each one up, so the order of events does not matter.
+/// The kind of change is not recorded. A worker looks up each file's current state, so the order of events does not
+/// matter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// Keys relative to the corpus's root.

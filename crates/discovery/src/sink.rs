@@ -1,4 +1,4 @@
-//! The interface between a watch and the cluster.
+//! The interface through which an event source (SQS or inotify) reports to the cluster.
 
 use std::{error::Error, time::Duration};
 
@@ -8,13 +8,13 @@ use crate::Changes;
 
 const FIRST_DELAY: Duration = Duration::from_millis(250);
 
-/// Receives the output of a watch.
+/// Receives file changes and health reports from an event source (SQS or inotify).
 pub trait Sink: Send + Sync {
-    /// Sends hints to the cluster, and waits until the results of their look-ups are committed. On failure, returns the
-    /// reason.
+    /// Sends the names of possibly changed files to the cluster. Waits until the cluster has looked up the files and
+    /// committed the results. On failure, returns the reason.
     fn deliver(&self, changes: Changes) -> BoxFuture<'_, Result<(), String>>;
 
-    /// Reports the watch's health: `None` if it works, or else the reason. Calls may repeat the same value.
+    /// Reports the event source's current problem, or `None` if the source is healthy. Calls may repeat the same value.
     fn set_problem(&self, problem: Option<String>);
 
     /// Counts a message that could not be parsed.

@@ -1,4 +1,4 @@
-//! The keys that the watching thread has reported and the cluster has not committed yet.
+//! Queues the keys of changed files between the inotify thread and their delivery to the cluster.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -13,7 +13,7 @@ use crate::Changes;
 /// listing finds the remaining changes.
 pub(super) const MAX_KEYS: usize = 65_536;
 
-/// A bounded queue without duplicates, from one thread to one task.
+/// A bounded queue of file keys, without duplicates. The inotify thread fills the queue, and one async task drains it.
 #[derive(Debug, Default)]
 pub(super) struct Backlog {
     queue: Mutex<Queue>,

@@ -39,7 +39,8 @@ use crate::{
 
 /// Maximum number of keys per delivery.
 const BATCH_KEYS: usize = 4096;
-/// Maximum delay between restarts. It is long because each restart walks the tree.
+/// Maximum delay before a failed watch is restarted. The delay is long because each restart walks the whole directory
+/// tree.
 const MAX_RESTART_BACKOFF: Duration = Duration::from_secs(120);
 const MAX_DELIVERY_BACKOFF: Duration = Duration::from_secs(5);
 
@@ -71,7 +72,8 @@ pub struct Directory {
     pub excluded: Vec<PathBuf>,
 }
 
-/// Returns the directory, or the reason why it must not be watched. It is called for every restart, and may block.
+/// A callback that returns the directory to watch, or the reason why watching is not allowed. The callback runs at
+/// every restart of the watch, and may block.
 pub type Locate = Arc<dyn Fn() -> Result<Directory, String> + Send + Sync>;
 
 /// Passes the directory's changes to `sink` until the future is dropped. Failures are reported and retried.

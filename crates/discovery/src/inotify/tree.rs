@@ -60,7 +60,8 @@ impl<'w> Tree<'w> {
         Ok(tree)
     }
 
-    /// Fails if the root was removed, replaced or unmounted. Not all of these cause an event.
+    /// Fails if the root directory was removed, replaced or unmounted. This check is needed because inotify does not
+    /// report all of these cases.
     pub(super) fn check_root(&self) -> Result<(), Error> {
         let is_same = id_of(self.configured).map_err(Error::Root)? == self.root_id;
         if is_same && self.watches.contains_key(&b""[..]) { Ok(()) } else { Err(Error::RootLost) }
@@ -102,7 +103,7 @@ impl<'w> Tree<'w> {
         Ok(())
     }
 
-    /// Watches one directory. Returns `None` if it is gone, or if a listing would skip it too.
+    /// Watches one directory. Returns `None` if the directory no longer exists or is skipped by listings.
     fn watch(&mut self, prefix: &[u8]) -> Result<Option<OwnedFd>, Error> {
         // `NOFOLLOW` has no effect on a path that ends in a slash.
         let path: PathBuf = self.path(prefix).components().collect();
@@ -145,7 +146,7 @@ impl<'w> Tree<'w> {
         }
     }
 
-    /// Removes a prefix, unless it now belongs to a new directory of the same name.
+    /// Forgets a watched directory's key prefix, unless the prefix now belongs to a new directory of the same name.
     fn remove_prefix(&mut self, prefix: &[u8], watch: i32) {
         if self.watches.get(prefix) == Some(&watch) {
             self.watches.remove(prefix);

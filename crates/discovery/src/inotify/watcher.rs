@@ -25,7 +25,7 @@ use super::{
 
 /// Interval between checks of the root, the stop flag and the files that may still be open for writing.
 const TICK: Duration = Duration::from_millis(250);
-/// Time for which a file must stay unchanged before it is reported without a close event.
+/// Time that a file must stay unchanged to be reported if no close event arrives.
 const QUIET_PERIOD: Duration = Duration::from_millis(500);
 const BUFFER_BYTES: usize = 64 << 10;
 

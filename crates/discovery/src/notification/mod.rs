@@ -17,10 +17,10 @@ use crate::{Changes, Object};
 pub const MAX_BYTES: usize = 2 << 20;
 /// Maximum number of keys and objects in a notification.
 pub const MAX_NAMES: usize = 10_000;
-/// Maximum length of a key. Longer ones cannot be in a corpus.
+/// Maximum length of a file key. A corpus cannot contain longer keys.
 pub const MAX_KEY_BYTES: usize = 4096;
 const MAX_BUCKET_BYTES: usize = 255;
-/// Maximum length of a handshake's fields.
+/// Maximum length of each field in a request to confirm a subscription.
 const MAX_CODE_BYTES: usize = 1024;
 /// Maximum number of arrays and SNS envelopes around an event.
 const MAX_ENVELOPES: u8 = 3;
@@ -118,8 +118,8 @@ impl Notification {
         Ok(())
     }
 
-    /// Adds an object. Silently ignores names that are invalid for a file, because an error would only make the sender
-    /// retry.
+    /// Adds an object to the list of changes. Silently ignores invalid file names, because an error would only make the
+    /// sender retry.
     fn add(&mut self, bucket: &str, key: &str) {
         if bucket.len() <= MAX_BUCKET_BYTES && (1..=MAX_KEY_BYTES).contains(&key.len()) {
             self.changes.objects.push(Object { bucket: bucket.to_owned(), key: key.to_owned() });
@@ -136,7 +136,7 @@ fn text<'v>(value: &'v Value, path: &'static str) -> Result<&'v str, Error> {
     path.split('.').fold(value, |value, field| &value[field]).as_str().ok_or(Error::Field(path))
 }
 
-/// Returns a field of a handshake, which must be safe to log and to send back.
+/// Returns a field of a request to confirm a subscription. Fails unless the value is safe to log and to send back.
 fn code(value: &Value, path: &'static str) -> Result<String, Error> {
     let code = text(value, path)?;
     let is_safe = code.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_:.".contains(&byte));

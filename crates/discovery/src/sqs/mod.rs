@@ -1,6 +1,7 @@
 //! Receives S3 notifications from an SQS queue.
 //!
-//! A message is deleted only after its look-up is committed. After any failure, SQS delivers it again.
+//! A message is deleted only after the cluster has looked up the reported files and committed the results. After any
+//! failure, SQS delivers the message again.
 
 mod address;
 mod queue;
@@ -22,9 +23,10 @@ use crate::{
 
 /// The longest wait that SQS allows.
 const LONG_POLL: Duration = Duration::from_secs(20);
-/// Minimum duration of a poll that finds nothing, for servers without long polling.
+/// Minimum duration of a poll that returns no messages. Prevents a busy loop on servers without long polling.
 const MIN_EMPTY_POLL: Duration = Duration::from_millis(250);
-/// Maximum number of concurrent polls, each with up to 10 messages. An idle queue has one.
+/// Maximum number of concurrent polls, each of which returns up to 10 messages. An idle queue gets only one poll at a
+/// time.
 const MAX_POLLS: usize = 32;
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 

@@ -103,7 +103,8 @@ impl Queue {
 
 /// Extracts the error code from a value such as `com.amazonaws.sqs#QueueDoesNotExist`.
 ///
-/// The accompanying message is never used, because for signature errors it contains the session token.
+/// Only the code is used. The server's error message is ignored, because the message for a signature error contains the
+/// session token.
 fn error_code(value: &Value) -> String {
     let code = value.as_str().and_then(|text| text.rsplit('#').next()).unwrap_or("UnknownError");
     code.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '.').take(100).collect()

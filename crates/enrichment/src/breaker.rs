@@ -36,7 +36,7 @@ enum State {
     Open {
         until: Duration,
     },
-    /// `trial_in_flight` is set while the trial request is in flight.
+    /// The cool-down is over, and one trial request is allowed. `trial_in_flight` is set while that request runs.
     HalfOpen {
         trial_in_flight: bool,
     },

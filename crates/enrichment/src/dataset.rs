@@ -22,10 +22,10 @@ use crate::{
     topology::Topology,
 };
 
-/// Maximum number of routing rounds per lookup: the first attempt, one for a moved slot, and one for a slot that moved
-/// during the topology refresh.
+/// Maximum number of times that a lookup routes its keys to servers. This allows a first attempt and 2 retries. The
+/// first retry handles a hash slot that has moved. The second handles a slot that moved during the topology refresh.
 const MAX_ROUTING_ROUNDS: u32 = 3;
-/// Number of keys in a sample.
+/// Approximate number of keys to fetch when sampling a dataset.
 const SAMPLE_KEYS: usize = 32;
 /// Maximum number of `SCAN` calls when sampling keys. If only 1 in 1,000 of a server's keys belongs to the dataset, the
 /// sample may come back empty.
@@ -41,7 +41,8 @@ pub(crate) struct Settings {
     pub(crate) database: u32,
     pub(crate) user: Option<String>,
     pub(crate) password: Option<String>,
-    /// The CA certificate file, which enables TLS. It is read for each connection, so it can be rotated.
+    /// Path of the CA certificate file. Setting the path enables TLS. The file is reread for each connection, so
+    /// certificates can be rotated.
     pub(crate) ca_file: Option<PathBuf>,
     pub(crate) deadline: Duration,
     pub(crate) connections: usize,
@@ -215,7 +216,7 @@ impl Dataset {
         Ok(found.collect())
     }
 
-    /// Groups keys by server and batch. Also returns the keys whose slot has no server, each with its slot.
+    /// Groups keys by server and batch. Also returns the keys that no server owns, each with its hash slot.
     fn route<'k>(
         &self,
         topology: &Topology,
@@ -317,7 +318,8 @@ impl Dataset {
         })
     }
 
-    /// Returns `false` if a server has rejected `KV.VERSION` as unknown.
+    /// Returns whether the servers may support dataset versions. This is `false` once a server has rejected
+    /// `KV.VERSION` as an unknown command.
     pub(crate) fn may_report_versions(&self) -> bool {
         self.nodes.lock().unwrap_or_else(PoisonError::into_inner).values().all(|node| node.may_report_versions())
     }
@@ -334,8 +336,8 @@ impl Dataset {
         Ok(node)
     }
 
-    /// Returns the slot assignment, refreshing it if needed. If the caller has just found a topology to be out of date,
-    /// it passes that topology as `stale`.
+    /// Returns the assignment of hash slots to servers, refreshing it if needed. To replace a topology that proved out
+    /// of date, pass that topology as `stale`.
     ///
     /// If no topology is available, returns the error from the last server tried.
     async fn topology(&self, stale: Option<&Arc<Topology>>) -> Result<Arc<Topology>, Reason> {

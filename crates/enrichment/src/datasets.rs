@@ -28,8 +28,8 @@ pub struct Options {
     /// Maximum value size in bytes. Larger values are reported as unavailable, because a value is stored with each
     /// finding.
     pub max_value: usize,
-    /// Maximum number of connections to each server. A lookup uses the least busy one, so that it does not wait
-    /// behind a large reply.
+    /// Maximum number of connections to each server. A lookup uses the least busy connection, to avoid waiting behind a
+    /// large reply.
     pub connections: usize,
     pub breaker: Limits,
     /// Size limit in bytes of each queue of answers awaiting a dark read comparison. A dataset has one queue per
@@ -106,7 +106,8 @@ impl Datasets {
         Ok(Self { by_name, sources, options, dark_reads: None, metrics })
     }
 
-    /// Adds candidate sources, whose percentages are in `file`. The caller must also run [`DarkReads::run`].
+    /// Adds candidate sources for dark reads. `file` sets the percentages of keys to compare and to route to each
+    /// candidate source. The caller must also run [`DarkReads::run`].
     pub fn with_candidates(self, candidates: Vec<Source>, file: PathBuf) -> Result<Self, Error> {
         let with_current = |candidate: Source| match self.sources.iter().find(|source| source.name == candidate.name) {
             Some(current) => Ok(Sources { current: Some(current.clone()), candidate }),

@@ -124,7 +124,7 @@ impl Metrics {
     }
 }
 
-/// See [`Metrics::counts`].
+/// Cumulative counts of the keys looked up in one dataset. See [`Metrics::counts`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
     pub lookups: u64,

@@ -24,8 +24,8 @@ use crate::{
     pool::{Connection, Pool, Slot},
 };
 
-/// Maximum number of attempts for a batch if the dataset's version changes during each attempt. Version switches are
-/// brief, so 2 retries are enough.
+/// Maximum number of attempts to read a batch of keys. An attempt is repeated if the server switches dataset versions
+/// during the read. Switches are brief, so 2 retries are enough.
 const MAX_ATTEMPTS: u32 = 3;
 
 pub(crate) struct Node {
@@ -39,7 +39,8 @@ pub(crate) struct Node {
     created_at: Instant,
     pool: Pool,
     connections: AtomicU64,
-    /// Cleared when the server rejects `KV.VERSION` as unknown. Reset on each new connection.
+    /// Whether the server is assumed to support `KV.VERSION`. Becomes `false` when the server rejects the command as
+    /// unknown, and `true` again on each new connection.
     supports_version: AtomicBool,
     /// Set when the server is no longer in use. Accessed only while `breaker` is locked.
     retired: AtomicBool,
@@ -143,8 +144,8 @@ impl Node {
         self.settings.metrics.remove_server(&self.settings.name, &self.server);
     }
 
-    /// Turns misses into errors. If a server supports versions but has no version of this dataset loaded, it cannot
-    /// confirm that a key is absent.
+    /// Turns "key not found" results into errors. Used when a server supports dataset versions but has not loaded this
+    /// dataset. Such a server cannot confirm that a key is absent.
     fn reject_misses(&self, reply: &mut [KeyReply]) {
         let message = format!("it serves no version of {}", self.settings.served_name);
         let no_version = KeyReply::Failed(Reason::Rejected { server: Arc::clone(&self.server), message });
@@ -283,10 +284,10 @@ impl Node {
         result
     }
 
-    /// Sends a pipeline. Servers close idle connections, so this retries on a new connection if the existing one was
-    /// closed.
+    /// Sends a pipeline. Retries on a new connection if the server has closed the existing connection, as servers do
+    /// with idle connections.
     ///
-    /// Stores the number of the connection in use in `connection_number`, or 0 while connecting.
+    /// Sets `connection_number` to the ID of the connection in use, or to 0 while connecting.
     async fn send(
         &self,
         slot: &Slot,
@@ -426,10 +427,10 @@ fn split_versions(mut values: Vec<Value>) -> (Option<(Value, Value)>, Vec<Value>
     (Some((before, after)), values)
 }
 
-/// Returns an error if every response is an error other than a redirect.
+/// Returns an error if all responses are errors and none is a redirect.
 ///
-/// The error is taken from the middle response, because the first and last responses are for `KV.VERSION`, which most
-/// servers do not support.
+/// The error is taken from the middle response. The first and last responses are for `KV.VERSION`, which most servers
+/// do not support.
 fn all_failed(values: &[Value]) -> Option<&ServerError> {
     let reply = server_error(values.get(values.len() / 2)?)?;
     values.iter().all(|value| server_error(value).is_some()).then_some(reply)

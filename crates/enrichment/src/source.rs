@@ -9,7 +9,7 @@ use types::{Name, NameError};
 pub struct Source {
     /// The dataset's name, as used by corpora.
     pub name: Name,
-    /// The name to send in `KV.VERSION`, if the servers know the dataset under another one.
+    /// The dataset name to send in `KV.VERSION`, if the servers use a name other than `name`.
     pub served_name: Option<Name>,
     /// One or more `HOST:PORT` addresses. In a cluster they are seed nodes, from which the others are discovered.
     pub servers: Vec<String>,

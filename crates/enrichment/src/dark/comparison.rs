@@ -8,7 +8,7 @@ use types::{Digest, Name};
 
 use crate::Lookup;
 
-/// Minimum interval between two log samples of one dataset and outcome.
+/// Minimum interval between logged examples of a difference, per dataset and comparison outcome.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A borrowed [`Lookup`] that succeeded.
@@ -45,7 +45,7 @@ pub(super) enum Outcome {
     MissingInCandidate,
     /// At least one source gave no answer.
     Unavailable,
-    /// The answers differ, and come from versions with different contents.
+    /// The answers differ, but the two sources also serve dataset versions with different contents.
     VersionSkew,
 }
 
@@ -95,7 +95,8 @@ impl Outcome {
     }
 }
 
-/// Limits the rate of log samples. Each outcome has its own limit, so that frequent outcomes do not hide rare ones.
+/// Limits how often examples of differences are logged. Each comparison outcome has its own limit, so that frequent
+/// outcomes do not hide rare outcomes.
 #[derive(Debug, Default)]
 pub(super) struct SampleLimiter {
     last_sample: [Option<Instant>; Outcome::ALL.len()],

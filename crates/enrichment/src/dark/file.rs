@@ -28,7 +28,8 @@ pub struct FileError {
     reason: String,
 }
 
-/// Returns the percentages of the datasets that the file lists, each of which must be one of `candidates`.
+/// Reads the dark-reads file and returns each dataset's `compare` and `live` percentages. Fails if the file names a
+/// dataset that is not in `candidates`.
 pub(super) fn read_file(path: &Path, candidates: &[Name]) -> Result<BTreeMap<Name, Percentages>, FileError> {
     let percentages = read_text(path).and_then(|text| parse(&text, candidates));
     percentages.map_err(|reason| FileError { path: path.to_owned(), reason })

@@ -46,7 +46,7 @@ impl Series {
     }
 }
 
-/// The cumulative number of sampled keys of one dataset, by result.
+/// Cumulative counts of the keys that were sampled for comparison in one dataset, by comparison result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
     pub equal: u64,

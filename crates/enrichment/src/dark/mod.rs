@@ -68,14 +68,14 @@ impl Side {
 /// The current and candidate sources of one dataset. The dataset's name is taken from `candidate`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Sources {
-    /// The current source. Here it is read only to compare it with answers from the candidate. If it is `None`, those
-    /// comparisons count as unavailable.
+    /// The source that currently serves the dataset. This client uses the source only to check answers from the
+    /// candidate source. With `None`, those comparisons count as unavailable.
     pub current: Option<Source>,
     pub candidate: Source,
 }
 
-/// Validates the dark read configuration. Each candidate must name one of the `current` datasets, no dataset may have
-/// two candidates, and `file` must be valid for these candidates.
+/// Validates the dark read configuration. Each candidate source must name one of the `current` datasets, and a dataset
+/// may have only one candidate source. Also validates the percentages in `file`.
 pub fn check(current: &[Name], candidates: &[Source], file: &Path) -> Result<(), Error> {
     let mut names = Vec::new();
     for name in candidates.iter().map(|candidate| candidate.name.clone()) {
@@ -91,7 +91,8 @@ pub fn check(current: &[Name], candidates: &[Source], file: &Path) -> Result<(),
     Ok(())
 }
 
-/// The dark reads of all datasets that have a candidate. Clones are cheap and share their state.
+/// Compares lookups between each dataset's current source and its candidate replacement. Covers only the datasets that
+/// have a candidate source. Clones are cheap and share their state.
 #[derive(Clone)]
 pub struct DarkReads {
     file: PathBuf,
@@ -113,7 +114,8 @@ impl DarkReads {
         Self::with_lookup_metrics(file, sources, options, &crate::Metrics::default())
     }
 
-    /// Like [`Self::new`], but reports the circuit breakers of live reads in `lookup_metrics`.
+    /// Like [`Self::new`], but also exports circuit breaker state to `lookup_metrics`. This covers the connections on
+    /// which candidate sources answer real lookups.
     pub(crate) fn with_lookup_metrics(
         file: PathBuf,
         sources: Vec<Sources>,
@@ -134,7 +136,7 @@ impl DarkReads {
         Ok(dark_reads)
     }
 
-    /// Returns the dark read of a dataset, or `None` if it has no candidate.
+    /// Returns a dataset's dark read state, or `None` if the dataset has no candidate source.
     pub fn get(&self, name: &Name) -> Option<&Arc<DarkRead>> {
         self.by_name.get(name)
     }
@@ -143,7 +145,7 @@ impl DarkReads {
         &self.metrics
     }
 
-    /// Runs the queued comparisons, and rereads the file every second.
+    /// Runs the queued comparisons, and reloads the percentages from the dark-reads file every second.
     pub async fn run(&self) -> Infallible {
         let comparisons = join_all(self.by_name.values().map(|dark_read| dark_read.run_comparisons()));
         join(self.watch_file(), comparisons).await.0

@@ -1,27 +1,29 @@
-//! Selects the keys that the candidate answers and the lookups that are compared.
+//! Decides which keys a dataset's candidate source answers, and which lookups are compared between the current and
+//! candidate sources.
 
 use std::hash::{BuildHasher as _, RandomState};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Seed of the hash that selects live keys, which the candidate answers. If it changed, old and new releases would send
-/// the same key to different sources during a rolling update.
+/// Seed of the hash that decides which keys the candidate source answers. Do not change the seed: during a rolling
+/// update, old and new releases would send the same key to different sources.
 const LIVE_SEED: u64 = u64::from_be_bytes(*b"darkread");
 
 /// The settings of one dataset's dark reads, each from 0 to 100.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Percentages {
-    /// The share of looked-up keys that are also read from the other source and compared.
+    /// Percentage of looked-up keys that are read from both the current and the candidate source, to compare the
+    /// answers.
     pub compare: f64,
-    /// The share of keys that the candidate answers.
+    /// Percentage of keys that the candidate source answers instead of the current source.
     pub live: f64,
 }
 
 impl Percentages {
-    /// Returns whether the candidate answers `key`.
+    /// Returns whether the candidate source answers `key` instead of the current source.
     ///
-    /// The result depends only on the key, so workers and retries agree, and raising the percentage only adds keys. The
-    /// hash is unrelated to the hash slot, so live keys are spread over all shards.
+    /// The choice is based on a hash of the key, so all workers and retries agree. Raising the percentage only adds
+    /// keys. The hash is independent of the Redis hash slot, so the chosen keys are spread over all shards.
     pub fn is_live(&self, key: &[u8]) -> bool {
         is_selected(self.live, || xxh3_64_with_seed(key, LIVE_SEED))
     }

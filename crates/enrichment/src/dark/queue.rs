@@ -25,13 +25,13 @@ pub(super) struct Queue {
 #[derive(Default)]
 struct State {
     chunks: VecDeque<Chunk>,
-    /// The size of the queued chunks, and of those that were taken but not yet released.
+    /// Total size of the chunks in the queue, plus the dequeued chunks that have not been released yet.
     bytes: usize,
 }
 
 /// The answers of one lookup.
 pub(super) struct Chunk {
-    /// The alternative spellings that the lookup tried.
+    /// Returns the alternative spellings that the lookup tried for a missing key.
     pub(super) variants: Variants,
     /// Each entry's key, followed by its value.
     data: Vec<u8>,

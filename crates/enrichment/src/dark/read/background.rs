@@ -1,4 +1,5 @@
-//! The background task of one dataset, which reads queued keys from the other source and compares the answers.
+//! The background task for one dataset's dark reads. For each queued answer, the task reads the same key from the
+//! dataset's other source and compares the two answers.
 
 use std::{collections::HashMap, convert::Infallible, sync::atomic::Ordering, time::Duration};
 
@@ -17,8 +18,8 @@ use crate::{
     dataset::Dataset,
 };
 
-/// Time to wait after an idle queue receives answers, before reading them. The delay collects small lookups into
-/// batches, and lets the lookup that woke the background task finish first.
+/// Delay before the background task processes answers that arrive in an idle queue. The delay combines small lookups
+/// into batches. It also lets the original lookup finish before the comparison starts.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 
 /// A key, its answer, and the spellings that the lookup tried.
@@ -84,10 +85,12 @@ impl DarkRead {
         }
     }
 
-    /// Rereads keys from the current source to learn their version. Returns the new results by index in `batch`.
+    /// Rereads keys from the current source to learn which dataset version the source serves. Returns the new results
+    /// by index in `batch`.
     ///
-    /// The answer to a proxied `GET` has no version, so version skew would look like a real difference. Such a key is
-    /// reread only if the candidate's answer differs and has a version.
+    /// The answer to a proxied `GET` carries no dataset version. Without the version, a mismatch between two versions
+    /// would look like a real difference. A key is reread only if the candidate source returned a different value and
+    /// reported its version.
     async fn reread_unversioned(&self, batch: &[Queued<'_>], candidate: &[&Lookup]) -> Vec<(usize, Lookup)> {
         let client = self.comparers[Side::Current as usize].client.as_ref();
         let Some(client) = client.filter(|client| client.may_report_versions()) else { return Vec::new() };
@@ -124,10 +127,10 @@ fn deduplicate<'a>(batch: &[Queued<'a>]) -> (Vec<Queued<'a>>, Vec<usize>) {
     (distinct, positions)
 }
 
-/// Infers the version of `reply` from `later`, a later answer from the same source.
+/// Infers the dataset version of `reply` from `later`, a later answer from the same source.
 ///
-/// If the values are equal, `reply` takes the later answer's version. Otherwise it must have come from an earlier
-/// version, and gets the placeholder version `earlier`.
+/// If the values are equal, `reply` takes the version of `later`. Otherwise `reply` must come from an earlier version,
+/// and gets the placeholder version `earlier`.
 fn with_version_of<'a>(reply: Reply<'a>, later: &'a Lookup) -> Reply<'a> {
     match Reply::of(later).filter(|later| later.version.is_some()) {
         Some(later) if later.value == reply.value => later,

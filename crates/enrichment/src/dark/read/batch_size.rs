@@ -5,8 +5,8 @@ use crate::{Lookup, Options, Reason};
 
 /// The intended size of a reply in bytes.
 const TARGET_BYTES: usize = 4 << 20;
-/// Limit on the size of a reply in the worst case, where every value has the maximum size. This determines the maximum
-/// number of keys per batch, but does not reduce it below [`LOWEST_MAX_KEYS`].
+/// Size limit for a batch's reply if every value has the maximum size. The maximum number of keys per batch is derived
+/// from this limit, but is never less than [`LOWEST_MAX_KEYS`].
 const WORST_CASE_BYTES: usize = 32 << 20;
 /// Lower bound on the maximum number of keys per batch. With smaller batches, round-trip time would limit how fast
 /// small values can be compared.

@@ -1,4 +1,5 @@
-//! The dark reads of one dataset: reads live keys from the candidate, and compares answers in the background.
+//! The dark reads of one dataset. Routes a share of the keys to the candidate source, and compares the current and
+//! candidate sources in the background.
 
 mod background;
 mod batch_size;
@@ -25,15 +26,16 @@ use super::{
 };
 use crate::{Answer, Error, Lookup, Options, Reason, Variants, dataset::Dataset, datasets::no_variants};
 
-/// Maximum number of keys queued for comparison with a source that is down. They serve as a probe to detect its
-/// recovery.
+/// Maximum number of keys to queue for comparison while a source is down. Reading these few keys detects when the
+/// source recovers.
 const PROBE_KEYS: usize = 32;
 
-/// The dark reads of one dataset. Keys do not include a source's prefix.
+/// Routes one dataset's lookups between its current and candidate sources, and compares their answers. Callers pass
+/// keys without a source's key prefix.
 pub struct DarkRead {
     name: Name,
     percentages: Mutex<Percentages>,
-    /// The client for live keys.
+    /// The client for the keys that the candidate source answers.
     candidate: Dataset,
     /// One comparer per source, indexed by the [`Side`] that it reads from.
     comparers: [Comparer; 2],
@@ -89,7 +91,7 @@ impl DarkRead {
         }
     }
 
-    /// Looks up live keys in the candidate. Returns one result per key, in order.
+    /// Looks up keys in the candidate source. Returns one result per key, in order.
     pub async fn read_candidate<K: AsRef<[u8]>>(&self, keys: &[K]) -> Vec<Lookup> {
         self.read(Side::Candidate, &self.candidate, keys, |_| Vec::new()).await
     }
@@ -110,7 +112,8 @@ impl DarkRead {
         self.series.latency[side as usize].observe(elapsed.as_secs_f64());
     }
 
-    /// Looks up each key in the source that answers it, and queues a sample of the answers for comparison.
+    /// Looks up each key in the current or the candidate source, as the `live` percentage decides. Queues a sample of
+    /// the answers for comparison.
     pub(crate) async fn lookup(&self, current: &Dataset, keys: &[&[u8]], variants: Variants) -> Vec<Answer> {
         let percentages = self.percentages();
         let is_live: Vec<bool> = keys.iter().map(|key| percentages.is_live(key)).collect();

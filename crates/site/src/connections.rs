@@ -39,8 +39,8 @@ impl Connections {
         Self { file, identities, clients: Mutex::default() }
     }
 
-    /// Returns a client of the cell's leader. It is replaced when the cell's addresses change, or its certificate
-    /// directory appears.
+    /// Returns a cached client for the cell's leader. The client is recreated if the cell's addresses change or the
+    /// cell's certificate directory is created.
     pub fn leader(&self, cell: &Name) -> Result<Arc<LeaderClient>, Status> {
         let file = self.file.get();
         let config =

@@ -18,12 +18,12 @@ pub struct SiteFile {
     pub storage: String,
     /// The isolation threshold: a tenant with more files than this is moved to a spare cell.
     pub isolate_above_files: u64,
-    /// How long a tenant must stay above the threshold before it moves.
+    /// How long a tenant's file count must exceed `isolate_above_files` before the tenant is moved to a spare cell.
     pub isolate_after: Duration,
     pub cells: BTreeMap<Name, CellConfig>,
     pub tenants: BTreeMap<Tenant, TenantConfig>,
-    /// If true, only tenants that are listed in `tenants` can be created. This prevents a tenant from existing before
-    /// its settings do.
+    /// If true, only tenants that are listed in `tenants` can be created. This ensures that a tenant's settings exist
+    /// before the tenant is created.
     pub listed_tenants_only: bool,
 }
 
@@ -40,7 +40,7 @@ pub struct CellConfig {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct TenantConfig {
-    /// URLs below which the tenant's corpora must be. `None` leaves the cell's setting unchanged.
+    /// URL prefixes under which the tenant's corpora must be located. `None` leaves the cell's setting unchanged.
     pub allowed_prefixes: Option<Vec<String>>,
 }
 
@@ -83,7 +83,7 @@ impl SiteFile {
         })
     }
 
-    /// Returns the prefixes that the file sets for a tenant.
+    /// Returns the URL prefixes that the site file allows for a tenant's corpora.
     pub fn allowed_prefixes(&self, tenant: &Tenant) -> Option<v1::AllowedPrefixes> {
         Some(v1::AllowedPrefixes { urls: self.tenants.get(tenant)?.allowed_prefixes.clone()? })
     }

@@ -12,7 +12,8 @@ use tonic::{Code, Status};
 
 use crate::{Cell, Reply};
 
-/// Time limit of a call that commits at most one log entry. The leader may first ask each member for its format.
+/// Timeout for a call that commits at most one Raft log entry. It allows time for the leader to first ask each member
+/// which log format the member supports.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time limit of a call that reads or writes objects, or the tenant's whole state.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(300);

@@ -16,7 +16,8 @@ use crate::{
 };
 
 impl Site {
-    /// Returns a tenant's cell. A new tenant is first assigned to the smallest shared cell, which starts serving it.
+    /// Returns a tenant's cell. A new tenant is first assigned to the smallest shared cell, and that cell starts
+    /// serving the tenant.
     pub async fn place(&self, tenant: &Tenant) -> Result<Name, Status> {
         let mut placement = self.existing_placement().await?;
         if !placement.tenants.contains_key(tenant) {
@@ -95,7 +96,7 @@ impl Site {
         Ok(response)
     }
 
-    /// Opens a move, or changes the open one. A controller carries it out.
+    /// Records a request to move a tenant, or updates the tenant's move in progress. A controller carries out the move.
     pub async fn move_tenant(
         &self,
         request: v1::MoveTenantRequest,

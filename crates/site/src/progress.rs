@@ -46,12 +46,13 @@ impl Stage {
     }
 }
 
-/// A controller's report on a move. Nothing depends on it for safety.
+/// A controller's progress report for a tenant move. The move's correctness does not depend on the report.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Progress {
     pub(crate) epoch: u64,
-    /// The controller that drives the move. Others stand by while it keeps reporting.
+    /// The ID of the controller that runs the move. Other controllers stand by as long as this controller keeps
+    /// reporting.
     pub(crate) controller: String,
     /// Makes each report differ from the previous one, even if the clock stands still.
     pub(crate) sequence: u64,
@@ -81,7 +82,7 @@ impl Progress {
     }
 }
 
-/// Describes a tenant's open move, or else its last one.
+/// Describes a tenant's current move, or its most recent move if none is in progress.
 pub(crate) fn describe(tenant: &Tenant, placed: &PlacedTenant, progress: Progress) -> Option<v1::TenantMove> {
     if let Some(open) = &placed.open_move {
         let is_aborting = open.abort.is_some() && progress.stage != Stage::CuttingOver;

@@ -16,7 +16,8 @@ use crate::{
 };
 
 const PLACEMENT_KEY: &str = "placement.json";
-/// Attempts to update the placement. Each conflict means that another writer succeeded.
+/// Maximum number of compare-and-swap attempts to update the placement. Each conflict means that another writer
+/// succeeded.
 const MAX_UPDATE_ATTEMPTS: usize = 64;
 
 /// A mistake in a program's site settings.
@@ -45,9 +46,10 @@ impl Site {
         Self { file: Arc::new(WatchedFile::fixed(file)), cells, store, clock }
     }
 
-    /// Reads a site file and opens its storage. Cells are contacted on first use.
+    /// Reads a site file and opens the site's storage. Cells are contacted on first use.
     ///
-    /// `identities` has a certificate directory, named after the cell, for each cell that requires one.
+    /// `identities` is a directory of client certificates. It has one subdirectory, named after the cell, for each cell
+    /// that requires a certificate.
     pub fn open(file: &Path, identities: Option<&Path>) -> Result<(Self, Arc<Connections>), OpenError> {
         if let Some(dir) = identities.filter(|dir| !dir.is_dir()) {
             return Err(OpenError::Identities(dir.to_owned()));
@@ -72,14 +74,15 @@ impl Site {
         self.placement().await?.ok_or_else(no_placement)
     }
 
-    /// Stores the first placement. Does nothing if there is one.
+    /// Stores the initial tenant placement. Does nothing if a placement already exists.
     pub(crate) async fn create_placement(&self, placement: &Placement) -> Result<(), Status> {
         self.swap(PLACEMENT_KEY, None, placement.encode()).await.map(drop)
     }
 
-    /// Changes the placement atomically, and returns the result.
+    /// Updates the tenant placement atomically, and returns the result.
     ///
-    /// `change` runs again after a conflict, which may be with its own earlier write, so it must be idempotent.
+    /// `change` must be idempotent. It runs again after a write conflict, and the conflicting write may be this call's
+    /// own earlier attempt.
     pub(crate) async fn update(
         &self,
         change: impl Fn(&mut Placement) -> Result<(), Status>,

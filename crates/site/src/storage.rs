@@ -10,12 +10,13 @@ use crate::Reply;
 /// Time limit of one request to the site's storage.
 pub(crate) const STORAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Small objects that several programs update.
+/// Storage for small objects that several routers and controllers update concurrently.
 pub trait SiteStore: Send + Sync {
     /// Reads an object. Returns `None` if it does not exist.
     fn get<'a>(&'a self, key: &'a str) -> Reply<'a, Option<Vec<u8>>>;
 
-    /// Replaces an object if its content is `expected`, and returns whether it did. `None` expects no object.
+    /// Replaces an object if its content equals `expected`, and returns whether the object was written. If `expected`
+    /// is `None`, the object must not exist.
     fn compare_and_swap<'a>(&'a self, key: &'a str, expected: Option<&'a [u8]>, new: Vec<u8>) -> Reply<'a, bool>;
 }
 

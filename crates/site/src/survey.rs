@@ -1,4 +1,4 @@
-//! Reads the tenancies of all cells.
+//! Asks every cell which tenants it has and what state they are in.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,7 +28,7 @@ pub(crate) struct CellReport {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Survey {
     pub(crate) cells: BTreeMap<Name, CellReport>,
-    /// The other cells, each with the reason that it has no report.
+    /// The cells that could not be read, each with the reason.
     pub(crate) failures: BTreeMap<Name, String>,
 }
 
@@ -37,7 +37,7 @@ impl Survey {
         self.cells.get(cell)?.tenancies.get(tenant)
     }
 
-    /// Returns a tenant's tenancies in the cells that have joined the site.
+    /// Returns a tenant's state in each cell that has joined the site and knows the tenant.
     pub(crate) fn tenancies(&self, tenant: &Tenant) -> Vec<(&Name, &v1::Tenancy)> {
         self.members().filter_map(|(cell, report)| Some((cell, report.tenancies.get(tenant)?))).collect()
     }
@@ -49,7 +49,8 @@ impl Survey {
 }
 
 impl Site {
-    /// Reads all cells concurrently. `site_id` is `None` if there is no placement, and `tenant` is `None` for all.
+    /// Reads the state of all cells concurrently. Pass `None` for `site_id` if no placement exists yet. Pass `None` for
+    /// `tenant` to read all tenants.
     pub(crate) async fn survey(&self, site_id: Option<&str>, tenant: Option<&Tenant>) -> Survey {
         let file = self.file();
         let mut reads = Vec::new();
@@ -67,7 +68,7 @@ impl Site {
         survey
     }
 
-    /// Reads one cell, and checks that the cluster at its addresses is not a different cell.
+    /// Reads the state of one cell. Fails if the configured addresses belong to a different cell.
     pub(crate) async fn read_cell(
         &self,
         cell: &Name,

@@ -15,7 +15,8 @@ pub(crate) fn tenant(name: &str) -> Tenant {
     name.parse().unwrap()
 }
 
-/// Returns a site with the shared cells `a`, `b` and `c` and the spare `s`, which isolates above 100 files.
+/// Returns a site file with the shared cells `a`, `b` and `c` and the spare cell `s`. Tenants with more than 100 files
+/// get a dedicated cell.
 pub(crate) fn file() -> SiteFile {
     let text = "
 storage: s3://site

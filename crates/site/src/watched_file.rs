@@ -17,7 +17,7 @@ const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The most recent valid content of a site file.
 pub(crate) struct WatchedFile {
-    /// `None` if the content is fixed.
+    /// The state for reloading the file, or `None` if the content is fixed.
     source: Option<Mutex<Source>>,
     current: Mutex<Arc<SiteFile>>,
 }

@@ -10,18 +10,20 @@ use types::{Name, Tenant};
 
 use crate::{Outcome, Placement, Stage};
 
-/// The reason in [`Health::cells`] for a cluster that responds but is not a cell.
+/// The message in [`Health::cells`] for a cluster that responds but has not joined the site.
 pub(super) const NOT_JOINED: &str = "it has not joined the site";
 
 /// The state of a site, as one controller sees it.
 #[derive(Clone, Debug, Default)]
 pub struct Health {
     pub is_placement_readable: bool,
-    /// Each cell of the site file, with the reason if it is unreachable or has not joined.
+    /// The status of each cell in the site file: `None` if healthy, or a message if the cell is unreachable or has not
+    /// joined.
     pub cells: BTreeMap<Name, Option<String>>,
-    /// The open moves.
+    /// The tenant moves that are in progress.
     pub moves: BTreeMap<Tenant, MoveHealth>,
-    /// Tenants that no cell serves although their cell responds: handed off but not activated, suspended, or lost.
+    /// Tenants that are not being served even though their cell is reachable. Such a tenant is suspended, lost, or
+    /// waiting for its new cell to activate it after a move.
     pub unavailable: BTreeSet<Tenant>,
     /// Tenants that have grown large enough to need a dedicated cell, but for which no spare cell is available.
     pub needs_spare_cell: BTreeSet<Tenant>,
@@ -34,11 +36,12 @@ pub struct Health {
 pub struct MoveHealth {
     pub stage: Stage,
     pub time_in_stage: Duration,
-    /// The last attempts failed, or the copy does not pass its checks.
+    /// Whether the move is stuck: its latest attempts failed, or the tenant's copy in the target cell fails
+    /// verification.
     pub is_blocked: bool,
 }
 
-/// Sums over the moves that have been closed since the controller started.
+/// Totals for the tenant moves that have ended since the controller started.
 #[derive(Clone, Debug, Default)]
 pub struct Totals {
     pub completed: u64,
@@ -60,7 +63,7 @@ pub(super) struct Diagnosis {
 }
 
 impl Health {
-    /// Replaces the findings, and logs what has changed.
+    /// Stores the latest diagnosis of the site, and logs how it differs from the previous diagnosis.
     pub(super) fn update(&mut self, diagnosis: Diagnosis) {
         let Diagnosis { cells, unavailable, needs_spare_cell, problems } = diagnosis;
         for (cell, error) in &cells {

@@ -1,4 +1,5 @@
-//! Opens automatic moves: of large tenants to spare cells, and of pinned tenants to their cells.
+//! Starts automatic tenant moves. Large tenants move to spare cells, and pinned tenants move to the cell that they are
+//! pinned to.
 
 use std::{
     cmp::Reverse,
@@ -16,14 +17,15 @@ use crate::{
 /// Time between an aborted move of a pinned tenant and the next attempt.
 const PIN_RETRY: Duration = Duration::from_secs(10);
 
-/// Tracks how long tenants have been above the isolation threshold.
+/// Tracks how long each tenant has had enough files to need a dedicated cell.
 #[derive(Debug, Default)]
 pub(super) struct Growth {
     above_since: BTreeMap<Tenant, Duration>,
 }
 
 impl Growth {
-    /// Returns the tenants that have been above the threshold for long enough, the largest first.
+    /// Returns the tenants that are due to move to a dedicated cell, largest first. A tenant is due once its file count
+    /// has exceeded the isolation threshold for long enough.
     pub(super) fn due(
         &mut self,
         file: &SiteFile,
@@ -45,7 +47,8 @@ impl Growth {
     }
 }
 
-/// Opens a move for each pinned tenant that is not on its cell, which happens when its first move was aborted.
+/// Starts a move for each pinned tenant that is on the wrong cell. A pinned tenant stays on the wrong cell if its first
+/// move was aborted.
 pub(super) fn follow_pins(placement: &mut Placement, file: &SiteFile, survey: &Survey, now_ms: u64) {
     let misplaced = placement.tenants.iter().filter_map(|(tenant, placed)| {
         let pin = placed.pinned_to.as_ref().filter(|pin| **pin != placed.cell && survey.cells.contains_key(*pin))?;
@@ -57,7 +60,8 @@ pub(super) fn follow_pins(placement: &mut Placement, file: &SiteFile, survey: &S
     }
 }
 
-/// Opens a move to a spare cell for the first of the `due` tenants that needs one, unless another move is running.
+/// Starts moving a large tenant to a spare cell. Chooses the first tenant in `due` that still needs a dedicated cell.
+/// Does nothing while another move is running.
 pub(super) fn isolate(placement: &mut Placement, file: &SiteFile, survey: &Survey, due: &[Tenant], now_ms: u64) {
     if placement.open_moves().any(|(_, open)| !open.hold && open.abort.is_none()) {
         return;
@@ -72,7 +76,8 @@ pub(super) fn isolate(placement: &mut Placement, file: &SiteFile, survey: &Surve
     }
 }
 
-/// Returns the `due` tenants for which no spare cell is left, given that each spare takes one tenant.
+/// Returns the tenants in `due` that cannot get a dedicated cell because there are too few spare cells. Each spare cell
+/// takes one tenant.
 pub(super) fn without_spare(
     placement: &Placement,
     file: &SiteFile,
@@ -98,7 +103,8 @@ fn spares(placement: &Placement, file: &SiteFile, survey: &Survey) -> Vec<Name> 
     cells.filter(|cell| placement.kind(file, cell) == CellKind::Spare && !is_reserved(cell)).cloned().collect()
 }
 
-/// Returns whether the tenant is not moving, and no move of it was aborted within `pause`.
+/// Returns whether a new move of the tenant may start. The tenant must not be moving, and `pause` must have passed if
+/// its last move was aborted.
 fn may_start(placed: &PlacedTenant, pause: Duration, now_ms: u64) -> bool {
     let aborted = placed.last_move.as_ref().filter(|last| matches!(last.outcome, Outcome::Aborted { .. }));
     placed.open_move.is_none() && aborted.is_none_or(|last| now_ms.abs_diff(last.closed_at_ms) >= millis(pause))

@@ -8,8 +8,8 @@ use crate::{Placement, survey::Survey};
 
 /// Returns the ID of the site that the cells have joined, or `None` if the site is new.
 ///
-/// Fails unless every cell responds. The rebuilt placement would otherwise lack a cell's tenants, which could then be
-/// created a second time elsewhere.
+/// Fails unless every cell responds, because the tenant placement is rebuilt from the responses. The tenants of an
+/// unreachable cell would be left out, and could then be created again in another cell.
 pub(super) fn existing_site_id(survey: &Survey) -> Result<Option<String>, String> {
     if let Some((cell, error)) = survey.failures.first_key_value() {
         return Err(format!("the placement cannot be created or rebuilt until cell {cell} responds: {error}"));

@@ -1,4 +1,5 @@
-//! The site controller: follows the placement, reconciles it with the cells, and drives its moves.
+//! The site controller. Watches the placement (the map of tenants to cells), reconciles the placement with the cells,
+//! and carries out tenant moves.
 
 mod health;
 mod isolation;
@@ -28,7 +29,7 @@ use crate::{
 pub use health::{Health, MoveHealth, Totals};
 use reconcile::Reconciler;
 
-/// The intervals of a controller.
+/// The polling intervals and timeouts of a site controller.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// Interval between reads of the placement.
@@ -37,9 +38,10 @@ pub struct Settings {
     pub survey: Duration,
     /// Minimum pause between rounds of the dual write, which forwards a moving tenant's changes to the target cell.
     pub round: Duration,
-    /// How long jobs may keep running once a tenant is draining.
+    /// How long a moving tenant's jobs may keep running after draining starts. Jobs that take longer are revoked.
     pub revoke_after: Duration,
-    /// How long a move's controller may be silent before another takes over.
+    /// How long the controller that runs a move may go without reporting progress. After that, another controller takes
+    /// over.
     pub takeover_after: Duration,
 }
 
@@ -62,7 +64,7 @@ pub struct Controller {
     pub(crate) site: Site,
     pub(crate) id: String,
     pub(crate) settings: Settings,
-    /// The last placement that was read. Moves continue with it while storage is down.
+    /// The most recently read tenant placement. Moves use this cached copy while the site's storage is down.
     placement: Mutex<Option<Arc<Placement>>>,
     moves: Mutex<BTreeMap<Tenant, Arc<Tracker>>>,
     health: Mutex<Health>,

@@ -1,4 +1,5 @@
-//! One pass over the site: reads the placement and the cells, and carries out what the pure planners decide.
+//! One reconciliation pass over the site. Reads the tenant placement and the state of each cell, then applies the
+//! corrections that the planning functions return.
 
 use std::time::Duration;
 
@@ -17,7 +18,8 @@ use super::{
 };
 use crate::{Placement, Site, cell::is_race, survey::Survey};
 
-/// Maximum number of corrections in a pass. They are sent at once, and the next pass follows soon.
+/// Maximum number of corrective requests to send to cells in one reconciliation pass. The requests are sent
+/// concurrently, and the next pass follows soon.
 const MAX_CORRECTIONS: usize = 64;
 /// Grace period before a failure to create the placement is reported as a problem, because cells may still be starting.
 const STARTUP_GRACE: Duration = Duration::from_secs(30);
@@ -122,8 +124,8 @@ impl Reconciler {
     }
 }
 
-/// Returns whether a call succeeded, and adds a failure to `findings`. Races and outages are not added, because the
-/// next pass observes them directly.
+/// Returns whether a call succeeded, and adds a failure to `diagnosis`. Races and outages are not added, because the
+/// next reconciliation pass observes them directly.
 fn note(result: Result<(), Status>, context: impl Fn() -> String, diagnosis: &mut Diagnosis) -> bool {
     let Err(status) = result else { return true };
     if !is_race(&status) && status.code() != Code::Unavailable {

@@ -11,8 +11,8 @@ use crate::{
     survey::Survey,
 };
 
-/// The latest survey of the cells, together with the previous survey and the placement. Comparing them shows which
-/// observations can be trusted.
+/// The inputs of reconciliation: the tenant placement and the last two surveys (snapshots of all cells). Comparing
+/// these inputs shows which observations can be trusted.
 pub(super) struct Evidence<'a> {
     /// The placement as it was before the survey began.
     pub(super) placement: &'a Placement,
@@ -21,8 +21,8 @@ pub(super) struct Evidence<'a> {
 }
 
 impl Evidence<'_> {
-    /// Returns whether the last two surveys agree on a tenant. Cells are read at different times, so a single survey
-    /// can miss a moving tenant or see it in two cells.
+    /// Returns whether the last two snapshots of the cells agree on a tenant's state. Cells are read at different
+    /// times, so a single snapshot can miss a moving tenant or show the tenant in two cells.
     pub(super) fn is_stable(&self, tenant: &Tenant) -> bool {
         let summary = |survey: &Survey| {
             let tenancies = survey.tenancies(tenant).into_iter();
@@ -50,7 +50,8 @@ impl Evidence<'_> {
     }
 }
 
-/// Records the cells that have joined, their tenants, and moves that the placement does not know.
+/// Updates the placement from the cells' reports. Adds the cells that have joined, their tenants, and any unrecorded
+/// tenant moves.
 pub(super) fn record(placement: &mut Placement, evidence: &Evidence<'_>, now_ms: u64) {
     for (cell, report) in evidence.survey.members() {
         placement.cells.insert(cell.clone(), JoinedCell { storage: report.storage.clone() });
@@ -76,7 +77,8 @@ pub(super) fn record(placement: &mut Placement, evidence: &Evidence<'_>, now_ms:
     }
 }
 
-/// Places a tenant on the cell that gained it last.
+/// Builds a tenant's placement entry from the cells' reports. Chooses the cell that most recently became the tenant's
+/// owner.
 fn adopt(tenancies: &[(&Name, &v1::Tenancy)]) -> Option<PlacedTenant> {
     let owners = tenancies.iter().filter_map(|(cell, tenancy)| match tenancy.phase() {
         _ if has_tenant(tenancy) => Some((tenancy.epoch, true, (*cell).clone())),
@@ -86,10 +88,10 @@ fn adopt(tenancies: &[(&Name, &v1::Tenancy)]) -> Option<PlacedTenant> {
     owners.max().map(|(epoch, _, cell)| PlacedTenant::new(cell, epoch))
 }
 
-/// Reconstructs a move that a cell reports but the placement does not have.
+/// Reconstructs a tenant move that a cell reports but the placement does not have.
 ///
-/// The move is marked to be aborted, because its hold setting and rate limits are unknown. If it has already committed,
-/// it still completes.
+/// The move's hold setting and rate limits are unknown, so the move is marked to be aborted. A move that has already
+/// committed still completes.
 fn unrecorded_move(cell: &Name, tenancy: &v1::Tenancy, now_ms: u64) -> Option<Move> {
     let peer: Name = tenancy.peer.parse().ok().filter(|_| tenancy.move_epoch != 0 && !tenancy.suspended)?;
     let (from, to) = if is_staging(tenancy) { (peer, cell.clone()) } else { (cell.clone(), peer) };

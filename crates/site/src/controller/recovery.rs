@@ -1,5 +1,5 @@
-//! Decides which corrections to send to cells outside of moves: claiming a tenant, setting its allowed prefixes, and
-//! confirming or dropping the tenants of a restored cell.
+//! Plans the corrective requests to cells that are not part of a tenant move. These requests make a cell claim a
+//! tenant, set a tenant's allowed prefixes, and confirm or drop tenants after a cell is restored from a backup.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,8 @@ pub(super) enum Correction {
     Discard { epoch: u64 },
 }
 
-/// Returns the corrections for a tenant, each with its cell, and adds what needs attention to `findings`.
+/// Returns the corrective requests for a tenant, each with the cell to send it to. Adds problems that need an
+/// administrator to `diagnosis`.
 pub(super) fn corrections(
     file: &SiteFile,
     evidence: &Evidence<'_>,
@@ -75,7 +76,8 @@ fn urls(prefixes: &v1::AllowedPrefixes) -> BTreeSet<String> {
     prefixes.urls.iter().map(|url| location::normalize(url)).collect()
 }
 
-/// Returns the next step for a tenancy that was restored from a backup, or the reason that it must stay suspended.
+/// Decides what to do with a tenant that is suspended because its cell was restored from a backup. Returns the next
+/// step, or the reason why the tenant must stay suspended.
 fn resolve_suspension(
     evidence: &Evidence<'_>,
     tenant: &Tenant,
@@ -116,8 +118,8 @@ fn resolve_suspension(
     })
 }
 
-/// Returns the epoch at which a cell became the tenant's owner, or `None` if it is not the owner. A prepared target
-/// counts as the owner once the source has committed the handoff.
+/// Returns the epoch at which a cell became the tenant's owner, or `None` if the cell is not the owner. During a move,
+/// a target cell with a complete copy counts as the owner once the source cell has committed the handoff.
 fn owned_since(evidence: &Evidence<'_>, tenancy: &v1::Tenancy) -> Option<u64> {
     if has_tenant(tenancy) {
         return Some(tenancy.epoch);

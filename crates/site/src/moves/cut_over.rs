@@ -1,4 +1,4 @@
-//! The main path of a move: copy, verify, hold, drain, freeze and hand off.
+//! The main steps of a tenant move: copy, verify, hold, drain, freeze and hand off.
 //!
 //! A frozen tenant accepts no writes, so as much work as possible is done before the freeze.
 
@@ -14,19 +14,22 @@ use crate::{
     transfer::{DualWrite, Link, Transfer, verify},
 };
 
-/// Maximum pause between rounds of the dual write. The pause is 3 times the duration of the last round, to limit the
-/// load on the cells' leaders.
+/// Maximum pause between rounds of forwarding a tenant's changes to the target cell. Up to this cap, the pause is 3
+/// times the duration of the last round, to limit the load on the cells' leaders.
 const MAX_ROUND_PAUSE: Duration = Duration::from_secs(5);
-/// Interval between checks of a copy that has problems.
+/// Interval between verification attempts while the tenant's copy in the target cell has problems.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(5);
-/// Time for which verification may keep failing before the move is aborted, unless it is held. A stuck move delays
-/// other moves and pauses the target's garbage collection.
+/// How long verification of the tenant's copy may keep failing before the move is aborted. Moves that are on hold are
+/// exempt.
+///
+/// The limit exists because a stuck move delays other moves and pauses garbage collection in the target cell.
 const VERIFY_TIMEOUT: Duration = Duration::from_secs(600);
 /// Interval between checks for running jobs while draining.
 const DRAIN_POLL: Duration = Duration::from_millis(50);
 
 impl Driver<'_> {
-    /// Takes the move from the source's current `phase` to activation. Returns early if the move is to be aborted.
+    /// Runs a tenant move from the source cell's current `phase` until the target cell serves the tenant. Returns early
+    /// if an abort is requested.
     pub(super) async fn transfer(
         &self,
         link: &Link,
@@ -65,7 +68,7 @@ impl Driver<'_> {
         Ok(())
     }
 
-    /// Waits until the move is closed or to be aborted.
+    /// Waits until the move has ended or an abort is requested.
     async fn until_cancelled<T>(&self) -> Option<T> {
         while self.request().is_some_and(|open| open.abort.is_none()) {
             self.controller.site.clock.sleep(self.controller.settings.poll).await;
@@ -73,7 +76,7 @@ impl Driver<'_> {
         None
     }
 
-    /// Completes the backfill, with the dual write running beside it.
+    /// Copies the tenant's existing objects to the target cell, and forwards new changes at the same time.
     async fn copy<'t>(
         &self,
         link: &Link,
@@ -94,7 +97,7 @@ impl Driver<'_> {
         Ok(transfer)
     }
 
-    /// Runs the dual write until a round fails.
+    /// Forwards the tenant's changes to the target cell in rounds, until a round fails.
     async fn forward_changes(&self, link: &Link, dual_write: &mut DualWrite) -> Result<(), Status> {
         let mut pause = self.controller.settings.round;
         loop {
@@ -103,7 +106,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Runs a round of the dual write, and returns the pause before the next.
+    /// Forwards the tenant's latest changes to the target cell once. Returns how long to pause before the next round.
     async fn round(&self, link: &Link, dual_write: &mut DualWrite) -> Result<Duration, Status> {
         let started = link.clock.elapsed();
         dual_write.round(link).await?;
@@ -111,7 +114,8 @@ impl Driver<'_> {
         Ok((duration * 3).min(MAX_ROUND_PAUSE).max(self.controller.settings.round))
     }
 
-    /// Continues the dual write until the copy passes all checks and the move is not held.
+    /// Keeps forwarding the tenant's changes until the target cell's copy passes verification and the move is not on
+    /// hold.
     async fn verify_and_hold(&self, link: &Link, dual_write: &mut DualWrite) -> Result<(), Status> {
         let is_held = || self.request().is_none_or(|open| open.hold);
         let (mut is_verified, mut verify_at) = (false, Duration::ZERO);
@@ -154,14 +158,15 @@ impl Driver<'_> {
         update.await.map(drop)
     }
 
-    /// Returns the reasons that the target cannot serve the staged copy, if there are any.
+    /// Returns the reasons why the target cell cannot serve its copy of the tenant, if any.
     async fn problems(&self, link: &Link, dual_write: &DualWrite, thorough: bool) -> Result<Option<String>, Status> {
         dual_write.restage(link).await?;
         let problems = verify(link, thorough).await?;
         Ok((!problems.is_empty()).then(|| format!("cell {} cannot serve the tenant: {}", link.to, problems.join("; "))))
     }
 
-    /// Waits for the tenant's jobs to end, revokes those that take too long, and copies their results.
+    /// Waits for the tenant's jobs to end, and revokes jobs that take too long. Then copies the results of the finished
+    /// jobs to the target cell.
     async fn drain(&self, link: &Link, open: &Move, transfer: &mut Transfer) -> Result<(), Status> {
         self.tracker.set_stage(Stage::Draining);
         let mut source = link.step(MoveStep::Drain).await?;

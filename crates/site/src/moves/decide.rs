@@ -1,8 +1,10 @@
-//! Chooses the next step of a move from the tenancies of its two cells.
+//! Chooses the next step of a tenant move, based on the tenant's state in the source and target cells.
 //!
-//! The tenancies may be out of date, and are not read at the same instant. That is safe, because each cell checks a
-//! step against its own state. Only two steps depend on the other cell, and both rely on irreversible facts. The target
-//! activates only after the source has committed the handoff. It discards only after the source can no longer commit
+//! The two states may be out of date, and are not read at the same instant. This is safe, because each cell validates a
+//! step against its own current state.
+//!
+//! Only two steps depend on the other cell, and both rely on irreversible facts. The target activates its copy only
+//! after the source has committed the handoff. The target discards its copy only after the source can no longer commit
 //! the handoff.
 
 use protocol::v1::{self, TenancyPhase};
@@ -25,11 +27,11 @@ pub(super) enum Action {
         digest: Vec<u8>,
         lease_floor: u64,
     },
-    /// Aborts this attempt or an earlier one at the source.
+    /// Tells the source cell to abort the move attempt with this epoch, which may be an earlier attempt.
     Abort {
         epoch: u64,
     },
-    /// Drops the copy of this attempt or an earlier one at the target.
+    /// Tells the target cell to drop its copy from the move attempt with this epoch, which may be an earlier attempt.
     Discard {
         epoch: u64,
     },
@@ -42,7 +44,7 @@ pub(super) enum Action {
     },
 }
 
-/// A cell's tenancy, or the reason that it could not be read.
+/// The tenant's state in one cell, or the reason why the state could not be read.
 pub(super) type Reading = Result<v1::Tenancy, String>;
 
 pub(super) fn decide(open: &Move, source: &Reading, target: &Reading) -> Action {
@@ -129,7 +131,8 @@ fn after_handoff(open: &Move, source: &v1::Tenancy, target: &Reading) -> Action 
     }
 }
 
-/// Handles a source that has not claimed the tenant yet, has lost it, or gave it away earlier.
+/// Chooses the next step when the source cell does not have the tenant. The cell may not have claimed the tenant yet,
+/// may have lost the tenant's data, or may have handed the tenant off earlier.
 fn without_tenant(open: &Move, source: &v1::Tenancy, staged: Option<&v1::Tenancy>) -> Action {
     let reason = format!("cell {} does not have the tenant", open.from);
     match staged {

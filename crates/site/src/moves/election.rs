@@ -1,7 +1,7 @@
-//! Chooses the controller that drives a move, so that duplicates do not multiply its traffic.
+//! Elects one controller to run each tenant move, so that the data is not copied by several controllers at once.
 //!
-//! The controller named in the move's progress report drives it. The others take over when the reports stop. This is
-//! only an optimization: it is safe for several controllers to drive the same move.
+//! The move's progress report names the elected controller. Another controller takes over when the reports stop. The
+//! election is only an optimization: it is safe for several controllers to run the same move.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use tracing::{debug, info};
 use super::{Action, Driver, decide};
 use crate::{Move, Stage, progress::Progress, transfer::Link};
 
-/// Time for which a move may be blocked before another controller takes it over. That controller may be able to reach
-/// cells that the current one cannot.
+/// How long a move may be blocked before another controller takes over. The new controller may be able to reach cells
+/// that the current controller cannot reach.
 const BLOCKED_TAKEOVER: Duration = Duration::from_secs(30);
 
 impl Driver<'_> {
-    /// Waits until this controller drives the move. Returns false if the move is closed first.
+    /// Waits until this controller is elected to run the move. Returns `false` if the move ends first.
     pub(super) async fn stand_by(&self) -> bool {
         let (clock, settings) = (&self.controller.site.clock, &self.controller.settings);
         let (mut changed_at, mut unblocked_at) = (clock.elapsed(), clock.elapsed());
@@ -44,8 +44,8 @@ impl Driver<'_> {
         false
     }
 
-    /// Activates the tenant at the target if the move has committed. Does not wait to take over the move, because the
-    /// tenant is unavailable until it is activated.
+    /// Activates the tenant in the target cell if the move has committed. A standby controller does this without
+    /// waiting to be elected, because the tenant is unavailable until activation.
     async fn activate_if_committed(&self, open: &Move) -> Result<(), Status> {
         let observation = self.observe(open).await;
         if let Action::Activate { digest, lease_floor } = decide(open, &observation.source, &observation.target) {
@@ -80,8 +80,8 @@ impl Driver<'_> {
         health.stage == Stage::CuttingOver && !health.is_blocked
     }
 
-    /// Reads the progress report. Returns its raw bytes, and also the decoded report if another controller wrote it for
-    /// this move.
+    /// Reads the stored progress report and returns its raw bytes. If the report is from another controller and
+    /// concerns this move, also returns the decoded report.
     async fn read_report(&self) -> Result<(Option<Vec<u8>>, Option<Progress>), Status> {
         let stored = self.controller.site.get(&Progress::key(self.tenant)).await?;
         let report = stored.as_deref().and_then(|json| Progress::decode(json, self.epoch));

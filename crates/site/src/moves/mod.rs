@@ -27,11 +27,13 @@ use decide::{Action, Reading, decide};
 pub(crate) use tracker::Tracker;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
-/// Maximum delay between attempts. It is half of the source's freeze timeout.
+/// Maximum delay before a failed step of a move is retried. This is half the time for which the source cell keeps a
+/// tenant frozen.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
-/// Time limit for reading a tenancy, so that a hung target does not prevent an abort.
+/// Timeout for reading the tenant's state from a cell, so that a hung target cell does not prevent an abort.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
-/// Maximum difference between the cells' clocks. Retries, retention and listings depend on stored times.
+/// Maximum clock skew between the source and target cells. The tenant's retries, retention and listings depend on
+/// stored timestamps, which move with the tenant.
 const MAX_CLOCK_SKEW_MS: u128 = 5 * 60 * 1000;
 
 /// One controller's work on one move.
@@ -58,7 +60,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Returns the move as the placement last showed it, or `None` once it is closed.
+    /// Returns the move's entry in the cached placement, or `None` once the move has ended.
     fn request(&self) -> Option<Move> {
         let placement = self.controller.placement()?;
         placement.tenants.get(self.tenant)?.open_move.clone().filter(|open| open.epoch == self.epoch)

@@ -7,7 +7,7 @@ use types::Tenant;
 
 use crate::{MoveHealth, Site, Stage, lock, progress::Progress, transfer::BackfillProgress};
 
-/// Follows a move, whether this controller drives it or stands by.
+/// Tracks the progress of a tenant move, whether this controller or another controller runs the move.
 pub(crate) struct Tracker {
     site: Site,
     tenant: Tenant,
@@ -43,7 +43,7 @@ impl Tracker {
         }
     }
 
-    /// Copies another controller's report.
+    /// Updates the tracked progress from the report of the controller that runs the move.
     pub(super) fn follow(&self, progress: Progress) {
         self.set_stage(progress.stage);
         let mut state = lock(&self.state);
@@ -76,12 +76,14 @@ impl Tracker {
         progress.eta_ms = backfill.eta_ms;
     }
 
-    /// Records the start of the write fence, which is the first attempt to freeze the tenant.
+    /// Records the start of the write fence, the period in which the tenant accepts no writes. The period starts at the
+    /// first attempt to freeze the tenant.
     pub(super) fn start_fence(&self) {
         lock(&self.state).fence_since.get_or_insert(self.site.clock.elapsed());
     }
 
-    /// Records that the target serves the tenant. Returns the duration of the fence, if this controller started it.
+    /// Records that the target cell now serves the tenant. Returns how long writes were blocked, or `None` if this
+    /// controller did not freeze the tenant.
     pub(super) fn end_fence(&self) -> Option<Duration> {
         let mut state = lock(&self.state);
         let duration = self.site.clock.elapsed().saturating_sub(state.fence_since?);

@@ -25,7 +25,7 @@ pub(crate) const FIRST_EPOCH: u64 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Placement {
     format: u32,
-    /// Counts the updates.
+    /// Number of times that the placement has been updated.
     pub revision: u64,
     pub site_id: String,
     /// The cells that have joined the site.
@@ -42,7 +42,7 @@ pub struct JoinedCell {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PlacedTenant {
     pub cell: Name,
-    /// The epoch at which that cell gained the tenant.
+    /// The epoch at which `cell` became the tenant's owner.
     pub epoch: u64,
     /// The highest epoch that any attempt to move the tenant has used.
     pub last_epoch: u64,
@@ -128,10 +128,10 @@ impl Placement {
         }
     }
 
-    /// Assigns a new tenant to the shared cell with the fewest files, and then the fewest tenants. Does nothing if the
-    /// tenant has a cell.
+    /// Assigns a new tenant to the shared cell with the fewest files. Ties go to the cell with the fewest tenants. Does
+    /// nothing if the tenant already has a cell.
     ///
-    /// `files` has the number of files in each cell that responds. Other cells are not considered.
+    /// `files` holds the file count of each reachable cell. Other cells are not considered.
     pub(crate) fn place(
         &mut self,
         file: &SiteFile,

@@ -19,10 +19,10 @@ pub struct Move {
     pub from: Name,
     pub to: Name,
     pub epoch: u64,
-    /// Stop before draining.
+    /// Whether to pause the move after copying, before the tenant's jobs are drained.
     pub hold: bool,
     pub limits: Limits,
-    /// The user, or the reason for an automatic move.
+    /// The user who requested the move, or the reason for an automatic move.
     pub requested_by: String,
     pub opened_at_ms: u64,
     /// The reason for aborting the move, once that has been requested.
@@ -30,7 +30,7 @@ pub struct Move {
     pub abort: Option<String>,
 }
 
-/// The maximum rates of a backfill. 0 means that none was set.
+/// Rate limits for copying a moving tenant's existing objects. 0 means that the limit is not set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Limits {
     pub bytes_per_second: u64,
@@ -71,7 +71,7 @@ pub struct ClosedMove {
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     Completed {
-        /// Duration of the write fence. Unknown if another controller started it.
+        /// How long the tenant's writes were blocked. `None` if another controller froze the tenant.
         fence_ms: Option<u64>,
     },
     Aborted {
@@ -98,9 +98,10 @@ impl MoveOrder {
 }
 
 impl Placement {
-    /// Opens a move, or changes the hold and limits of the open move to the same cell.
+    /// Starts a tenant move. If the tenant is already moving to the requested cell, updates that move's hold setting
+    /// and rate limits instead.
     ///
-    /// Does nothing if the tenant's last move took it to that cell, so that a request can be retried.
+    /// Does nothing if the tenant's last move already reached the requested cell, so that a request can be retried.
     pub(crate) fn open_move(&mut self, file: &SiteFile, tenant: &Tenant, order: &MoveOrder) -> Result<(), Status> {
         let refuse = |message: String| Err(Status::failed_precondition(message));
         let to = &order.to;
@@ -142,8 +143,8 @@ impl Placement {
         Ok(())
     }
 
-    /// Requests that the open move is aborted. If the tenant is pinned to the move's target, also removes the pin,
-    /// which would otherwise restart the move.
+    /// Requests an abort of the tenant's current move. If the tenant is pinned to the move's target cell, also removes
+    /// the pin. Otherwise the pin would restart the move.
     pub(crate) fn abort_move(&mut self, tenant: &Tenant, reason: &str) -> Result<(), Status> {
         let placed = self.tenant_mut(tenant)?;
         match (&mut placed.open_move, &placed.last_move) {
@@ -195,8 +196,8 @@ impl Placement {
         self.tenants.iter().filter_map(|(tenant, placed)| Some((tenant, placed.open_move.as_ref()?)))
     }
 
-    /// Returns whether an older move uses one of the same cells, so that this one must wait. Moves that are held or
-    /// being aborted delay no others.
+    /// Returns whether the move `open` must wait because an older move uses one of the same cells. Older moves that are
+    /// on hold or being aborted do not count.
     pub(crate) fn must_wait(&self, tenant: &Tenant, open: &Move) -> bool {
         self.open_moves().any(|(name, other)| {
             let shares_a_cell = [&other.from, &other.to].into_iter().any(|cell| [&open.from, &open.to].contains(&cell));

@@ -33,8 +33,8 @@ pub(crate) struct BackfillProgress {
 }
 
 impl Backfill {
-    /// Finds the objects to copy: those that the target lacks, and mutable objects of which it has a stale version from
-    /// an earlier move.
+    /// Finds the objects to copy to the target cell. These are the missing objects, plus any stale copies of mutable
+    /// objects left by an earlier move.
     pub(super) async fn plan(link: &Link, keys: BTreeSet<String>) -> Result<Self, Status> {
         let (existing, remaining) = objects::compare(link, keys).await?;
         let objects_total = existing.len() as u64;
@@ -68,7 +68,7 @@ impl Backfill {
     }
 }
 
-/// Measures the speed since the limits last changed.
+/// Estimates the remaining copy time from the speed measured since the rate limits last changed.
 struct Estimate {
     since: Duration,
     left_then: Amount,

@@ -1,4 +1,4 @@
-//! Forwards the changes of a tenant to the target, in rounds.
+//! Forwards a moving tenant's changes from the source cell to the target cell, in rounds.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,22 +10,24 @@ use types::Digest;
 use super::{Link, objects};
 use crate::cell::failed_to;
 
-/// The tenant's state at one index of the source's log.
+/// A snapshot of the tenant's state at one index of the source cell's Raft log.
 struct Export {
     manifest: v1::StateManifest,
     chunks: BTreeMap<Digest, Chunk>,
 }
 
-/// The result of the last complete round.
+/// Forwards a moving tenant's changes to the target cell in rounds. Holds the tenant's state as of the last complete
+/// round.
 pub(crate) struct DualWrite {
     export: Export,
     state: TenantState,
-    /// The mutable objects that rounds have forwarded since they were last rechecked.
+    /// Keys of the mutable objects that were forwarded to the target cell and have not been rechecked since.
     pub(super) overwritten: BTreeSet<String>,
 }
 
 impl DualWrite {
-    /// Stages the tenant's current state. Also returns the keys of its objects, which are left to the backfill.
+    /// Copies the tenant's current state to the target cell. Also returns the keys of the tenant's stored objects,
+    /// which the backfill copies separately.
     pub(super) async fn start(link: &Link) -> Result<(Self, BTreeSet<String>), Status> {
         let export = Export::fetch(link, &BTreeMap::new()).await?;
         let state = export.decode()?;
@@ -34,7 +36,8 @@ impl DualWrite {
         Ok((Self { export, state, overwritten: BTreeSet::new() }, keys))
     }
 
-    /// Copies the objects and chunks that are new since the last round, and returns the digest of the state.
+    /// Copies the stored objects and state chunks that are new since the last round. Returns the digest of the tenant's
+    /// state.
     pub(crate) async fn round(&mut self, link: &Link) -> Result<Vec<u8>, Status> {
         let known = &self.export.chunks;
         let export = Export::fetch(link, known).await?;
@@ -58,7 +61,8 @@ impl DualWrite {
         Ok(self.export.manifest.digest.clone())
     }
 
-    /// Completes the staged copy, which a failed round or another controller may have left with chunks missing.
+    /// Resends any chunks of the tenant's state that the target cell lacks. A failed round or another controller may
+    /// have left the target's copy incomplete.
     pub(crate) async fn restage(&self, link: &Link) -> Result<(), Status> {
         self.export.stage(link, Vec::new()).await
     }
@@ -89,8 +93,8 @@ impl Export {
         })
     }
 
-    /// Stages the manifest and the chunks that the target lacks. `missing` is the caller's guess at those chunks, which
-    /// saves the request to ask the target.
+    /// Sends the state manifest and any missing chunks to the target cell. `missing` is the caller's guess of which
+    /// chunks the target lacks. A correct guess saves one request.
     async fn stage(&self, link: &Link, mut missing: Vec<Digest>) -> Result<(), Status> {
         let mut manifest = Some(self.manifest.clone());
         // This many requests are enough: each one after the first stages at least one chunk, unless another controller

@@ -1,4 +1,4 @@
-//! The two ends of a move.
+//! Calls to the source and target cells of a tenant move.
 
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ impl Link {
         })
     }
 
-    /// Performs a step that has no arguments.
+    /// Performs a step of the move that takes no arguments.
     pub(crate) async fn step(&self, step: MoveStep) -> Result<v1::Tenancy, Status> {
         self.step_at(step, self.id.epoch).await
     }
@@ -47,13 +47,14 @@ impl Link {
         self.advance(MoveStep::Prepare, self.id.epoch, digest, 0).await.map(drop)
     }
 
-    /// Commits the move, and has the target start serving. The target must have sealed the copy with this digest.
+    /// Commits the move, then tells the target cell to start serving the tenant. The target must already hold a
+    /// complete, sealed copy with this digest.
     pub(crate) async fn hand_off(&self, digest: Vec<u8>) -> Result<(), Status> {
         let source = self.advance(MoveStep::Handoff, self.id.epoch, digest.clone(), 0).await?;
         self.activate(digest, source.lease_floor).await
     }
 
-    /// Has the target start serving. The source must have committed the move.
+    /// Tells the target cell to start serving the tenant. The source cell must have committed the move.
     pub(crate) async fn activate(&self, digest: Vec<u8>, lease_floor: u64) -> Result<(), Status> {
         self.advance(MoveStep::Activate, self.id.epoch, digest, lease_floor).await.map(drop)
     }

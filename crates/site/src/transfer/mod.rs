@@ -21,12 +21,12 @@ pub(crate) use backfill::{Backfill, BackfillProgress};
 pub(crate) use dual_write::DualWrite;
 pub(crate) use link::Link;
 
-/// The copy of one tenant during one move.
+/// Tracks the copying of one tenant's data during one move.
 pub(crate) struct Transfer {
     pub(crate) dual_write: DualWrite,
     pub(crate) backfill: Backfill,
-    /// The unnamed objects that have been copied or are part of the backfill. An object is unnamed if its key cannot be
-    /// derived from the tenant's state.
+    /// Keys of the objects that can be found only by listing the storage, because the tenant's state does not name
+    /// them. Holds the keys that are already copied or scheduled for the backfill.
     unnamed: BTreeSet<String>,
 }
 
@@ -39,11 +39,11 @@ impl Transfer {
         Ok(Self { dual_write, backfill: Backfill::plan(link, keys).await?, unnamed })
     }
 
-    /// Runs a round of the dual write, and copies the objects that rounds can miss: those that the state does not name,
-    /// and mutable objects that were rewritten without a change of state.
+    /// Forwards the tenant's latest changes to the target cell. Also copies two kinds of object that forwarding can
+    /// miss: objects not named in the tenant's state, and mutable objects rewritten without a state change.
     ///
-    /// Checks only what is new since the last call. Calling it before the drain therefore shortens the call after the
-    /// drain.
+    /// Each call checks only what is new since the previous call. A call before the tenant's jobs are drained therefore
+    /// shortens the call afterwards.
     pub(crate) async fn catch_up(&mut self, link: &Link) -> Result<(), Status> {
         self.dual_write.round(link).await?;
         let unnamed = list_unnamed(link).await?;
@@ -55,17 +55,17 @@ impl Transfer {
         Ok(())
     }
 
-    /// Copies what remains of a frozen tenant, and returns the digest of its state.
+    /// Copies the last changes after the tenant's writes have been frozen. Returns the digest of the tenant's state.
     pub(crate) async fn finish(&mut self, link: &Link) -> Result<Vec<u8>, Status> {
         let (digest, ()) = try_join(self.dual_write.round(link), merge_prefilter_misses(link)).await?;
         Ok(digest)
     }
 }
 
-/// Asks the target to check the staged copy, and returns the reasons why it cannot serve the tenant.
+/// Asks the target cell to verify its copy of the tenant. Returns the reasons why the target cannot serve the tenant.
 ///
-/// Objects that the target lacks are copied again before they count as a problem. Objects that are also missing at the
-/// source do not count, because the target will repair them just as the source would have.
+/// A missing object is copied again before it counts as a problem. An object that the source cell also lacks is not a
+/// problem: the target will repair the loss, as the source would have done.
 pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, Status> {
     let check = || async {
         let request = v1::VerifyImportRequest { id: Some(link.id.clone()), thorough };
@@ -87,8 +87,11 @@ pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, S
     Ok(result.problems)
 }
 
-/// Merges the two cells' lists of rules that had a prefilter false negative, so that both bypass the prefilter for
-/// those rules. The target is updated last, because it needs the time at which the source noticed each rule.
+/// Merges the two cells' lists of rules with a prefilter false negative, so that both cells bypass the prefilter for
+/// those rules.
+///
+/// The target cell is updated last. It needs the merged list from the source cell, which records when the source first
+/// saw each rule.
 async fn merge_prefilter_misses(link: &Link) -> Result<(), Status> {
     let merge = async {
         let of_target = link.target.merge_prefilter_misses(v1::PrefilterMisses::default()).await?;

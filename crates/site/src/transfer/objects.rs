@@ -18,13 +18,16 @@ use crate::{Cell, Limits, cell::failed_to, clock::race};
 
 /// Maximum number of keys in one request for sizes or checksums. Computing checksums reads about 128 KiB per key.
 const KEYS_PER_STAT: usize = 500;
-/// Limits of one batch, which the controller holds in memory. A larger object is a batch by itself.
+/// Maximum number and total size of the objects in one batch. The controller holds each batch in memory. An object
+/// above the size limit forms a batch by itself.
 const BATCH: Amount = Amount { objects: 64, bytes: 4 << 20 };
-/// Batches that are copied at once. They hold at most 16 MiB, plus one larger object.
+/// Maximum number of batches that are copied concurrently. Together they hold at most 16 MiB, plus one oversized
+/// object.
 const MAX_RUNNING_BATCHES: usize = 4;
-/// Attempts to copy an object that other writers keep changing at the target.
+/// Maximum number of attempts to copy an object while other writers keep changing it in the target cell.
 const MAX_ATTEMPTS: usize = 4;
-/// Maximum time until a changed limit takes effect.
+/// Maximum time that the copy loop sleeps before it rereads the move's rate limits. A changed rate limit takes effect
+/// within this time.
 const TICK: Duration = Duration::from_millis(250);
 
 /// A number of objects and their total size.
@@ -34,12 +37,12 @@ pub(super) struct Amount {
     pub(super) bytes: u64,
 }
 
-/// An object that the target lacks, or has a different version of.
+/// An object that must be copied, because the target cell's copy is missing or differs from the source cell's copy.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Difference {
     key: String,
     pub(super) bytes: u64,
-    /// The checksum of the target's version, if it has one.
+    /// The checksum of the target cell's existing copy, if any.
     replaces: Option<Vec<u8>>,
 }
 
@@ -65,7 +68,7 @@ pub(super) fn is_mutable(key: &str) -> bool {
     keys::parse_manifest(key).is_some_and(|digest| keys::manifest(&digest) != key)
 }
 
-/// Copies those of the objects that differ, at full speed.
+/// Compares the given objects between the two cells, and copies any that differ. Applies no rate limit.
 pub(super) async fn synchronize(link: &Link, keys: BTreeSet<String>) -> Result<(), Status> {
     let (_, mut differences) = compare(link, keys).await?;
     copy(link, &mut differences, || Limits::NONE, |_| {}).await
@@ -116,8 +119,8 @@ async fn stat(cell: &dyn Cell, name: &str, request: v1::StatObjectsRequest) -> R
     Ok(objects.into_iter().map(|object| (object.key.clone(), object)).collect())
 }
 
-/// Copies objects no faster than the current `limits`. Removes each batch from `remaining` and reports it to `copied`
-/// when it is stored.
+/// Copies objects no faster than the current `limits`. After storing a batch, removes its objects from `remaining` and
+/// calls `copied` with the batch's size.
 pub(super) async fn copy(
     link: &Link,
     remaining: &mut BTreeSet<Difference>,
@@ -160,7 +163,7 @@ pub(super) async fn copy(
     Ok(())
 }
 
-/// Removes the first object, and as many of the following ones as fit.
+/// Removes the next batch from `waiting`: the first object, plus as many following objects as fit within `max`.
 fn take_batch(waiting: &mut VecDeque<Difference>, max: Amount) -> Vec<Difference> {
     let mut batch: Vec<Difference> = waiting.pop_front().into_iter().collect();
     while let Some(next) = waiting.front() {
@@ -177,7 +180,7 @@ fn amount(batch: &[Difference]) -> Amount {
     Amount { objects: batch.len() as u64, bytes: batch.iter().map(|object| object.bytes).sum() }
 }
 
-/// Copies a batch. If a concurrent writer has changed an object at the target, compares that object again, because the
+/// Copies a batch of objects. An object is compared again if a concurrent writer changed it in the target cell. That
 /// writer may have stored an older version.
 async fn copy_batch(link: &Link, batch: Vec<Difference>) -> Result<Vec<Difference>, Status> {
     let mut left = batch.clone();

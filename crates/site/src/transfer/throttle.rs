@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::objects::Amount;
 use crate::Limits;
 
-/// Number of batches per second when copying at the rate limit. Batches are kept small, because a cell handles all
-/// objects of a batch at once, which delays its other work.
+/// Number of batches per second when copying at the rate limit. A high number keeps batches small. A cell handles all
+/// objects of a batch at once, so a large batch would delay the cell's other work.
 const STEPS_PER_SECOND: u64 = 100;
 /// Maximum credit that accumulates while idle, in batches. This limits the size of a burst.
 const MAX_SAVED_STEPS: i128 = 10;
@@ -29,8 +29,8 @@ impl Throttle {
         Self { updated_at: now, bytes: Bucket::default(), objects: Bucket::default() }
     }
 
-    /// Returns the size of a batch that keeps the rate even, up to `max`. Batches grow when they start late, so that
-    /// storage with a high latency still reaches the limit.
+    /// Returns the size of the next batch, at most `max`. The size is chosen to keep the copy rate steady. A late batch
+    /// is made larger, so that the copy reaches its rate limit even on high-latency storage.
     pub(super) fn step(&self, limits: Limits, max: Amount) -> Amount {
         Amount {
             objects: self.objects.step(limits.objects_per_second, max.objects),

@@ -27,7 +27,7 @@ impl AwsClient {
         Ok(Self { credentials: bucket.credentials().clone(), http })
     }
 
-    /// Signs and sends a request. A response with an error status is not an error.
+    /// Signs and sends a request. Returns `Ok` even if the response has an HTTP error status.
     pub async fn send(&self, service: &str, region: &str, mut request: HttpRequest) -> Result<HttpResponse, Error> {
         let credential = self.credentials.get_credential().await?;
         AwsAuthorizer::new(&credential, service, region).try_authorize(&mut request, None)?;

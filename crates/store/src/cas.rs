@@ -71,7 +71,8 @@ impl Store {
 
     /// Replaces an object if it still matches `expected`. If `expected` is `None`, the object must not exist.
     ///
-    /// Content that changes and then changes back counts as unchanged (the ABA problem), so include a counter in it.
+    /// Content that changes and then changes back counts as unchanged (the ABA problem). To detect such changes,
+    /// include a counter in the content.
     pub async fn compare_and_swap(
         &self,
         key: &str,
@@ -121,8 +122,8 @@ impl Store {
     }
 }
 
-/// Takes a file lock so that only one writer at a time changes an object, because local disks have no conditional
-/// writes. Readers need no lock.
+/// Takes a file lock, so that only one writer at a time changes an object. The lock replaces conditional writes, which
+/// local disks lack. Readers need no lock.
 async fn lock(file: &FilePath) -> io::Result<File> {
     let name = file.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let lock = file.with_file_name(format!(".{name}.lock"));

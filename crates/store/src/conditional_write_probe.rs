@@ -24,10 +24,10 @@ impl Store {
         Self { probes_before_write: true, ..self }
     }
 
-    /// Runs the probe unless it has already passed. Returns [`Error::NoConditionalWrites`] if the server ignores
-    /// conditions.
+    /// Tests whether the server supports conditional writes, unless the test has already passed. Returns
+    /// [`Error::NoConditionalWrites`] if the server ignores preconditions.
     ///
-    /// After any error, the next write runs the probe again.
+    /// After any error, the next write runs the test again.
     pub(crate) async fn ensure_conditional_writes(&self) -> Result<(), Error> {
         if self.is_local() {
             return Ok(());
@@ -35,7 +35,8 @@ impl Store {
         self.inner.probe_passed.get_or_try_init(|| self.probe()).await.copied()
     }
 
-    /// Probes both kinds of condition. The probe object is kept, so later processes need not create it.
+    /// Tests whether the server enforces both create-if-absent and compare-and-swap. The test object is kept, so later
+    /// processes need not create it.
     async fn probe(&self) -> Result<(), Error> {
         let etag = if self.is_azure() { UNMATCHED_AZURE_ETAG } else { UNMATCHED_ETAG };
         let version = UpdateVersion { e_tag: Some(etag.to_owned()), version: Some(UNMATCHED_GENERATION.to_owned()) };

@@ -1,5 +1,5 @@
-//! Lists users' objects, such as the files of a corpus, with their ETags, and reads an object only if its ETag is
-//! unchanged.
+//! Lists and reads users' objects, such as the files of a corpus. Listings include each object's ETag, and a read
+//! succeeds only if the ETag is unchanged.
 
 use futures::{StreamExt as _, stream::BoxStream};
 use object_store::{GetOptions, ObjectMeta, ObjectStore as _, ObjectStoreExt as _, path::Path};

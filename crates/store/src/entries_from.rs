@@ -1,4 +1,4 @@
-//! Lists users' objects from a given key, and looks up single ones.
+//! Lists users' objects starting at a given key, and looks up individual objects.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream::BoxStream};
 use object_store::{ObjectStore as _, ObjectStoreExt as _, path::Path};
@@ -8,8 +8,8 @@ use crate::{Entry, Error, Store, entries::entry, key_escaping};
 impl Store {
     /// Like [`Store::entries`], but asks the server to skip the keys before `start`.
     ///
-    /// The stream may still begin with some earlier keys, and its order is the server's. That is byte order for S3,
-    /// Google Cloud Storage and Azure, except for S3 Express and Azure's hierarchical namespaces.
+    /// The stream may still begin with some earlier keys. The server determines the order. S3, Google Cloud Storage and
+    /// Azure use byte order, except for S3 Express and Azure's hierarchical namespaces.
     pub fn entries_from(&self, start: &[u8]) -> BoxStream<'static, Result<Entry, Error>> {
         let Some(offset) = offset_before(start) else { return self.entries() };
         let to_error = |source| Error::List { prefix: String::new(), source: Box::new(source) };
@@ -29,8 +29,8 @@ impl Store {
         Ok(None)
     }
 
-    /// Returns an object as a listing would, or `None` if it or the bucket does not exist. Usually costs one `HEAD`
-    /// request.
+    /// Returns the listing entry for one object, or `None` if the object or the bucket does not exist. Usually costs
+    /// one `HEAD` request.
     pub async fn entry(&self, key: &str) -> Result<Option<Entry>, Error> {
         let is_local = self.is_local();
         let name = if is_local { key.to_owned() } else { key_escaping::escape(key) };
@@ -47,7 +47,8 @@ impl Store {
     }
 }
 
-/// Returns a valid path that sorts shortly before `start`, because servers list the keys *after* an offset.
+/// Returns the offset at which to start a listing so that it includes `start`. Servers list only the keys *after* an
+/// offset, so the result is a valid path that sorts shortly before `start`.
 fn offset_before(start: &[u8]) -> Option<Path> {
     let text = start.utf8_chunks().next()?.valid();
     text.char_indices().rev().find_map(|(at, last)| {

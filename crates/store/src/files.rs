@@ -96,8 +96,8 @@ impl Store {
         self.inner.objects.copy(&source, &target).await.map_err(to_error)
     }
 
-    /// Copies an object by downloading and uploading it. Azure's server-side copy is asynchronous, and the client does
-    /// not report its completion.
+    /// Copies an object by downloading and uploading it. This is needed for Azure, where a server-side copy is
+    /// asynchronous and the client library does not report when the copy completes.
     async fn copy_via_download(&self, from: &str, source: Key, target: &Key) -> Result<(), Error> {
         let to_error = |source| Error::Put { key: target.to_string(), source: Box::new(source) };
         let found = self.inner.objects.get(&source).await.map_err(to_error)?;
@@ -203,10 +203,10 @@ fn copy(file: &Path, staged: &Path) -> io::Result<u64> {
 /// Links or copies `file` to a temporary name next to `target`. The name ends in `#` and digits, and listings skip such
 /// names.
 fn stage(file: &Path, target: &Path, may_link: bool) -> io::Result<PathBuf> {
-    /// Makes names unique among threads.
+    /// A counter that makes temporary file names unique among threads.
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    /// Makes names unique among processes. A PID would not be unique, because containers that share a directory may
-    /// each have PID 1.
+    /// A random ID that makes temporary file names unique among processes. A PID would not be unique, because
+    /// containers that share a directory may each have PID 1.
     static PROCESS_ID: LazyLock<u64> = LazyLock::new(|| RandomState::new().build_hasher().finish());
     loop {
         let mut staged = target.as_os_str().to_owned();

@@ -87,8 +87,8 @@ fn write_timeout(request: &HttpRequest) -> Option<Duration> {
     writes.then(|| READ_TIMEOUT + Duration::from_secs(request.body().content_length() as u64 / MIN_UPLOAD_RATE))
 }
 
-/// Removes non-ASCII headers, which `object_store` rejects but user metadata may contain, and normalizes
-/// `Last-Modified`.
+/// Removes non-ASCII headers and normalizes `Last-Modified`. User metadata may contain non-ASCII text, but
+/// `object_store` rejects such headers.
 fn sanitize_headers(mut response: HttpResponse) -> HttpResponse {
     let headers = response.headers_mut();
     let non_ascii: Vec<_> =

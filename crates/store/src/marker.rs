@@ -1,8 +1,8 @@
-//! Guards a cluster's storage with a marker object.
+//! Detects unmounted storage by checking for a marker object.
 //!
-//! An unmounted volume looks like an empty directory, and whatever is written there disappears when the volume is
-//! mounted again. A store that requires a marker fails with [`Error::MarkerMissing`] instead of writing there or
-//! reporting an object as missing. The orchestrator decides when to write the marker.
+//! An unmounted volume looks like an empty directory. Data written there disappears when the volume is mounted again.
+//! If a required marker is absent, the store fails with [`Error::MarkerMissing`] instead of writing data or reporting
+//! an object as missing. The orchestrator decides when to write the marker.
 
 use std::{
     sync::{Arc, Mutex, PoisonError},
@@ -50,8 +50,9 @@ impl Store {
         Ok(store?.requiring_marker(marker))
     }
 
-    /// Requires the marker object `key` to exist. While the marker is absent, all writes and removals fail, and reading
-    /// a missing object reports the absent marker instead.
+    /// Makes the store require the marker object `key`, whose presence shows that the storage is mounted. While the
+    /// marker is absent, all writes and removals fail. A read of a missing object then fails with a "marker missing"
+    /// error instead of "not found".
     ///
     /// If `key` is empty, no marker is required. Leaders that run an earlier release send an empty key.
     #[must_use]
@@ -61,8 +62,10 @@ impl Store {
         Self { marker, ..self }
     }
 
-    /// Returns the key of the required marker, if any. If a marker is required, an object that is reported as missing
-    /// is really lost, because an unmounted volume causes a different error.
+    /// Returns the key of the required marker object, if any.
+    ///
+    /// With a marker, an unmounted volume causes its own error. A "not found" error then means that the object is
+    /// really lost.
     pub fn marker(&self) -> Option<&str> {
         self.marker.as_ref().map(|marker| marker.key.as_str())
     }
@@ -85,7 +88,7 @@ impl Store {
         }
     }
 
-    /// Writes the required marker, which declares this storage to be the cluster's.
+    /// Writes the required marker object, which identifies this storage as belonging to the cluster.
     pub async fn write_marker(&self) -> Result<(), Error> {
         let Some(key) = self.marker() else { return Ok(()) };
         if let Some(root) = self.local_root() {

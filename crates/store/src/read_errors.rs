@@ -52,9 +52,11 @@ const STORAGE_CODES: &[&str] = &[
     "PublicAccessNotPermitted",
 ];
 
-/// The error code that Azure returns both when the caller lacks a role and when the ACL of a single blob denies access.
+/// An ambiguous Azure error code. It means either that the caller lacks a role, or that the ACL of a single blob denies
+/// access.
 const PERMISSION_MISMATCH: &str = "AuthorizationPermissionMismatch";
-/// Number of blobs to try reading in order to tell a missing role from a denial by the ACL of a single blob.
+/// Number of blobs to test-read after Azure denies access. The reads show whether the caller lacks a role, or only one
+/// blob's ACL denies access.
 const SAMPLE_BLOBS: usize = 16;
 
 /// Returns whether the server's error code concerns the whole storage.
@@ -79,7 +81,7 @@ fn explain(code: &str) -> Option<&'static str> {
 }
 
 impl Store {
-    /// Returns the server's reason if it rejected the read because of this one object.
+    /// Returns the server's reason for a failed read, if the failure is specific to the object being read.
     pub(crate) async fn object_error_reason(&self, error: &Failure) -> Option<String> {
         let code = error::code(error).unwrap_or_default();
         let is_denied = matches!(error, Failure::PermissionDenied { .. }) && !is_storage_failure(error);

@@ -25,9 +25,10 @@ use crate::{
 #[derive(Clone, Debug)]
 pub struct Store {
     pub(crate) inner: Arc<Inner>,
-    /// See [`Store::requiring_conditional_writes`].
+    /// Whether to test for conditional write support before the first write. See
+    /// [`Store::requiring_conditional_writes`].
     pub(crate) probes_before_write: bool,
-    /// See [`Store::requiring_marker`].
+    /// The object that must exist to show that the storage is mounted. See [`Store::requiring_marker`].
     pub(crate) marker: Option<Arc<Marker>>,
 }
 
@@ -35,14 +36,14 @@ pub struct Store {
 pub(crate) struct Inner {
     pub(crate) url: String,
     pub(crate) objects: Box<dyn ObjectStore>,
-    /// Set for `file://` only.
+    /// Tracks which local directories have been synced to disk. Set for `file://` stores only.
     pub(crate) dirs: Option<Arc<DurableDirs>>,
     /// The server's endpoint, if one is configured.
     pub(crate) server: Option<String>,
     /// Set once the conditional write probe has passed.
     pub(crate) probe_passed: OnceCell<()>,
-    /// Caches a successful check of the credentials. While it is valid, a denied read is attributed to the object being
-    /// read rather than to the whole storage.
+    /// Caches a successful check of the credentials. Until the cached check expires, a denied read counts as a problem
+    /// with that one object, not with the whole storage.
     pub(crate) has_access: CachedCheck,
 }
 
@@ -62,11 +63,10 @@ impl Store {
         Self::open_inner(url, env_pairs(), false)
     }
 
-    /// Opens a store with its own settings, from the environment variables that start with `prefix`, such as
-    /// `{prefix}AWS_ACCESS_KEY_ID`.
+    /// Opens a store that is configured by prefixed environment variables, such as `{prefix}AWS_ACCESS_KEY_ID`.
     ///
-    /// Unprefixed variables are ignored, except that the process's workload identity is used if no access keys are
-    /// given. If no variable has the prefix, this is the same as [`Store::open`].
+    /// Unprefixed variables are ignored, with one exception: without prefixed access keys, the store uses the process's
+    /// workload identity. If no variable has the prefix, this function behaves like [`Store::open`].
     pub fn open_with_env_prefix(url: &str, prefix: &str) -> Result<Self, Error> {
         Self::open_with(url, select_prefixed(env_pairs(), prefix))
     }

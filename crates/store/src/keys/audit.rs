@@ -2,7 +2,8 @@
 
 use types::Tenant;
 
-/// The key segment for records about the whole cluster. No tenant can have this name.
+/// The path component that replaces the tenant name in the keys of cluster-wide audit records. No tenant can have this
+/// name.
 const CLUSTER: &str = "_cluster";
 
 /// Returns the key prefix of one tenant's archived audit records, or of all records for `None`.
@@ -23,7 +24,7 @@ pub struct AuditObject {
 }
 
 impl AuditObject {
-    /// Returns the key. Indexes are padded, so that keys sort in log order.
+    /// Returns the object's storage key. Log indexes are zero-padded, so that keys sort in log order.
     pub fn key(&self, archive: &str) -> String {
         let Self { first, last, tenant } = self;
         let tenant = tenant.as_ref().map_or(CLUSTER, |tenant| tenant.0.as_str());

@@ -29,13 +29,13 @@ pub use audit::{AuditObject, audit_prefix};
 /// Key of the probe object for conditional writes. See [`crate::Store::requiring_conditional_writes`].
 pub const CONDITIONAL_WRITE_PROBE: &str = "conditional-writes";
 
-/// Key of the scan costs per unit, as accumulated by workers.
+/// Key of the object in which workers accumulate the scan cost of each rule unit.
 pub const UNIT_COSTS: &str = "costs/units.json";
 
 /// Key of the list of units that bypass the prefilter because of a false negative.
 pub const PREFILTER_MISSES: &str = "proofs/wrong.json";
 
-/// Key of the times at which a leader first saw each prefilter false negative.
+/// Key of the object that records when a leader first saw each prefilter false negative.
 pub const PREFILTER_MISSES_SEEN: &str = "proofs/noticed.json";
 
 /// Prefix of the garbage collector's lists of unreferenced objects.
@@ -54,7 +54,8 @@ pub fn heartbeat(name: &str) -> String {
     format!("{HEARTBEATS}/{name}")
 }
 
-/// Returns the key of a cluster's marker. See [`crate::Store::requiring_marker`].
+/// Returns the key of a cluster's marker object, whose presence shows that the storage is mounted. See
+/// [`crate::Store::requiring_marker`].
 pub fn marker(cluster: &str) -> String {
     format!("markers/{cluster}")
 }
@@ -109,9 +110,10 @@ pub fn parse_ruleset(key: &str) -> Option<Digest> {
     (ruleset(&digest) == key).then_some(digest)
 }
 
-/// Returns the key of the findings from one attempt at a segment.
+/// Returns the key of the findings from one attempt to scan a segment.
 ///
-/// The key includes the lease, so a worker that lost its lease cannot overwrite its successor's findings.
+/// The key includes the lease ID. A worker that lost its lease therefore cannot overwrite the findings of the next
+/// attempt.
 pub fn findings(
     ruleset: &RulesetKey,
     version: RulesetVersion,
@@ -122,7 +124,8 @@ pub fn findings(
     format!("{}.parquet", attempt(ruleset, version, corpus, segment, lease))
 }
 
-/// Returns the key of an attempt's per-file rule failures. The object exists only if a rule failed.
+/// Returns the key of the object that lists the rules that failed on individual files during one scan attempt. The
+/// object exists only if a rule failed.
 pub fn rule_failures(
     ruleset: &RulesetKey,
     version: RulesetVersion,
@@ -173,7 +176,7 @@ pub fn parse_manifest(key: &str) -> Option<Digest> {
     (manifest(&digest) == key || hashes(&digest) == key || ctimes(&digest) == key).then_some(digest)
 }
 
-/// Returns the prefix of all attempts for one ruleset version and corpus.
+/// Returns the key prefix for the output of all scan attempts with one ruleset version on one corpus.
 pub fn attempts(ruleset: &RulesetKey, version: RulesetVersion, corpus: &CorpusKey) -> String {
     assert_eq!(ruleset.tenant, corpus.tenant, "a ruleset and its corpus must have the same tenant");
     let RulesetKey { tenant, name } = ruleset;

@@ -19,14 +19,14 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for reading the placement while a call waits.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which a cell's report of a tenant's owner takes precedence over the placement. A placement that is read
-/// later overrides the report.
+/// How long a cell's report of a tenant's location takes precedence over the stored placement. After this time, a fresh
+/// read of the placement overrides the report.
 const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Owner {
     pub(crate) cell: Name,
-    /// A lower bound of the epoch at which the cell gained the tenant.
+    /// A lower bound on the epoch at which the cell became the tenant's owner.
     pub(crate) epoch: u64,
 }
 
@@ -38,9 +38,10 @@ pub(crate) struct Directory {
 #[derive(Default)]
 struct Cache {
     placed: BTreeMap<Tenant, Owner>,
-    /// Owners that are newer than the placement's, each with the time of its report.
+    /// Tenant locations that cells have reported and that are newer than the stored placement. Each entry includes the
+    /// time of the report.
     reported: BTreeMap<Tenant, (Owner, Instant)>,
-    /// The start of the read that returned `placed`.
+    /// The time at which the router started the storage read that produced `placed`.
     read_at: Option<Instant>,
     /// Why the last read failed, if it did.
     error: Option<String>,
@@ -55,17 +56,18 @@ impl Directory {
         self.read().owner(tenant).cloned()
     }
 
-    /// Records a cell's report, unless a newer owner is known.
+    /// Records that a cell has reported `owner` as the tenant's location. Ignores the report if a newer location is
+    /// known.
     pub(crate) fn report(&self, tenant: &Tenant, owner: Owner) {
         self.write().report(tenant, owner);
     }
 
-    /// Returns the time since the placement was read, or `None` if it never was.
+    /// Returns the time since the tenant placement was last read, or `None` if it has never been read.
     pub(crate) fn age(&self) -> Option<Duration> {
         self.read().read_at.map(|at| at.elapsed())
     }
 
-    /// Returns the tenants of each cell that has any.
+    /// Returns the tenants, grouped by cell. Omits cells without tenants.
     pub(crate) async fn tenants_by_cell(&self) -> Result<BTreeMap<Name, Vec<Tenant>>, Status> {
         // Another router may have placed a tenant a moment ago.
         if let Err(status) = self.refresh().await
@@ -87,7 +89,8 @@ impl Directory {
         by_cell
     }
 
-    /// Reads the placement for a call. Fails at once while the storage is known to be down.
+    /// Rereads the tenant placement while a client's call waits. Fails immediately if the site's storage is known to be
+    /// down.
     pub(crate) async fn refresh(&self) -> Result<(), Status> {
         let known_error = self.read().error.clone();
         match known_error {

@@ -9,7 +9,7 @@ use types::Name;
 
 #[derive(Debug)]
 pub(crate) enum Error {
-    /// The cell cannot serve the call at the moment. A merged read continues without it.
+    /// The cell cannot serve the call at the moment. A read that covers all cells continues without this cell.
     Unavailable { cell: Name, message: String },
     /// A cell or the router has rejected the call.
     Rejected(Status),
@@ -31,8 +31,8 @@ impl From<Error> for Status {
     }
 }
 
-/// Prepares a cell's status for the client. A redirect becomes a retryable error, so that the client does not bypass
-/// the router.
+/// Converts a cell's gRPC error into the error to send to the client. A redirect becomes a retryable error, so that the
+/// client does not bypass the router.
 pub(crate) fn for_client(status: Status) -> Status {
     if leader_hint(&status).is_some() || moved_hint(&status).is_some() || is_transport_error(&status) {
         return Status::unavailable("the call to the tenant's cell was interrupted; try again");

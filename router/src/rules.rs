@@ -18,7 +18,8 @@ pub(crate) struct Route {
 pub(crate) enum Rule {
     /// Goes to the cell of the tenant that the request names.
     Write(TenantField, Effect),
-    /// Goes to the cell of the tenant that the request names. The second field applies if the request names no tenant.
+    /// A read that is routed to the cell of the tenant named in the request. The `WithoutTenant` value determines what
+    /// happens if the request names no tenant.
     Read(TenantField, WithoutTenant),
     WatchHunts,
     ReadTables,
@@ -33,7 +34,7 @@ pub(crate) enum Rule {
 /// The effect of a call on a tenant that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Reads an empty tenant.
+    /// The call reads the tenant as if it existed and were empty.
     Read,
     /// Creates the tenant.
     Create,
@@ -54,7 +55,7 @@ pub(crate) enum WithoutTenant {
     Chain,
     /// Like `Chain`, for streams whose first message is a header. Only the first stream's header is sent.
     ChainAfterHeader,
-    /// Goes to the owner of the corpus whose ID this function returns.
+    /// The request is routed to the tenant that owns a corpus. The function extracts the corpus ID from the request.
     ByCorpusId(fn(&[u8]) -> Result<u32, Status>),
     /// Rejected by the router, because the results of different cells cannot be combined.
     Refuse,
@@ -68,7 +69,7 @@ pub(crate) enum SiteCall {
     PinTenant,
 }
 
-/// Access to the tenant in an encoded request.
+/// Functions that read and set the tenant field of an encoded request.
 #[derive(Clone, Copy)]
 pub(crate) struct TenantField {
     /// Returns the tenant, which is empty if the request names none.
@@ -172,9 +173,10 @@ static ROUTES: &[Route] = routes! {
     "Site/PinTenant" => Rule::Site(SiteCall::PinTenant),
 };
 
-/// Returns the route of the call at a gRPC `path`.
+/// Returns the routing rule for the gRPC method at `path`.
 ///
-/// Calls that the permission table marks as affecting a whole cluster are refused, unless they have a rule here.
+/// The permission table marks some methods as affecting a whole cluster. The router refuses those methods unless this
+/// module has a rule for them.
 pub(crate) fn find(path: &str) -> Option<&'static Route> {
     static REFUSED: Route = Route { path: "", rule: Rule::Refuse };
     let listed = ROUTES.iter().find(|route| route.path == path);

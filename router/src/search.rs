@@ -20,13 +20,14 @@ use crate::{
     server::Router,
 };
 
-/// Maximum time that a call waits for a cut-over before the client is told to retry. It exceeds the base freeze timeout
-/// of 2 s.
+/// Maximum time that a call waits for a moving tenant to switch cells. After that, the client is told to retry. This is
+/// longer than the base limit of 2 s for which a move may freeze a tenant.
 pub(crate) const HOLD: Duration = Duration::from_secs(3);
-/// Like `HOLD`, for calls that clients do not retry. It is shorter than the client's 10 s timeout for reading tables.
+/// Maximum time that a call waits for a moving tenant if clients do not retry that call. This is shorter than the
+/// client's 10 s timeout for reading tables.
 pub(crate) const LONG_HOLD: Duration = Duration::from_secs(9);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval at which a held call checks whether it is waiting at the wrong cell.
+/// Interval at which a call that waits for a moving tenant checks whether another cell now serves the tenant.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
 const PLACE_TIMEOUT: Duration = Duration::from_secs(15);
@@ -36,7 +37,7 @@ pub(crate) struct Search<'a> {
     tenant: &'a Tenant,
     effect: Effect,
     hold: Duration,
-    /// The owner that the last attempt went to, or `None` if the tenant is not placed.
+    /// The cell that the last attempt was sent to, or `None` if the tenant is not assigned to a cell.
     owner: Option<Owner>,
     /// The time of the first redirect.
     held_since: Option<Instant>,
@@ -58,7 +59,8 @@ impl<'a> Search<'a> {
         self.owner.as_ref().map(|owner| cells.get(&owner.cell)).transpose()
     }
 
-    /// Handles a reply from `cell` that it does not serve the tenant. Fails once the call has been held long enough.
+    /// Handles a redirect, in which `cell` reports that it does not serve the tenant. Fails once the call has reached
+    /// its maximum waiting time.
     pub(crate) async fn follow(&mut self, cell: &Name, moved: Moved) -> Result<(), Error> {
         let is_first = self.held_since.is_none();
         if self.held_since.get_or_insert_with(Instant::now).elapsed() >= self.hold {
@@ -90,7 +92,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Finds or places a tenant that is not in the cache.
+    /// Finds the cell of a tenant that is not in the router's cache. If the call creates the tenant, assigns the tenant
+    /// to a cell.
     async fn look_up(&self) -> Result<(), Status> {
         let refreshed = self.router.directory.refresh().await;
         if self.router.directory.owner(self.tenant).is_some() {

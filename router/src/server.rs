@@ -31,8 +31,8 @@ use crate::{
     rules::{self, Rule},
 };
 
-/// Maximum size of one message in an upload. It exceeds the cells' limit of 1 MiB per chunk, so that a slightly
-/// oversized chunk gets the cell's explanatory error.
+/// Maximum size of one message in an upload. This is above the cells' limit of 1 MiB per chunk. A slightly oversized
+/// chunk therefore reaches the cell, whose error message explains the limit.
 const MAX_UPLOAD_MESSAGE_BYTES: usize = 2 << 20;
 
 /// The state that all calls share.

@@ -9,8 +9,8 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _, stream::BoxStream};
 
-/// Maximum number of bytes of an upload that are buffered, so that it can be resent to another server. A server
-/// redirects a call immediately, and flow control lets only about 1 MiB through before then.
+/// Maximum number of upload bytes to buffer for resending after a redirect. This is enough because servers redirect
+/// immediately, and flow control admits only about 1 MiB before the redirect arrives.
 const MAX_REPLAY_BYTES: usize = 4 << 20;
 
 /// The body of a request.
@@ -19,17 +19,17 @@ pub(crate) enum Source {
     Upload(Arc<Mutex<Upload>>),
 }
 
-/// A client's stream, which is read at the pace of the cell.
+/// A client's upload stream. The router reads the stream only as fast as the cell accepts the data.
 pub(crate) struct Upload {
     rest: BoxStream<'static, Bytes>,
-    /// The messages read so far, or `None` once they have exceeded the limit.
+    /// The messages read so far, kept for resending. `None` once their size has exceeded `MAX_REPLAY_BYTES`.
     replay: Option<Vec<Bytes>>,
     bytes: usize,
     /// The number of the current attempt. Earlier attempts may no longer read from the stream.
     attempt: u64,
 }
 
-/// The messages of one attempt.
+/// The request messages for one attempt to send a call to a server.
 pub(crate) enum Messages {
     Single(Option<Bytes>),
     Upload { upload: Arc<Mutex<Upload>>, attempt: u64, position: usize },
@@ -41,7 +41,8 @@ impl Source {
         Self::Upload(Arc::new(Mutex::new(upload)))
     }
 
-    /// Starts an attempt, and ends the previous one. Returns `None` if the start of an upload is no longer kept.
+    /// Starts a new attempt to send the request, and ends the previous attempt. Returns `None` if an upload cannot be
+    /// resent because its first messages are no longer buffered.
     pub(crate) fn open(&self) -> Option<Messages> {
         match self {
             Self::Message(message) => Some(Messages::Single(Some(message.clone()))),

@@ -65,7 +65,7 @@ impl Call {
         tenant.parse::<Tenant>().map_err(|error| Status::invalid_argument(format!("invalid tenant: {error}")))
     }
 
-    /// Returns a result for each of one tenant's writes.
+    /// Sends one tenant's writes to the tenant's cell, and returns a result for each write.
     async fn write_tenant(&self, tenant: Tenant, mut pending: Numbered<v1::BatchWrite>) -> Numbered<v1::BatchResult> {
         let mut results = Vec::new();
         if let Err(error) = self.send_writes(&tenant, &mut pending, &mut results).await {
@@ -75,7 +75,8 @@ impl Call {
         results
     }
 
-    /// Sends the `pending` writes until none is redirected. Those that have a result move to `results`.
+    /// Sends the `pending` writes, and resends any that a cell redirects. Removes each completed write from `pending`
+    /// and adds its result to `results`.
     async fn send_writes(
         &self,
         tenant: &Tenant,

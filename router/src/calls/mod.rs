@@ -44,7 +44,7 @@ pub(crate) struct Call {
     /// The metadata value that identifies the caller to cells, or `None` if the router makes the call under its own
     /// identity.
     forwarded: Option<AsciiMetadataValue>,
-    /// The router's address, for the client.
+    /// The router's address as reported to the client.
     address: String,
 }
 
@@ -82,8 +82,8 @@ impl Call {
         }
     }
 
-    /// Returns the error for a call that must be sent directly to a cell. It lists the cells' addresses only if the
-    /// caller may access all tenants.
+    /// Returns the error for a call that clients must send directly to a cell. The error lists the cells' addresses
+    /// only if the caller may access all tenants.
     fn refusal(&self) -> Status {
         let cells = self.router.cells.all();
         let cells: Vec<_> = cells.iter().map(|cell| format!("{} at {}", cell.name, cell.addresses.join(","))).collect();

@@ -1,4 +1,5 @@
-//! Reports the site as a cluster of one member, the router, with the workers and the backlog of all cells.
+//! Serves status requests. The site appears as one cluster whose only member is the router. The status combines the
+//! workers and backlogs of all cells.
 
 use std::{sync::Arc, time::Duration};
 
@@ -41,7 +42,8 @@ impl Call {
         Ok(respond(once(encode(&status)), &missing))
     }
 
-    /// Returns the cell of the caller's or the request's tenant. Without a tenant, returns all cells.
+    /// Returns the cells that a status response covers. If the caller or the request specifies a tenant, returns only
+    /// that tenant's cell. Otherwise returns all cells.
     fn cells_in_status(&self, request: &v1::StatusRequest) -> Result<Vec<Arc<Cell>>, Status> {
         let (own, cells) = (self.caller.tenant(), &self.router.cells);
         let tenant = own.cloned().or_else(|| request.tenant.parse().ok());
@@ -56,7 +58,8 @@ impl Call {
         Ok(decode(&cell.unary(self.route.path, self.forwarded.as_ref(), request, CELL_TIMEOUT).await?)?)
     }
 
-    /// Returns the status of a site without cells. Log indexes are 0, since each cell has its own log.
+    /// Returns the router's base status, before any cell's status is added. Raft log indexes are 0, because each cell
+    /// has its own log.
     fn own_status(&self) -> v1::StatusResponse {
         let (address, role) = (self.address.clone(), v1::MemberRole::Voter.into());
         let member =

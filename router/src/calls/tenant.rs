@@ -27,7 +27,7 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The tenants that a request concerns.
 pub(super) enum Scope {
     One(Tenant),
-    /// The request names no tenant, and the caller may access all.
+    /// The request names no tenant, and the caller may access all tenants.
     All,
     /// The name is invalid, so no such tenant exists.
     Invalid,
@@ -69,8 +69,8 @@ impl Call {
         Ok(Response::new(self.send(search, self.route.path, &source).await?.boxed()))
     }
 
-    /// Starts the search for the cell that will handle a write. If the write would create the tenant, first checks that
-    /// the caller's authentication is strong enough for every cell.
+    /// Starts the search for the cell that will handle a write. A write that creates a tenant needs an extra check
+    /// first: the caller's authentication method must be strong enough for every cell.
     pub(super) fn search_for_write<'a>(
         &'a self,
         tenant: &'a Tenant,
@@ -83,7 +83,7 @@ impl Call {
         Ok(Search::new(&self.router, tenant, effect, hold))
     }
 
-    /// Checks that the caller may access the tenant that `request` names. An empty name defaults to the caller's own.
+    /// Checks that the caller may access the tenant named in `request`. An empty name means the caller's own tenant.
     pub(super) async fn scope(&self, named: String, request: &Bytes) -> Result<Scope, Status> {
         if named.is_empty() {
             return Ok(self.caller.tenant().cloned().map_or(Scope::All, Scope::One));
@@ -95,8 +95,10 @@ impl Call {
         Ok(named.parse().map_or(Scope::Invalid, Scope::One))
     }
 
-    /// Records a denied request in an audit log. The router has no audit log, so it sends the request to the cell of
-    /// the caller's tenant, which also denies the request and records it.
+    /// Records a denied request in a cell's audit log, because the router has no audit log.
+    ///
+    /// The router forwards the request to the cell of the caller's tenant. That cell also denies the request, and logs
+    /// the denial.
     pub(crate) async fn audit_denial(&self, request: Bytes) {
         let owner = self.caller.tenant().and_then(|tenant| self.router.directory.owner(tenant));
         let cells = &self.router.cells;
@@ -127,7 +129,8 @@ impl Call {
         }
     }
 
-    /// Forwards a request without a valid tenant, so that the client gets the same response as from a cluster.
+    /// Forwards a request that names no valid tenant to an arbitrary cell. The client then gets the same response as it
+    /// would without a router.
     pub(super) async fn forward_to_any_cell(&self, source: &Source) -> Outcome {
         let cell = self.router.cells.any()?;
         Ok(Response::new(cell.call(self.route.path, self.forwarded.as_ref(), source).await?.boxed()))

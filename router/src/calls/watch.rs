@@ -1,4 +1,4 @@
-//! Keeps a watch on hunts going across elections and moves.
+//! Keeps a client's `WatchHunts` stream open across leader elections and tenant moves.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const OWNER_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const MIN_POLL_INTERVAL_MS: u64 = 250;
 const MAX_POLL_INTERVAL_MS: u64 = 3_600_000;
 
-/// A watch on one tenant.
+/// Relays one tenant's `WatchHunts` stream from the tenant's cell to the client.
 struct Relay {
     call: Call,
     tenant: Tenant,
@@ -31,7 +31,7 @@ struct Relay {
     reply: Reply,
 }
 
-/// A watch on all tenants.
+/// Serves a `WatchHunts` stream for all tenants by polling the cells.
 struct Poller {
     call: Call,
     request: v1::WatchHuntsRequest,
@@ -76,10 +76,10 @@ impl Call {
         Ok((encode(&response), missing))
     }
 
-    /// Waits until the directory shows the tenant in a cell other than `cell`.
+    /// Waits until the router's tenant directory maps the tenant to a cell other than `cell`.
     ///
-    /// A watch may start before its tenant exists. If the tenant is then placed elsewhere, `cell` does not notice and
-    /// never ends the watch.
+    /// A client can start watching a tenant before the tenant exists. If the tenant is then created in a different
+    /// cell, `cell` does not notice and never ends the watch stream.
     async fn left(&self, tenant: &Tenant, cell: Name) {
         while self.router.directory.owner(tenant).is_none_or(|owner| owner.cell == cell) {
             sleep(OWNER_CHECK_INTERVAL).await;

@@ -33,17 +33,18 @@ use crate::{
     upload::{Messages, Source},
 };
 
-/// Maximum number of calls in progress per cell, including watches. An eighth of a member's limit of connections.
+/// Maximum number of concurrent calls to one cell, including watch streams. Each call uses its own connection, and this
+/// is 1/8 of the connections that an orchestrator accepts.
 const MAX_CALLS: usize = 4096;
 /// Maximum number of uploads in progress per cell. Each buffers up to 4 MiB for retries, which is 256 MiB in total.
 const MAX_UPLOADS: usize = 64;
 const RETRY_INTERVAL: Duration = Duration::from_millis(25);
-/// Timeout for the start of a response. It is twice the time for which clients wait for a push.
+/// Timeout for a cell to start responding. This is twice the client's timeout for pushing rules.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Response timeout for polling a feed. It exceeds the cell's own limit of 10 minutes.
 const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
-/// Response timeout for an upload. It exceeds the time that a cell allows for the largest file at the lowest upload
-/// rate.
+/// Timeout for a cell's response to an upload. It is longer than the cell's own time limit for the largest file at the
+/// lowest allowed upload rate.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 
 pub(crate) struct Cell {
@@ -51,7 +52,7 @@ pub(crate) struct Cell {
     pub(crate) addresses: Vec<String>,
     pub(super) leader: Leader,
     pub(super) pool: Arc<Pool>,
-    /// `None` until a leader has responded.
+    /// The settings that the cell's leader last reported. `None` until a leader has responded.
     pub(super) profile: watch::Sender<Option<Profile>>,
     calls: Arc<Semaphore>,
     uploads: Arc<Semaphore>,
@@ -80,10 +81,11 @@ impl Cell {
         self.leader.last_contact().is_some() && !self.leader.is_down()
     }
 
-    /// Makes the call at the gRPC `path` on behalf of `caller`, or else as the router itself.
+    /// Calls the gRPC method at `path` on the cell's leader. Acts on behalf of `caller`, or as the router itself if
+    /// `caller` is `None`.
     ///
-    /// The call is repeated across an election. It fails at once if the cell is down, so that it does not hold
-    /// resources that the tenants of other cells need.
+    /// The call is retried during a leader election. If the cell is down, the call fails immediately. Waiting would tie
+    /// up resources that other cells' tenants need.
     pub(crate) async fn call(
         self: &Arc<Self>,
         path: &'static str,
@@ -165,8 +167,8 @@ impl Cell {
     }
 }
 
-/// Returns whether the member is unreachable or not the leader. The router does not retry errors from the leader
-/// itself, because clients do that.
+/// Returns whether `status` means that the contacted orchestrator is unreachable or is not the leader. Errors from the
+/// leader itself are left for clients to retry.
 fn needs_other_leader(status: &Status) -> bool {
     let is_leaders_own = status.metadata().contains_key(FAILING_METADATA)
         || matches!(status.code(), Code::ResourceExhausted | Code::DeadlineExceeded | Code::Aborted);
@@ -183,7 +185,8 @@ impl Reply {
         last.ok_or_else(|| self.cell.unavailable("its response is empty"))
     }
 
-    /// Returns the next message, or `None` if the stream ends or fails, or if its sender is no longer the leader.
+    /// Returns the next response message. Returns `None` if the stream ends or fails, or if the responding orchestrator
+    /// is no longer the cell's leader.
     pub(crate) async fn next_from_leader(&mut self) -> Option<Bytes> {
         tokio::select! {
             message = self.messages.next() => message?.ok(),

@@ -7,10 +7,11 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-/// Time without contact with a leader after which a cell counts as down. It is long enough for an election, and short
-/// enough for a merged read to finish within the client's 5 s timeout.
+/// How long the router may have no contact with a leader before the cell counts as down. This is long enough for an
+/// election. It is also short enough that a read across all cells finishes within the client's 5 s timeout.
 pub(super) const DOWN_AFTER: Duration = Duration::from_secs(3);
-/// Time without contact after which a leader of an older term is accepted, as when a cell was restored from a backup.
+/// How long after the last contact with a leader the router rejects leaders with an older Raft term. Afterwards it
+/// accepts older terms, because the cell may have been restored from a backup.
 const TERM_VALIDITY: Duration = Duration::from_secs(1);
 
 pub(super) struct Leader(watch::Sender<State>);
@@ -18,7 +19,7 @@ pub(super) struct Leader(watch::Sender<State>);
 struct State {
     address: Option<String>,
     term: u64,
-    /// The last contact with a leader, if there was any.
+    /// The time of the last contact with a leader, if any.
     contact: Option<Instant>,
     down_at: Instant,
     /// The last reason why a member could not be used.

@@ -44,7 +44,7 @@ impl Cells {
         })
     }
 
-    /// Returns the cell that responded last, which is the most likely to respond again.
+    /// Returns the cell that responded most recently, because that cell is the most likely to be up.
     pub(crate) fn any(&self) -> Result<Arc<Cell>, Error> {
         let cell = self.all().into_iter().max_by_key(|cell| (cell.has_joined(), cell.leader.last_contact()));
         Ok(cell.ok_or_else(|| Status::failed_precondition("the router's site file has no cells"))?)
@@ -55,10 +55,11 @@ impl Cells {
         self.by_name.read().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
     }
 
-    /// Checks that the caller's authentication is strong enough for every cell.
+    /// Checks that the caller's authentication method is strong enough for every cell.
     ///
-    /// Calls that read or change the placement never reach a cell. Without this check, a router with weaker
-    /// authentication than the cells would let anyone make them.
+    /// The router itself serves the calls that read or change the tenant placement, so no cell authenticates those
+    /// calls. Without this check, anyone could make such calls through a router with weaker authentication than the
+    /// cells.
     pub(crate) fn check_authentication(&self, caller: &Caller) -> Result<(), Status> {
         let profiles: Vec<_> = self.all().iter().filter_map(|cell| cell.profile.borrow().clone()).collect();
         if profiles.is_empty() && (caller.identity().is_none() || caller.peer().identity().is_none()) {
@@ -89,7 +90,7 @@ impl Cells {
         }
     }
 
-    /// Replaces the cells whose entries have changed. Returns whether there were any.
+    /// Adds, removes and replaces cells to match the site file. Returns whether anything changed.
     fn update(&self, file: &SiteFile) -> bool {
         let mut cells = self.by_name.write().unwrap_or_else(PoisonError::into_inner);
         let before = cells.len();

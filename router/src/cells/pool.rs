@@ -15,13 +15,14 @@ use tonic::Status;
 use types::Name;
 
 const MAX_IDLE: usize = 64;
-/// Age at which an idle connection is no longer used, because a firewall may have dropped it silently.
+/// Maximum time that a connection may be idle and still be reused. A firewall may have silently dropped a connection
+/// that was idle for longer.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Pool {
     cell: Name,
     connections: Arc<Connections>,
-    /// Ordered by the time of their last use.
+    /// The idle connections, ordered by the time of their last use.
     idle: Mutex<Vec<Idle>>,
 }
 
@@ -36,7 +37,8 @@ pub(super) struct Connection {
     pool: Arc<Pool>,
     pub(super) address: String,
     pub(super) channel: Channel,
-    /// Whether the member has responded. Only then does the connection return to the pool.
+    /// Whether the orchestrator has responded on this connection. A connection returns to the pool only after a
+    /// response.
     pub(super) is_healthy: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Polls the members of a cell for their leader, so that no call has to wait for a member that hangs.
+//! Polls a cell's orchestrators in the background to find the leader, so that client calls never wait for a hung
+//! orchestrator.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,8 +13,8 @@ use super::{Cell, leader::DOWN_AFTER, profile::Profile};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Probe interval while the leader is not responding, or the cell has not joined the site.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
-/// Minimum log format that a cell must support. Members of older releases would ignore the forwarded caller instead of
-/// checking its permissions.
+/// Minimum Raft log format that a cell must support. The format serves as a check of the cell's release. Older releases
+/// ignore the caller identity that the router forwards, so they would not check that caller's permissions.
 const MIN_LOG_FORMAT: u32 = 8;
 
 /// Probes the cell forever.
@@ -35,7 +36,8 @@ async fn poll_member(cell: &Cell, address: &str) {
     }
 }
 
-/// Records whether the member is the leader. If it is a follower, returns the address of its leader.
+/// Asks the orchestrator at `address` whether it is the leader, and records the answer. If the orchestrator is a
+/// follower, returns the leader's address.
 async fn probe(cell: &Cell, address: &str) -> Option<String> {
     let status = timeout(DOWN_AFTER, member_status(cell, address)).await;
     let problem = match status.unwrap_or_else(|_| Err(Status::deadline_exceeded("no response"))) {

@@ -4,16 +4,16 @@ use admission::Caller;
 
 #[derive(Clone, Debug)]
 pub(super) struct Profile {
-    /// Whether the cluster has joined the site. Users' calls are not forwarded until it has, because it would accept
-    /// calls for any tenant.
+    /// Whether the cluster has joined the site. A cluster that has not joined accepts calls for any tenant, so the
+    /// router does not forward users' calls to such a cluster.
     pub(super) has_joined: bool,
     /// The authentication mode, as in a status response.
     pub(super) access: String,
 }
 
 impl Profile {
-    /// Returns whether the caller's authentication method is strong enough for the cell. For a call that a web server
-    /// forwarded, the web server's method must be too.
+    /// Returns whether the caller's authentication method is strong enough for the cell. If a web server forwarded the
+    /// call, the web server's authentication method must also be strong enough.
     pub(super) fn accepts(&self, caller: &Caller) -> bool {
         (caller.identity().is_some() && caller.peer().identity().is_some())
             || match self.access.as_str() {

@@ -1,4 +1,5 @@
-//! The controller's metrics. Each scrape derives them from the site's health, so closed moves leave no series behind.
+//! The site controller's metrics. Each scrape rebuilds the metrics from the site's current health, so finished tenant
+//! moves leave no stale time series.
 
 use std::{fmt, sync::atomic::AtomicU64};
 

@@ -1,6 +1,7 @@
-//! Splits a read of all tenants into one request per tenant, and merges the responses.
+//! Splits a read that covers all tenants into one request per tenant, and merges the responses.
 //!
-//! Each request follows its tenant through a move, so that no tenant appears twice or is left out.
+//! If a tenant moves to another cell during the read, its request follows the redirect. No tenant therefore appears
+//! twice or is left out.
 
 mod streams;
 mod tables;
@@ -28,7 +29,7 @@ use crate::{
 pub(super) const REQUESTS_PER_CELL: usize = 8;
 /// Timeout for one tenant's response. It leaves the router time to respond within the client's 5 s timeout.
 const TENANT_TIMEOUT: Duration = Duration::from_secs(4);
-/// Maximum number of damaged objects in a response, as for a cluster.
+/// Maximum number of damaged objects in a merged response. A single cluster applies the same limit.
 const MAX_DAMAGED_OBJECTS: usize = 10_000;
 
 /// A function that returns the request for a tenant.
@@ -112,7 +113,8 @@ impl Call {
         Ok((tenant.clone(), response.map_err(timed_out)??))
     }
 
-    /// Returns the tenant that has the corpus with this ID. IDs are unique only within a cell.
+    /// Returns the tenant that owns the corpus with this ID. Corpus IDs are unique only within a cell, so this fails if
+    /// several cells use the ID.
     async fn owner_of_corpus(&self, id: u32) -> Result<Tenant, Status> {
         let tenants = self.router.directory.tenants_by_cell().await?;
         let request = |tenant: &Tenant| encode(&v1::ListCorporaRequest { tenant: tenant.to_string() });

@@ -18,7 +18,7 @@ use crate::{
 
 const PING_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// The part of the site that a merged stream covers.
+/// The reachable cells and their tenants, which a merged response stream will cover.
 pub(super) struct Reachable {
     pub(super) cells: Vec<Arc<Cell>>,
     /// Sorted by name.
@@ -27,8 +27,8 @@ pub(super) struct Reachable {
 }
 
 impl Call {
-    /// Concatenates the response streams of all tenants. Each stream starts with `header` header messages, which are
-    /// forwarded only for the first tenant.
+    /// Concatenates the response streams of all tenants. `header` is the number of header messages at the start of each
+    /// stream. Only the first tenant's header messages are forwarded.
     pub(super) async fn chain(&self, field: TenantField, request: Bytes, header: usize) -> Outcome {
         let Reachable { cells, tenants, missing } = self.reachable().await?;
         let mut requests = tenants.into_iter().map(move |tenant| ((field.set)(&request, tenant.0.as_str()), tenant));
@@ -54,8 +54,8 @@ impl Call {
         Ok(reply.boxed())
     }
 
-    /// Finds out which cells respond. A merged stream must report unreachable cells before its first message, so a cell
-    /// that fails later ends the stream with an error.
+    /// Checks which cells are reachable before a merged response stream starts. Unreachable cells can be reported only
+    /// before the first message. If a cell fails later, the stream ends with an error.
     pub(super) async fn reachable(&self) -> Result<Reachable, Status> {
         let mut by_cell = self.router.directory.tenants_by_cell().await?;
         let pings: Vec<_> = self.router.cells.all().into_iter().map(|cell| self.ping(cell)).collect();

@@ -92,7 +92,7 @@ async fn read_head(reply: &mut Reply) -> Result<v1::FrozenTables, Status> {
     }
 }
 
-/// Returns the messages between a response's head and its end.
+/// Returns the row messages of a `ReadTables` response, without the header and the end marker.
 async fn rows(mut reply: Reply) -> Result<Responses, Status> {
     read_head(&mut reply).await?;
     Ok(stream::try_unfold(reply, next_rows).boxed())

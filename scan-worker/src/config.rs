@@ -134,7 +134,7 @@ pub struct Args {
     pub telemetry: telemetry::Args,
 }
 
-/// Environment variables that were renamed, as `(current, old)`. The old one applies if the current one is not set.
+/// Renamed environment variables, as `(current name, old name)`. The old name is used if the current name is not set.
 const RENAMED_VARIABLES: [(&str, &str); 6] = [
     ("DRAGNET_FILE_TIMEOUT", "DRAGNET_FILE_TIMEOUT_S"),
     ("DRAGNET_NO_PREFILTER", "DRAGNET_NO_SIEVE"),
@@ -209,7 +209,8 @@ pub struct Config {
     pub range_files: u64,
     pub datasets: Vec<Source>,
     pub candidates: Vec<Source>,
-    /// The file that sets the percentages of lookups that each of the `candidates` is compared on and answers.
+    /// The dark-reads file. For each source in `candidates`, the file sets two percentages: lookups to compare with
+    /// that source, and lookups to serve from it.
     pub dark_reads: Option<PathBuf>,
     pub metrics_listen: Option<SocketAddr>,
     /// Access control for the metrics endpoint.

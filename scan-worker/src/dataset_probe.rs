@@ -1,6 +1,7 @@
 //! Periodically samples each dataset, to warn about keys and values that scans cannot use.
 //!
-//! It has its own connections and circuit breakers, so that its failures do not open the breakers used by scans.
+//! Sampling uses separate connections and circuit breakers, so that a failed sample cannot open the breakers used by
+//! scans.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -12,7 +13,7 @@ use types::Name;
 
 use crate::job::variables::warnings;
 
-/// Interval between samples. A new version of a dataset may have a different format.
+/// Interval between samples of a dataset. Sampling repeats because a new dataset version may have a different format.
 const PROBE_INTERVAL: Duration = Duration::from_secs(60);
 /// Retry interval while a dataset is unreachable. It is short, because servers may be starting along with the worker.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

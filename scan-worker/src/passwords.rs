@@ -20,8 +20,8 @@ use types::{ARCHIVE_FORMATS_VERSION, Digest, Unpacker};
 
 /// Interval between reads of the password file. A change takes effect once 2 consecutive reads agree.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of SHA-256 rounds used to derive a password list's ID. They take about 0.1 s, which slows down guessing the
-/// passwords from the ID.
+/// Number of SHA-256 rounds used to derive a password list's ID. The derivation takes about 0.1 s, to slow down
+/// brute-force attempts to recover the passwords from the ID.
 const ID_ROUNDS: u32 = 600_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -40,14 +40,15 @@ pub fn read(path: &Path) -> Result<Passwords, Error> {
     Ok(Passwords::read(path)?)
 }
 
-/// A receiver of the worker's current list. A job takes the list once, and uses it for all its files.
+/// A receiver for the worker's current list of archive passwords. A job reads the list once, and uses that version for
+/// all files.
 pub type CurrentPasswords = watch::Receiver<Arc<PasswordList>>;
 
 /// One version of the worker's passwords.
 #[derive(Debug, Default)]
 pub struct PasswordList {
     pub passwords: Arc<Passwords>,
-    /// The most recently used salt, and the ID for it.
+    /// The most recently used salt, and the password list's ID as derived with that salt.
     cached_id: Mutex<Option<(String, u32)>>,
 }
 
@@ -56,7 +57,7 @@ impl PasswordList {
         Arc::new(Self { passwords: Arc::new(passwords), cached_id: Mutex::default() })
     }
 
-    /// Returns the list's ID if it needs no salt, which is true only of the default list.
+    /// Returns the ID of the default password list, which needs no salt. Returns `None` for any other list.
     pub fn unsalted_id(&self) -> Option<u32> {
         (*self.passwords == Passwords::default()).then_some(0)
     }
@@ -101,7 +102,8 @@ fn derive_id(passwords: &Passwords, salt: &str) -> u32 {
 pub(crate) struct Reloader {
     path: Option<PathBuf>,
     current: watch::Sender<Arc<PasswordList>>,
-    /// A changed list that has been read once. It is not used yet, because the file may have been half written.
+    /// A changed password list that awaits confirmation by a second read. The first read may have seen a half-written
+    /// file.
     candidate: Option<Passwords>,
     is_failing: bool,
 }

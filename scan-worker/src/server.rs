@@ -36,7 +36,8 @@ use crate::{
     work_stealing,
 };
 
-/// Interval between checks for rule costs to write. It determines how soon the first costs become visible.
+/// Interval between checks for rule cost statistics that are due to be written. This interval determines how soon the
+/// first statistics become visible.
 const COSTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const FINAL_COSTS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -209,7 +210,8 @@ struct Worker {
     scans: CancellationToken,
     /// Cancels all other jobs when the session ends or the worker drains.
     background: CancellationToken,
-    /// A token for cancelling each job. It is also cancelled when the job ends, which marks the entry for removal.
+    /// A cancellation token for each job, by lease. A job's token is also cancelled when the job ends, which marks the
+    /// map entry for removal.
     leases: BTreeMap<LeaseId, CancellationToken>,
     /// Cancels the scan of files stolen from another worker.
     stolen: CancellationToken,
@@ -312,7 +314,8 @@ impl Worker {
         self.watches.replace(watches, &limits, &mut self.jobs);
     }
 
-    /// Runs a job that stops when `cancel` is cancelled, and frees its slot if it ends without a result.
+    /// Spawns a job that stops when `cancel` is cancelled. If the job ends without a result, frees its capacity for
+    /// another job.
     fn spawn_job(
         &mut self,
         kind: &'static str,

@@ -23,7 +23,8 @@ use crate::{
     pool::{self, StealOffer, StolenFileResult},
 };
 
-/// Format version. Increment it when any type below, or any type that they contain, changes.
+/// Format version of the work-stealing messages. Increment it after any change to the message types below, including
+/// their nested types.
 const FORMAT: u32 = 2;
 /// Upper bound on the encoded size of [`StealResults`] without its files.
 const RESULTS_HEADER_BYTES: usize = 128;
@@ -39,25 +40,26 @@ pub(crate) fn format_token(prefilter: bool) -> String {
 /// Some files of a segment, and the rules to scan them with.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StolenWork {
-    /// The owner's ID for this steal.
+    /// The ID of this set of stolen files, assigned by the worker that owns the job.
     #[serde(rename = "loan")]
     pub(crate) steal_id: u64,
-    /// The `(from, to)` ruleset versions to run. Hits refer to a part by its index here.
+    /// The `(from, to)` versions of each ruleset to run. A hit's `part` is an index into this list.
     pub(crate) parts: Vec<(Option<Digest>, Digest)>,
     /// The files, each with the enrichment variables that the owner looked up.
     pub(crate) files: Vec<(FileOrdinal, Option<EnrichmentVars>)>,
     /// Whether to hash every file rather than only those with findings.
     pub(crate) hash_all: bool,
-    /// `None` if the owner does not open archives.
+    /// The settings for unpacking archives. `None` if the worker that owns the job does not open archives.
     pub(crate) archives: Option<StolenArchives>,
 }
 
-/// The owner's settings for unpacking the stolen files.
+/// The settings for unpacking stolen files, as set by the worker that owns the job.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct StolenArchives {
     pub(crate) limits: ArchiveLimits,
     pub(crate) max_member_bytes: u64,
-    /// The ID of the owner's passwords. The passwords themselves never leave a worker.
+    /// The ID of the archive password list on the worker that owns the job. The passwords themselves never leave a
+    /// worker.
     pub(crate) password_id: u32,
     /// The enrichment variables of each file's members.
     pub(crate) member_enrichment: BTreeMap<FileOrdinal, BTreeMap<Digest, EnrichmentVars>>,
@@ -67,13 +69,14 @@ pub(crate) struct StolenArchives {
 pub(crate) struct StealResults {
     #[serde(rename = "loan")]
     pub(crate) steal_id: u64,
-    /// The time that the thief spent on the files.
+    /// The time that the stealing worker spent on the files.
     pub(crate) cost: Duration,
     pub(crate) files: Vec<StolenFileResult>,
 }
 
 impl StealResults {
-    /// Encodes as many results as fit in the leader's message size limit. Returns no bytes if there are none.
+    /// Encodes as many results as fit in the leader's message size limit. Returns an empty buffer if there are no
+    /// results.
     pub(crate) fn encode(mut self) -> Vec<u8> {
         let mut remaining = MAX_PIECE_BYTES - RESULTS_HEADER_BYTES;
         self.files.retain(|file_result| {
@@ -85,7 +88,7 @@ impl StealResults {
     }
 }
 
-/// Builds the owner's response to an idle worker's request for work.
+/// Builds this worker's response to an idle worker that asks for files to steal.
 pub(crate) fn offer(pool: &pool::Handle, request: v1::AskForPiece) -> v1::PieceOffer {
     let v1::AskForPiece { borrower, leases } = request;
     let leases: Vec<_> = leases.into_iter().map(LeaseId::from).collect();
@@ -115,7 +118,7 @@ pub(crate) fn offer(pool: &pool::Handle, request: v1::AskForPiece) -> v1::PieceO
     offer.unwrap_or(v1::PieceOffer { borrower, lease: None, piece: Vec::new() })
 }
 
-/// Merges a thief's results into the owner's task.
+/// Merges another worker's results for stolen files into the local task that owns the files.
 pub(crate) fn accept_results(pool: &pool::Handle, metrics: &Metrics, done: &v1::PieceDone) {
     let Some(lease) = done.lease.map(LeaseId::from) else { return };
     match rmp_serde::from_slice(&done.answers) {

@@ -13,14 +13,15 @@ use super::{
 /// The objects that describe one segment's files.
 struct Records {
     manifest: Manifest,
-    /// `None` if no file has been read yet.
+    /// The files' content hashes. `None` if no scan has read any of the files yet.
     hashes: Option<Hashes>,
     /// The files' change times (ctime). `None` for a bucket, and for segments written by releases that did not record
     /// them.
     ctimes: Option<Ctimes>,
 }
 
-/// Writes the merged segment's objects, and returns its descriptor and the manifests of its sources.
+/// Writes the merged segment's objects. Returns the merged segment's descriptor and the manifests of the source
+/// segments.
 pub(super) async fn merge(store: &Store, layout: &Layout) -> Result<(SegmentDescriptor, Vec<Manifest>), Error> {
     let reads: Vec<_> = layout.sources.iter().map(|source| read(store, source)).collect();
     let sources: Vec<Records> = stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
@@ -70,8 +71,8 @@ fn concatenate(layout: &Layout, sources: &[Records]) -> Records {
     Records { manifest: Manifest { files, discriminator: discriminator(layout) }, hashes, ctimes }
 }
 
-/// Returns a value that gives the merged manifest a distinct digest. Another manifest could have the same entries even
-/// though its files had different contents.
+/// Returns a value that makes the merged manifest's digest unique. Without the value, two manifests with identical
+/// entries would share a digest even if their files' contents differed.
 fn discriminator(layout: &Layout) -> u32 {
     let ordinal = layout.ordinal.0.to_le_bytes();
     let manifests = layout.sources.iter().map(|source| &source.manifest.as_bytes()[..]);

@@ -12,7 +12,8 @@ use super::{
     layout::{Layout, Source},
 };
 
-/// Writes the index of the manifest `merged`, given the manifest of each source.
+/// Writes the content index of the merged segment, whose manifest digest is `merged`. `manifests` holds the manifest of
+/// each source segment.
 pub(super) async fn merge(store: &Store, layout: &Layout, manifests: &[Manifest], merged: Digest) -> Result<(), Error> {
     let reads: Vec<_> =
         layout.sources.iter().zip(manifests).map(|(source, files)| read(store, source, files)).collect();
@@ -21,7 +22,7 @@ pub(super) async fn merge(store: &Store, layout: &Layout, manifests: &[Manifest]
     Ok(store.put(&keys::index(FORMAT, &merged), bytes.into()).await?)
 }
 
-/// Returns the signatures of the files that the merge keeps.
+/// Reads a source segment's content index, and returns the signatures of the files that the merged segment keeps.
 async fn read(store: &Store, source: &Source, manifest: &Manifest) -> Result<Vec<Option<Signature>>, Error> {
     let (key, source) = (keys::index(FORMAT, &source.manifest), source.clone());
     let sizes: Vec<_> = manifest.files.iter().map(|file| file.size).collect();

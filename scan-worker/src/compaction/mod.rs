@@ -1,7 +1,7 @@
 //! Compaction jobs: merge small segments and their results into one segment, without reading any scanned file.
 //!
-//! Everything is written under the new manifest's digest or the job's lease, so a job that fails or loses its lease
-//! changes nothing that readers see.
+//! Every object is written to a new key, derived from the new manifest's digest or the job's lease. Readers therefore
+//! see no change if a job fails or loses its lease.
 
 mod files;
 mod index;
@@ -15,7 +15,7 @@ use types::{CorpusKey, LeaseId, SegmentOrdinal};
 
 use layout::Layout;
 
-/// Maximum number of sources that are read at the same time.
+/// Maximum number of source segments that are read concurrently.
 const CONCURRENT_READS: usize = 32;
 
 #[derive(Debug, thiserror::Error)]
@@ -44,8 +44,8 @@ impl Error {
 
 /// Writes the merged segment's manifest, hashes, change times, findings, rule failures and content index.
 ///
-/// Fails if a source's object is missing or damaged, so that a merge never hides a loss. The content index is the
-/// exception, because an index job can build it again.
+/// Fails if an object of a source segment is missing or damaged, so that a merge never hides data loss. A lost content
+/// index is tolerated, because an index job can rebuild the index.
 pub(crate) async fn run(store: &Store, lease: LeaseId, job: &v1::CompactJob) -> Result<v1::CompactionDone, Error> {
     let corpus: CorpusKey = job.corpus.clone().ok_or_else(ConvertError::missing("corpus"))?.try_into()?;
     let layout = Layout::of(job)?;

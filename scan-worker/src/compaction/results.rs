@@ -16,14 +16,14 @@ use super::{
     layout::{Layout, Source},
 };
 
-/// The objects of one ruleset in one corpus.
+/// Access to the stored findings and rule failures of one ruleset on one corpus.
 struct Objects<'a> {
     store: &'a Store,
     ruleset: RulesetKey,
     corpus: &'a CorpusKey,
 }
 
-/// One source's result.
+/// One ruleset's scan result for one source segment.
 struct Input<'a> {
     source: &'a Source,
     version: RulesetVersion,
@@ -78,10 +78,10 @@ fn summarize(ruleset_id: u32, rows: &[Finding], failures: &[&RuleFailureRecord])
 }
 
 impl Objects<'_> {
-    /// Determines the version and lease under which each input is stored.
+    /// Determines the ruleset version and lease ID under which each source segment's result is stored.
     ///
-    /// The leader records no lease for a result without findings. For such an input, this uses the latest attempt found
-    /// in storage, as receipts do.
+    /// The leader records no lease for a result without findings. In that case this function uses the latest scan
+    /// attempt found in storage. Receipts use the same rule.
     async fn locate<'l>(
         &self,
         layout: &'l Layout,

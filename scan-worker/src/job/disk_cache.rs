@@ -28,7 +28,8 @@ impl RulesetDiskCache {
         Self { dir }
     }
 
-    /// Returns the cached program that updates results from version `from` to version `to`.
+    /// Returns the cached analysis of the rules that must run to update results from ruleset version `from` to version
+    /// `to`.
     pub fn get(&self, from: Option<Digest>, to: Digest) -> Option<Program> {
         let file = Self::file(self.dir.as_ref()?, from, to);
         let program = read(&file);
@@ -36,7 +37,8 @@ impl RulesetDiskCache {
         program
     }
 
-    /// Caches a program. A write failure is only logged, since it merely slows the next start.
+    /// Caches an analyzed ruleset. A write failure is only logged, because a missing entry merely slows the worker's
+    /// next start.
     pub fn insert(&self, from: Option<Digest>, to: Digest, program: &Program) {
         let Some(dir) = &self.dir else { return };
         if let Err(error) = write(dir, &Self::file(dir, from, to), program) {

@@ -1,8 +1,8 @@
-//! Looks up files and archive members before a scan, for rules that use the enrichment variables.
+//! Looks up files and archive members in datasets before a scan, for rules that use the enrichment variables.
 //!
-//! A segment can have millions of members, so the work is done in rounds. Each round hashes files until it reaches a
-//! limit on member hashes, looks up those hashes, and scans the files. After a round, lookup results are discarded for
-//! the members that matched no rule.
+//! A segment can have millions of archive members, so the work is done in rounds. Each round hashes files up to a limit
+//! on member hashes. The round then looks up those hashes and scans the files. Afterwards, lookup results are discarded
+//! for the members that matched no rule.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,14 +19,14 @@ use super::{
 };
 use crate::pool::{FileOutcome, FileResult, FindingsBudget, SegmentFiles, Task, TaskOwner, TaskResult, plan::Pass};
 
-/// The hashes of the members of each file that a hashing pass covered.
+/// The hashes of the archive members in each hashed file.
 type MemberHashes = BTreeMap<FileOrdinal, Vec<Digest>>;
 
 impl Runner {
-    /// Hashes and looks up one round of the `pending` files, and stores their hashes and enrichment variables in
-    /// `files`.
+    /// Hashes the next batch of `pending` files and looks them up in the datasets. Stores their hashes and enrichment
+    /// variables in `files`.
     ///
-    /// Returns the files in the round. There is at least one, unless `pending` is empty.
+    /// Returns the files in the batch. The batch has at least one file, unless `pending` is empty.
     pub(super) async fn enrich_round(
         &self,
         owner: &TaskOwner,
@@ -51,11 +51,12 @@ impl Runner {
         Ok(members.into_keys().collect())
     }
 
-    /// Computes the missing hashes of `pending` files, and the hashes of their members if archives are opened. Files
-    /// that cannot be hashed are not enriched. Files that the result omits are left to the next round.
+    /// Computes the missing hashes of the `pending` files. If archives are opened, also hashes the archive members.
+    /// Files that cannot be hashed are not enriched. The result may cover only some of the files, and leaves the rest
+    /// for the next call.
     ///
-    /// Hashing runs in the scanners, so that a read that hangs blocks a scanner and not the worker. The scan then reads
-    /// the files again, from the page cache if the segment fits there.
+    /// Hashing runs in the scanner processes, so that a hung read blocks a scanner and not the worker. The scan later
+    /// reads the files again, from the page cache if the segment fits there.
     async fn hash_files(
         &self,
         owner: &TaskOwner,

@@ -1,10 +1,12 @@
 //! Shares prefilter false negatives ("wrong proofs") across the cluster.
 //!
-//! A worker that finds that the prefilter skipped a matching unit records the unit in a shared object. Every job reads
-//! that object first, so later jobs run the unit on every file. The worker then requests a rescan of each of the job's
-//! rulesets that contain the unit, because earlier results may lack its findings. The leader also cancels the running
-//! scans of those rulesets, so that none of their hunts appears caught up. The leader rescans all other rulesets with
-//! the unit a few seconds later, when it reads the shared object itself.
+//! A false negative occurs when the prefilter skips a rule unit that would have matched. The worker that detects this
+//! records the unit in a shared storage object. Every job reads that object first, so later jobs run the unit on every
+//! file.
+//!
+//! Earlier results may lack the unit's findings, so the worker requests a rescan of each affected ruleset in its job.
+//! The leader also cancels the running scans of those rulesets, so that none of their hunts appears caught up. A few
+//! seconds later, the leader reads the shared object and rescans all other rulesets that contain the unit.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -69,9 +71,10 @@ pub enum Error {
     Leader { ruleset: RulesetKey, source: client::Error },
 }
 
-/// Loads the known false negatives, publishes those detected here, and requests rescans of the affected rulesets.
+/// Loads the cluster's known prefilter false negatives, and adds any that this worker detected. Then requests rescans
+/// of the affected rulesets.
 ///
-/// Costs one request if there has never been a false negative.
+/// Costs one storage request if there has never been a false negative.
 pub async fn sync(store: &Store, leader: &LeaderClient, parts: &[(&RulesetKey, Arc<Part>)]) -> Result<(), Error> {
     let detected_locally: BTreeSet<Digest> = parts.iter().flat_map(|(_, part)| part.units.false_negatives()).collect();
     let found_at_ms = service::clock::unix_millis();
@@ -144,7 +147,7 @@ async fn update(
 }
 
 /// Requests a rescan and returns the number of requeued segments. Returns `None` if the leader cannot rescan now, for
-/// example because the ruleset was retired. In that case the leader starts the rescan itself as soon as it is possible.
+/// example because the ruleset was retired. The leader then starts the rescan on its own as soon as possible.
 async fn request_rescan(
     leader: &LeaderClient,
     ruleset: &RulesetKey,

@@ -80,7 +80,7 @@ impl Error {
 
 /// Cache capacity for ruleset sources. One ruleset is at most 16 MiB.
 const ARTIFACTS_BYTES: usize = 64 << 20;
-/// Cache capacity for parts (the sources to compile), which are about as large as their rulesets.
+/// Capacity of the cache of analyzed rules that are ready to compile. Each entry is about as large as its ruleset.
 const PARTS_BYTES: usize = 64 << 20;
 
 /// Loader and cache for job inputs.
@@ -89,8 +89,8 @@ pub struct Inputs {
     store: Store,
     artifacts: Cache<Digest, RulesetArtifact>,
     parts: Cache<(Option<Digest>, Digest), Part>,
-    /// Held while building a part, which uses all cores for seconds. After a push, all jobs need the same part, and the
-    /// lock keeps them from building it at the same time.
+    /// A lock that is held while a ruleset is analyzed, which uses all cores for seconds. After a push, all jobs need
+    /// the same ruleset. The lock keeps the jobs from running the same analysis concurrently.
     build_lock: tokio::sync::Mutex<()>,
     disk_cache: RulesetDiskCache,
 }
@@ -120,9 +120,11 @@ impl Inputs {
         Ok(Arc::new(manifest))
     }
 
-    /// Classifies a missing manifest: either the object is lost, or the whole storage is unavailable, which is not the
-    /// segment's fault. The storage marker distinguishes the two cases. Leaders of earlier releases write no marker, so
-    /// with such a leader the worker checks whether the job's rulesets exist instead.
+    /// Determines why a manifest is missing. Either the object is lost, or the whole storage is unavailable, which is
+    /// not the segment's fault.
+    ///
+    /// The storage's marker object distinguishes the two cases. Leaders of earlier releases write no marker. With such
+    /// a leader, the worker checks whether the job's rulesets exist in the storage instead.
     async fn classify_missing_manifest(&self, job: &ScanJob) -> Result<Error, Error> {
         let digest = job.segment.manifest;
         if self.store.marker().is_some() {
@@ -150,11 +152,11 @@ impl Inputs {
         }
     }
 
-    /// Loads a target's rules.
+    /// Loads and analyzes the rules of one ruleset in a job.
     ///
-    /// For an incremental scan, the full ruleset is analyzed only if a file needs it, because that can take longer than
-    /// scanning many segments with the new units. If the full ruleset is already cached, it is returned anyway, so that
-    /// the caller sees its compile error and false negatives.
+    /// An incremental scan analyzes the full ruleset only if some file needs all the rules. The full analysis can take
+    /// longer than scanning many segments with just the new rules. A cached full analysis is always returned, so that
+    /// the caller sees its compile error and prefilter false negatives.
     pub async fn parts(&self, target: &Target) -> Result<TargetParts, Error> {
         let delta = self.part(target, target.from.map(|version| version.digest)).await?;
         let full = match target.from {
@@ -165,7 +167,8 @@ impl Inputs {
         Ok(TargetParts { delta, full })
     }
 
-    /// Loads the previous version's findings. Returns `None` if they are unusable and a full scan is needed.
+    /// Loads the segment's findings from the previous ruleset version. Returns `None` if the findings are unusable, so
+    /// that a full scan is needed.
     pub async fn prior(&self, job: &ScanJob, target: &Target) -> Result<Option<Prior>, Error> {
         let Some((version, lease)) = target.prior else { return Ok(Some(Prior::default())) };
         let key = keys::findings(&target.key, version, &job.corpus.key, job.ordinal, lease);
@@ -196,8 +199,10 @@ impl Inputs {
         }
     }
 
-    /// Returns whether the previous version contains every unit that `prior` refers to. A unit can be missing if an
-    /// older release split the rules differently, or trusted units that did not match the sources.
+    /// Returns whether the previous ruleset version contains every rule unit that the results in `prior` refer to.
+    ///
+    /// Older releases can cause a mismatch in two ways. They may have split the rules into different units, or accepted
+    /// units that did not match the rule sources.
     async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
         let Some(from) = target.from else { return Ok(true) };
         let artifact = self.artifact(from.digest).await?;

@@ -22,10 +22,10 @@ use types::{Digest, FileOrdinal, Name};
 
 use super::variables::{from_lookups, other_key_encodings};
 
-/// Number of members per lookup. It equals the maximum number of files in a segment.
+/// Number of archive members per dataset lookup. This equals the maximum number of files in a segment.
 const MEMBERS_PER_LOOKUP: usize = 4096;
-/// Maximum total size of the dataset values that one round keeps for archive members. If a member's values did not fit
-/// and the member gets a finding, it is looked up again.
+/// Maximum total size of the dataset values kept for archive members during one round of scanning. Values beyond the
+/// limit are dropped, and are looked up again if their member gets a finding.
 const MAX_ROUND_VALUE_BYTES: usize = 32 << 20;
 
 /// Lookup results for each file and member, in the corpus's dataset order.
@@ -48,7 +48,7 @@ impl LookupResults {
         self.by_file.contains_key(&file)
     }
 
-    /// Returns the enrichment variables of the files for which they differ from the defaults.
+    /// Returns each file's enrichment variables. Omits files whose variables all have default values.
     pub fn variables(&self) -> BTreeMap<FileOrdinal, engine::EnrichmentVars> {
         let vars = self.by_file.iter().map(|(file, lookups)| (*file, from_lookups(lookups)));
         vars.filter(|(_, vars)| *vars != engine::EnrichmentVars::default()).collect()

@@ -43,8 +43,8 @@ impl Runner {
         transient_failure(job, "the segment's manifest is lost; the next listing will replace it", error)
     }
 
-    /// Loads a target's rules and earlier findings. If an input from the previous version is lost, changes `target` to
-    /// a full scan.
+    /// Loads one ruleset's rules and earlier findings. If an input from the previous ruleset version is lost, changes
+    /// `target` from an incremental to a full scan.
     pub(super) async fn load_target(
         &self,
         job: &ScanJob,
@@ -87,8 +87,8 @@ impl Runner {
     }
 }
 
-/// Changes `target` to a full scan. Keeps `target.prior`, because a full scan copies the `first_found` timestamps from
-/// the earlier findings if those are intact.
+/// Changes `target` from an incremental to a full scan. Keeps `target.prior`, so that the scan can still copy
+/// `first_found` timestamps from any intact earlier findings.
 fn scan_in_full(target: &mut Target) {
     target.from = None;
     target.excepted.clear();

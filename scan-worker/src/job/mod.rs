@@ -71,7 +71,8 @@ pub struct Runner {
 impl Runner {
     /// Scans the segment and writes its findings.
     ///
-    /// Returns one result per target, or none if the job was cancelled. Failures are reported as verdicts.
+    /// Returns one result per ruleset, or no results if the job was cancelled. Failures are reported within those
+    /// results.
     pub async fn run(&self, job: &ScanJob, meter: &Meter, cancel: &CancellationToken) -> Vec<v1::RulesetResult> {
         let files = match self.load_segment(job).await {
             Ok(files) => files,
@@ -97,8 +98,8 @@ impl Runner {
         results
     }
 
-    /// Runs the steps that all targets share. Returns `None` if the job was cancelled. An error is the verdict for all
-    /// targets.
+    /// Runs the scan steps that all rulesets of the job share. Returns `None` if the job was cancelled. On failure,
+    /// returns the verdict to report for every ruleset.
     async fn scan_segment(
         &self,
         job: &ScanJob,

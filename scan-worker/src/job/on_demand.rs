@@ -89,7 +89,7 @@ impl Runner {
         })
     }
 
-    /// Returns the targets that can be scanned, and a result for each target whose rules are unusable.
+    /// Loads the requested rulesets. Returns the usable rulesets, and a failure result for each unusable ruleset.
     async fn prepare_on_demand(
         &self,
         targets: Vec<Target>,

@@ -11,10 +11,10 @@ use tracing::{debug, warn};
 use super::{Runner, ScanJob, Target, merge::Merged, verdict::transient_failure};
 
 impl Runner {
-    /// Writes the segment's hashes if they differ from the `stored` ones.
+    /// Writes the segment's file hashes if they differ from `stored`.
     ///
-    /// When a file's change time differs, a listing uses the stored hash to check whether the content changed. A file
-    /// that the first scan could not read therefore needs its hash stored by the later scan that reads it.
+    /// A later scan may hash a file that the first scan could not read. That hash must be stored too: when a file's
+    /// change time moves, listings use the stored hash to check whether the content changed.
     pub(super) async fn write_hashes(
         &self,
         job: &ScanJob,
@@ -28,7 +28,7 @@ impl Runner {
         put.map_err(|error| transient_failure(job, "failed to write the segment's hashes", &error))
     }
 
-    /// Writes a target's output and returns its verdict.
+    /// Writes one ruleset's findings and rule failures, and returns the verdict to report to the leader.
     pub(super) async fn write_output(&self, job: &ScanJob, target: &Target, merged: Merged) -> Verdict {
         let Merged { rows, rule_failures, done } = merged;
         let put = async {

@@ -1,4 +1,4 @@
-//! The first step of a job: opens the segment and loads each target's rules and earlier findings.
+//! The first step of a scan job: opens the segment and loads each ruleset's rules and earlier findings.
 
 use std::sync::Arc;
 
@@ -19,9 +19,9 @@ use crate::{
     pool::{SegmentFiles, TargetParts, plan::TargetWork},
 };
 
-/// A target with its loaded inputs.
+/// One ruleset version to scan with, together with its loaded rules and earlier findings.
 pub(super) struct PreparedTarget {
-    /// Position among the job's prepared targets.
+    /// The position of this ruleset among the job's successfully loaded rulesets.
     pub(super) index: usize,
     pub(super) target: Target,
     pub(super) parts: TargetParts,
@@ -38,14 +38,16 @@ impl PreparedTarget {
     }
 }
 
-/// Returns the number of known prefilter false negatives in the targets' rules. It grows if a scan detects one.
+/// Returns the number of known prefilter false negatives in the job's rulesets. The number grows when a scan detects a
+/// new false negative.
 pub(super) fn false_negative_count(prepared: &[PreparedTarget]) -> usize {
     let parts = prepared.iter().flat_map(|prepared| prepared.parts.loaded());
     parts.map(|part| part.units.false_negative_count()).sum()
 }
 
 impl Runner {
-    /// Opens the segment and loads its stored hashes. An error is the verdict for all targets.
+    /// Opens the segment and loads its stored file hashes. On failure, returns the verdict to report for every ruleset
+    /// of the job.
     pub(super) async fn load_segment(&self, job: &ScanJob) -> Result<SegmentFiles, Verdict> {
         let (manifest, source) = self.open_segment(job).await?;
         let hashes = self.inputs.hashes(job).await;
@@ -55,7 +57,7 @@ impl Runner {
         Ok(SegmentFiles { gone: job.gone.clone(), ..files })
     }
 
-    /// Makes the scans of `files` open archives with the current passwords, unless `limits` is `None`.
+    /// Enables archive unpacking for `files`, using the worker's current passwords. Does nothing if `limits` is `None`.
     pub(super) async fn enable_archives(&self, files: &mut SegmentFiles, limits: Option<ArchiveLimits>) {
         let Some(limits) = limits else { return };
         let list = Arc::clone(&self.passwords.borrow());
@@ -83,7 +85,7 @@ impl Runner {
         }
     }
 
-    /// Returns the targets that can be scanned, and a result for each target that cannot be scanned.
+    /// Loads the job's rulesets. Returns the usable rulesets, and a failure result for each unusable ruleset.
     pub(super) async fn prepare_targets(
         &self,
         job: &ScanJob,
@@ -118,8 +120,8 @@ impl Runner {
         }
     }
 
-    /// Synchronizes prefilter false negatives with the cluster. If this fails, a scan that went ahead could miss
-    /// findings.
+    /// Synchronizes the list of prefilter false negatives with the cluster. Scanning after a failed synchronization
+    /// could miss findings.
     pub(super) async fn sync_false_negatives(&self, prepared: &[PreparedTarget]) -> Result<(), false_negatives::Error> {
         let parts = prepared.iter().flat_map(|PreparedTarget { target, parts, .. }| {
             parts.loaded().map(|part| (&target.key, Arc::clone(part)))

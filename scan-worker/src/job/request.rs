@@ -28,8 +28,8 @@ pub struct Corpus {
     pub id: types::CorpusId,
     pub key: CorpusKey,
     pub url: String,
-    /// The locations that the corpus must stay within: its allowed prefix and, if an analyst added it, the location
-    /// approved for analysts.
+    /// The URLs that the corpus must stay within. These are the corpus's allowed prefix and, for a corpus added by an
+    /// analyst, the location approved for analysts.
     pub approved_urls: Vec<String>,
     pub max_file_bytes: u64,
     /// `None` if archives are not opened.
@@ -51,13 +51,16 @@ pub struct Target {
     pub key: RulesetKey,
     pub from: Option<Version>,
     pub to: Version,
-    /// The version and lease under which the findings of the previous version (`from`) were written.
+    /// The ruleset version and lease ID in the storage key of the earlier findings, which are the results for version
+    /// `from`.
     pub prior: Option<(RulesetVersion, LeaseId)>,
-    /// Whether the lease in `prior` also wrote a list of failed rules.
+    /// Whether the scan that wrote the `prior` findings also wrote a list of failed rules.
     pub prior_has_rule_failures: bool,
-    /// Files without a complete result from the previous version. They are scanned with all units.
+    /// Files without a complete result from the previous ruleset version. These files are scanned with all rules, not
+    /// just the new rules.
     pub excepted: BTreeSet<FileOrdinal>,
-    /// Exceptions from the previous version. They stay in the result unless their files are scanned again.
+    /// Files that the previous ruleset version failed to scan, each with its outcome. An outcome carries over to the
+    /// new result unless the file is scanned again.
     pub kept: BTreeMap<FileOrdinal, Exception>,
     /// The segment's archive statistics from the previous version.
     pub archives: SegmentArchives,

@@ -44,7 +44,7 @@ pub(super) struct ScannedSegment {
 }
 
 impl Runner {
-    /// Scans the files that the targets need, reading each once for all targets.
+    /// Scans the files that the job's rulesets need. Each file is read once for all rulesets.
     pub(super) async fn scan_files(
         &self,
         owner: TaskOwner,
@@ -57,7 +57,8 @@ impl Runner {
         self.scan_passes(owner, files, passes, prepared, datasets, cancel).await
     }
 
-    /// Scans the files of `passes`. The merge treats all other files as having no new findings.
+    /// Scans the files listed in `passes`. When results are merged later, all other files count as having no new
+    /// findings.
     pub(super) async fn scan_passes(
         &self,
         owner: TaskOwner,
@@ -93,7 +94,8 @@ impl Runner {
         Ok(ScannedSegment { files, passes, result, lookups, hashes })
     }
 
-    /// Looks up each file and member that has findings in the datasets, unless it was looked up before the scan.
+    /// Runs dataset lookups for the files and archive members that have findings. Skips any that were looked up before
+    /// the scan.
     pub(super) async fn enrich_findings(&self, scanned: &mut ScannedSegment, datasets: &[Name]) {
         let ScannedSegment { result, lookups, hashes, .. } = scanned;
         lookups.look_up(&self.datasets, datasets, hashes, files_with_hits(result).into_iter()).await;
@@ -132,7 +134,8 @@ impl Runner {
 }
 
 impl ScannedSegment {
-    /// Returns the report of each file that was opened as an archive, with the problems of all its passes and parts.
+    /// Returns a report for each file that was opened as an archive. The report combines the problems from every scan
+    /// of the file, across all rulesets.
     pub(super) fn archive_reports(&self) -> BTreeMap<FileOrdinal, ArchiveReport> {
         let mut reports = BTreeMap::<_, ArchiveReport>::new();
         for FileResult { file, pass_targets, outcome } in &self.result.results {
@@ -146,7 +149,8 @@ impl ScannedSegment {
         reports
     }
 
-    /// Merges the results with each target's earlier findings. An error is the verdict for that target.
+    /// Merges the scan results with each ruleset's earlier findings. If a ruleset fails, its error is the verdict to
+    /// report to the leader.
     pub(super) fn merge(
         mut self,
         corpus: &str,
@@ -184,13 +188,13 @@ impl Drop for CancelOnDrop {
     }
 }
 
-/// Returns the passes over all files that the targets need.
+/// Groups the files to be scanned into passes. All files in a pass are scanned with the same rules.
 pub(super) fn plan_passes(files: &SegmentFiles, prepared: &[PreparedTarget]) -> Vec<Pass> {
     let file_count = u32::try_from(files.manifest.files.len()).expect("a segment's file count fits in u32");
     passes(file_count, &prepared.iter().map(PreparedTarget::work).collect::<Vec<_>>())
 }
 
-/// Returns the memory budget for new findings, after deducting the earlier findings that the targets may reuse.
+/// Returns the memory budget for new findings, after deducting the earlier findings that incremental scans may reuse.
 fn findings_budget(prepared: &[PreparedTarget]) -> FindingsBudget {
     // A full scan reuses only the timestamps of the earlier findings.
     let incremental = prepared.iter().filter(|prepared| prepared.target.from.is_some());

@@ -25,7 +25,8 @@ use crate::{
 };
 
 impl Runner {
-    /// Scans stolen files. An error is the reason why none of them has a result.
+    /// Scans files taken from another worker by work stealing. On failure, no file gets a result, and the error gives
+    /// the reason.
     pub(crate) async fn run_stolen(
         &self,
         job: &ScanJob,
@@ -82,8 +83,8 @@ impl Runner {
         Ok(StealResults { steal_id, cost: meter.cost(started.elapsed()), files })
     }
 
-    /// Loads the rules for `parts`, in order. Rejects versions that do not belong to the job, since the owner is not
-    /// trusted.
+    /// Loads the rules for each `(from, to)` pair of ruleset versions in `parts`, in order. Rejects versions that do
+    /// not belong to the job, because the worker that sent the list is not trusted.
     async fn prepare_parts(
         &self,
         job: &ScanJob,
@@ -103,10 +104,11 @@ impl Runner {
     }
 }
 
-/// Converts a file's result for the job's owner. Each hit's `part` becomes an index into the parts of the stolen work.
+/// Converts a stolen file's result for sending to the worker that owns the job. Each hit's `part` becomes an index into
+/// the list of rulesets that the owner sent.
 ///
-/// Returns `None` if the owner must scan the file itself: the file was not scanned with all parts at once, a rule
-/// failed, or the owner might be able to unpack more of it.
+/// Returns `None` if the owner must rescan the file. This happens if the file was not scanned with all rulesets at
+/// once, if a rule failed, or if the owner might unpack more of an archive.
 fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Option<StolenFileResult> {
     let FileResult { file, pass_targets, outcome } = result;
     let FileOutcome::Scanned { bytes: _, sha256, mut hits, rule_failures, archive } = outcome else { return None };
@@ -119,8 +121,8 @@ fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Op
     is_complete.then(|| StolenFileResult { file, sha256, hits, archive: archive.map(|archive| archive.report) })
 }
 
-/// Returns whether the owner would have the same problems with `archive`. Both workers support the same formats, or
-/// the leader would not have paired them.
+/// Returns whether the worker that owns the job would hit the same problems when unpacking `archive`. The leader pairs
+/// only workers that support the same archive formats.
 fn is_final(archive: &ScannedArchive, same_passwords: bool) -> bool {
     let is_shared = |problem| match problem {
         ArchiveProblem::Encrypted

@@ -1,8 +1,8 @@
 //! Converts dataset values into the external variables that rules can use.
 //!
-//! Parsing is lenient: `true`, `"TRUE"`, `1` and `"1.0"` are equivalent, because CSV is untyped, warehouses export
-//! integers as decimals, and data frames turn them into floats. Unparsable values are treated as absent, and
-//! [`warnings`] warns about them.
+//! Parsing is lenient: `true`, `"TRUE"`, `1` and `"1.0"` are equivalent. This is needed because CSV is untyped, data
+//! warehouses export integers as decimals, and data frames turn integers into floats. Unparsable values are treated as
+//! absent, and [`warnings`] reports them.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
@@ -93,7 +93,7 @@ pub fn from_lookups(lookups: &[Enrichment]) -> engine::EnrichmentVars {
     engine::EnrichmentVars::new(good, &package, &version.unwrap_or_default(), prevalence)
 }
 
-/// Returns the other accepted encodings of a SHA-256 in lowercase hex: uppercase hex and raw bytes.
+/// Converts a lowercase hex SHA-256 to the other encodings that dataset keys may use: uppercase hex and raw bytes.
 pub fn other_key_encodings(key: &[u8]) -> Vec<Vec<u8>> {
     let hash = str::from_utf8(key).ok().and_then(|hex| hex.parse::<Digest>().ok());
     hash.map_or_else(Vec::new, |hash| vec![key.to_ascii_uppercase(), hash.as_bytes().to_vec()])

@@ -1,4 +1,4 @@
-//! Builds the verdicts that a job reports for its targets.
+//! Builds the verdict (success or failure) that a scan job reports to the leader for each ruleset.
 
 use protocol::v1::{self, ruleset_result::Verdict};
 use telemetry::chain;

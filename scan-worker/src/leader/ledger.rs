@@ -64,10 +64,10 @@ impl Ledger {
     }
 
     /// Handles the leader's `Welcome`. Returns whether the session is new, and the messages to send: all outstanding
-    /// requests, then a request for as many jobs as fit.
+    /// requests, then a request for enough jobs to fill the worker's capacity.
     ///
-    /// A request for jobs is valid only on the stream that carried it, because there may be a new leader, or the leader
-    /// may not have noticed that the previous stream ended.
+    /// Jobs must be requested again on every new stream. The leader may have changed, or may not have noticed that the
+    /// previous stream ended.
     pub(super) fn welcome(&mut self, session: SessionId) -> (bool, Vec<Message>) {
         let is_new = self.session != Some(session);
         if is_new {
@@ -132,8 +132,8 @@ impl Ledger {
         (number, message)
     }
 
-    /// Records a response, and returns whether the request was outstanding. Any response to a job's result ends its
-    /// lease.
+    /// Records a response, and returns whether the request was outstanding. If the request reported a job's result, any
+    /// response ends that job's lease.
     pub(super) fn on_response(&mut self, request: u64) -> bool {
         let Some(message) = self.outstanding.remove(&request) else { return false };
         if let Message::Settle(v1::Settle { lease: Some(lease), .. })

@@ -63,14 +63,15 @@ pub enum Event {
     Opened {
         storage_url: String,
     },
-    /// The key of the storage marker. Sent for every new stream, because the leader may be upgraded to a release with
-    /// markers during a session.
+    /// The key of the marker object, whose presence shows that the storage is mounted. Sent for every new stream,
+    /// because the leader may gain marker support through an upgrade during the session.
     StorageMarker(String),
     Granted(Box<v1::Grant>),
     /// The lease was revoked, so its job must stop.
     Revoked(LeaseId),
     Steal(StealEvent),
-    /// All watches that the worker should run. Empty after a stream has ended.
+    /// All event sources (SQS queues and directories) that the worker should watch. Empty after the stream to the
+    /// leader has ended.
     Watches(Vec<v1::Watch>),
     /// The session ended, and all its leases are lost.
     Ended,
@@ -165,8 +166,8 @@ impl Handle {
         self.request(Request::SettleJob { lease, result }).await
     }
 
-    /// Sends file-change hints from a watch, and waits until the resulting look-up job is committed. The hints are
-    /// rejected if the stream ends first.
+    /// Sends the names of possibly changed files to the leader, and waits until the resulting look-up job is committed.
+    /// The request is rejected if the stream to the leader ends first.
     pub async fn send_hints(&self, corpus_id: u32, changes: v1::Changes) -> RequestOutcome {
         self.request(Request::Hints { corpus_id, changes }).await
     }
@@ -224,7 +225,8 @@ pub struct Session {
     metrics: Metrics,
     dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
     passwords: CurrentPasswords,
-    /// The salt for password list IDs, which is the cluster's storage marker. `None` before the first `Welcome`.
+    /// The salt for deriving the ID of the archive password list. The key of the cluster's storage marker serves as the
+    /// salt. `None` before the first `Welcome`.
     salt: Option<String>,
     /// The archive capabilities that were last announced on the current stream.
     announced: Option<Unpacker>,
@@ -437,8 +439,8 @@ impl Session {
         }
     }
 
-    /// Returns the worker's archive capabilities. Returns `None` if the password list ID needs a salt that is not known
-    /// yet.
+    /// Returns the worker's archive capabilities, which include the ID of its password list. Returns `None` if the ID
+    /// cannot be computed yet because the leader has not sent the salt.
     async fn unpacker(&mut self) -> Option<Unpacker> {
         let list = Arc::clone(&self.passwords.borrow_and_update());
         let id = match &self.salt {
@@ -496,7 +498,8 @@ impl Session {
         }
     }
 
-    /// Stops the watches of a stream that has ended, because the leader may assign them to other workers.
+    /// Stops watching event sources after the stream to the leader has ended. The leader may now assign those sources
+    /// to other workers.
     async fn end_watches(&mut self) {
         for number in self.ledger.abandon_hints() {
             if let Some(waiting) = self.waiting.remove(&number) {

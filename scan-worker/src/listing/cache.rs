@@ -1,7 +1,7 @@
 //! Caches each corpus's [`CorpusIndex`] between listings, and detects corpora that may have been removed.
 //!
-//! Workers are not notified when a corpus is removed; its listings just stop. The worker therefore queries the leader
-//! about overdue corpora, with backoff.
+//! Workers are not notified when a corpus is removed; the corpus's listings just stop. If a listing is overdue, the
+//! worker therefore asks the leader whether the corpus still exists. The check repeats with backoff.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -28,19 +28,21 @@ struct Entry {
 }
 
 impl IndexCache {
-    /// Removes a corpus's entry for use in a listing. Also returns how long it was unused.
+    /// Takes a corpus's index out of the cache for use in a listing. Also returns how long the index was unused.
     pub(super) fn take(&mut self, corpus: CorpusId, now: Instant) -> (CorpusIndex, Duration) {
         self.0.remove(&corpus).map(|entry| (entry.index, now - entry.used_at)).unwrap_or_default()
     }
 
-    /// Puts an entry back into the cache. `unused` is the duration that [`IndexCache::take`] returned. The corpus
-    /// becomes overdue after twice that duration, within the minimum and maximum check intervals.
+    /// Puts a corpus's index back into the cache, and schedules a check that the corpus still exists.
+    ///
+    /// `unused` is the idle time that [`IndexCache::take`] returned. The check is due after twice that time, clamped to
+    /// the minimum and maximum check intervals.
     pub(super) fn put(&mut self, corpus: CorpusId, url: String, index: CorpusIndex, unused: Duration, now: Instant) {
         let check_after = (unused * 2).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
         self.0.insert(corpus, Entry { index, url, used_at: now, check_after });
     }
 
-    /// Returns the corpora to check now, and schedules their next check.
+    /// Returns the corpora that are due for a check that they still exist, and schedules the next check for each.
     pub(super) fn overdue(&mut self, now: Instant) -> Vec<CorpusId> {
         let mut overdue = Vec::new();
         for (corpus, entry) in &mut self.0 {

@@ -1,4 +1,5 @@
-//! Reads and writes catalogs. A catalog that is missing or damaged is not an error, because manifests can replace it.
+//! Reads and writes catalogs, the sorted lists of the stored files in each key range. A missing or damaged catalog is
+//! not an error, because the same files can be read from the segments' manifests.
 
 use std::{collections::HashMap, ops::Range, sync::Arc};
 
@@ -10,12 +11,13 @@ use types::Digest;
 
 use super::{Error, Lister, lock};
 
-/// Size of the first read of a catalog. It holds the header for about 500,000 typical files.
+/// Size of the first read of a catalog. This covers the whole header of a catalog with about 500,000 typical files.
 const FIRST_READ_BYTES: u64 = 64 << 10;
 /// Memory for cached headers, which is enough for about 100 million files.
 const MAX_CACHED_BYTES: usize = 16 << 20;
 
-/// Cache of catalog headers, so that looking up a key takes one read. It is emptied when it is full.
+/// A cache of catalog headers, so that looking up a key takes only one storage read. The whole cache is cleared when
+/// full.
 #[derive(Debug, Default)]
 pub(super) struct HeaderCache {
     headers: HashMap<Digest, Arc<CatalogHeader>>,
@@ -33,7 +35,7 @@ impl HeaderCache {
 }
 
 impl Lister {
-    /// Returns a catalog's entries within `span`, or `None` if it is lost.
+    /// Returns a catalog's entries within `span`, or `None` if the catalog is missing or damaged.
     pub(super) async fn read_catalog(&self, digest: Digest, span: KeySpan) -> Result<Option<Vec<CatalogEntry>>, Error> {
         let Some(bytes) = self.store.get_optional(&keys::catalog(&digest)).await.map_err(Error::Catalog)? else {
             return Ok(None);
@@ -47,7 +49,8 @@ impl Lister {
         Ok(spawn_blocking(decode).await?)
     }
 
-    /// Returns a catalog's entries for sorted `keys`, or `None` if it is lost. Reads only the blocks that can hold them.
+    /// Looks up `keys`, which must be sorted, in a catalog. Returns `None` if the catalog is missing or damaged. Reads
+    /// only the blocks that can contain the keys.
     pub(super) async fn search_catalog(
         &self,
         digest: Digest,
@@ -66,7 +69,7 @@ impl Lister {
         Ok(Some(found))
     }
 
-    /// Writes a catalog of `entries`, unless it equals `existing`, and returns its digest.
+    /// Writes a catalog of `entries` and returns the catalog's digest. Skips the write if the digest equals `existing`.
     pub(super) async fn write_catalog(
         &self,
         mut entries: Vec<CatalogEntry>,

@@ -37,8 +37,8 @@ pub(super) struct CorpusIndex {
     pub(super) manifests: Arc<HashSet<Digest>>,
     /// The segments whose files are in `files`.
     pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
-    /// The mounts that this worker last saw. Used during a rolling upgrade, when the leader may be unable to record
-    /// them.
+    /// The corpus's mount points as this worker last saw them. Used during a rolling upgrade, when the leader may be
+    /// unable to record mount points.
     pub(super) mounts: Vec<types::Mount>,
     /// Segments whose manifest is missing or corrupt. Excludes segments in which every file is gone.
     pub(super) lost: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
@@ -114,8 +114,8 @@ impl CorpusIndex {
         }
     }
 
-    /// Returns the index and leaves an empty one that keeps only the mounts, so that the next [`CorpusIndex::catch_up`]
-    /// reads every manifest.
+    /// Takes the index and replaces it with an empty index, keeping only the mount points. The next
+    /// [`CorpusIndex::catch_up`] then rereads every manifest.
     pub(super) fn take_segments(&mut self) -> Self {
         let mounts = std::mem::take(&mut self.mounts);
         std::mem::replace(self, Self { mounts, ..Self::default() })
@@ -137,7 +137,7 @@ impl Error {
     }
 }
 
-/// Returns the number of files that are not gone in the segments from ordinal `from`.
+/// Counts the files in the segments with an ordinal of at least `from`, excluding deleted and changed files.
 fn live_files(pages: &[v1::ListSegmentsResponse], from: u32) -> usize {
     let segments = pages.iter().flat_map(|page| &page.segments).filter(|segment| segment.ordinal >= from);
     let gone = pages.iter().flat_map(|page| &page.gone).filter(|gone| gone.ordinal >= from);
@@ -161,7 +161,8 @@ async fn read_manifest(store: &Store, ordinal: u32, digest: Digest) -> Result<Ma
     decoded.map_err(|source| Error::Decode { ordinal, source })
 }
 
-/// Fetches the segments starting at ordinal `from`, and the gone files of all segments.
+/// Fetches the segments starting at ordinal `from`. Also fetches the lists of deleted or changed files for all
+/// segments.
 pub(crate) async fn list_segments(
     channel: protocol::Channel,
     corpus: CorpusId,
@@ -170,7 +171,7 @@ pub(crate) async fn list_segments(
     pages(channel, v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: from, ..Default::default() }).await
 }
 
-/// Returns a request whose response lists no segments and no gone files.
+/// Returns a `ListSegments` request that selects no segments and no deleted or changed files.
 pub(super) fn empty_request(corpus: CorpusId) -> v1::ListSegmentsRequest {
     v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: u32::MAX, omit_gone: true, ..Default::default() }
 }

@@ -1,5 +1,5 @@
-//! Finds the stored files that have the wanted keys and are not gone. Searches each key range's catalog, and the
-//! segments added since that catalog was written.
+//! Finds the stored files with the keys that a job needs, excluding deleted and changed files. Searches each key
+//! range's catalog, and then the segments added since that catalog was written.
 
 use std::collections::BTreeMap;
 
@@ -33,16 +33,17 @@ impl Range {
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
-    /// Segments that may hold wanted keys, but whose manifest is lost.
+    /// Segments that may hold the requested keys, but whose manifest is missing or corrupt.
     pub(super) lost: Vec<SegmentOrdinal>,
     /// Indexes of the ranges whose catalog is lost.
     pub(super) lost_catalogs: Vec<usize>,
-    /// The ordinal of the corpus's next segment when the job started.
+    /// The ordinal that the corpus's next new segment would get, as of the start of the job.
     pub(super) next: u32,
 }
 
 impl Lister {
-    /// Passes each wanted, live file in `ranges` to `found`, in no particular order. `ranges` must be sorted.
+    /// Calls `found` for each requested file that is stored in `ranges`, in no particular order. Skips deleted and
+    /// changed files. `ranges` must be sorted.
     pub(super) async fn find_stored(
         &self,
         job: &Job<'_>,

@@ -48,10 +48,11 @@ impl Lister {
         Ok(index.catch_up(corpus.id, &self.leader, &self.store, max_files).await?)
     }
 
-    /// Rebuilds a range's lost manifests from the catalog entries in `known`.
+    /// Rebuilds a key range's lost manifests from the catalog entries in `known`.
     ///
-    /// If a manifest cannot be rebuilt, its files are removed from `known`, so that the listing stores them in new
-    /// segments. Returns those files' old positions, which the caller must report as gone afterwards.
+    /// If a manifest cannot be rebuilt, its files are removed from `known`. The listing then treats those files as new,
+    /// and stores them in new segments. Returns the files' positions in the old segments, which the caller must
+    /// afterwards report as gone.
     pub(super) async fn repair_lost(
         &self,
         job: &Job<'_>,
@@ -101,7 +102,8 @@ impl Lister {
         damaged.inspect_err(|error| debug!(%error, "failed to query lost manifests")).unwrap_or_default()
     }
 
-    /// Walks the corpus once and writes the manifests that it can reconstruct. Returns their number.
+    /// Walks the corpus once to reconstruct lost manifests, and writes them to storage. Returns the number of manifests
+    /// rebuilt.
     async fn rebuild(&self, corpus: &Corpus, index: CorpusIndex, cancel: &CancellationToken) -> Result<usize, Error> {
         let (corpus, excluded_dirs, buckets) = (corpus.clone(), self.excluded_dirs.clone(), Arc::clone(&self.buckets));
         let (store, runtime, stop) = (self.store.clone(), Handle::current(), cancel.child_token());

@@ -53,10 +53,10 @@ use cache::IndexCache;
 
 /// Timeout for `ListSegments`, which the leader serves from memory.
 const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
-/// Timeout for checking that a corpus exists. It is short, because the check is retried later and must not delay a
-/// drain.
+/// Timeout for checking that a corpus exists. The timeout is short so that the check cannot delay the worker's
+/// shutdown. A failed check is retried later.
 const CORPUS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Minimum for the limit on files per range. It leaves room for several stored versions of one key.
+/// Lower bound for the limit on files per key range. A range must have room for several stored versions of one key.
 const MIN_RANGE_FILES: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -87,7 +87,8 @@ enum Error {
     Dropped,
 }
 
-/// Runs list, list range and look-up jobs. Each commits its result, unless the lease is lost or it is cancelled.
+/// Runs the jobs that discover files: whole-corpus listings, key range listings and look-ups. Each job commits its
+/// result, unless the job loses its lease or is cancelled.
 #[derive(Debug)]
 pub struct Lister {
     store: Store,
@@ -95,7 +96,7 @@ pub struct Lister {
     /// Dragnet's own directories, which are excluded from every corpus.
     excluded_dirs: Vec<PathBuf>,
     buckets: Arc<Buckets>,
-    /// Number of files after which a job stops.
+    /// Maximum number of files that one listing job handles.
     range_files: usize,
     /// Segment index of each corpus. A listing takes its index out of the cache while it runs, which is safe because
     /// the cluster runs one listing per corpus at a time.
@@ -108,7 +109,8 @@ pub struct Lister {
 struct Job<'a> {
     lease: LeaseId,
     corpus: &'a Corpus,
-    /// Whether to report only gone and changed files, and leave new content to the next listing.
+    /// Whether to report only which stored files were deleted or changed. New content is then left for the next
+    /// listing.
     confirm_only: bool,
     session: &'a leader::Handle,
     cancel: &'a CancellationToken,

@@ -7,7 +7,7 @@ use types::{FileOrdinal, SegmentOrdinal};
 #[derive(Debug)]
 pub(super) struct NewSegment {
     pub(super) manifest: Manifest,
-    /// `None` for objects of a bucket.
+    /// The files' change times. `None` for objects in a bucket.
     pub(super) ctimes: Option<Ctimes>,
 }
 
@@ -25,7 +25,7 @@ impl SegmentPacker {
         Self { packer: Packer::with_existing_segments(stored), ctimes: Vec::new() }
     }
 
-    /// Adds a file. If it does not fit in the current segment, returns that segment and starts a new one.
+    /// Adds a file. If the file does not fit in the current segment, returns the full segment and starts a new segment.
     pub(super) fn push(&mut self, entry: FileEntry, ctime: Option<Ctime>) -> Option<NewSegment> {
         let full = self.packer.push(entry).map(|manifest| NewSegment::new(manifest, std::mem::take(&mut self.ctimes)));
         self.ctimes.extend(ctime.map(|ctime| ctime.ns));
@@ -45,7 +45,8 @@ impl SegmentPacker {
 }
 
 impl NewSegment {
-    /// Returns the segment's files, given the ordinal that it was stored under.
+    /// Converts the segment's files to catalog entries. `ordinal` is the ordinal that the leader assigned to the
+    /// segment.
     pub(super) fn into_entries(self, ordinal: SegmentOrdinal) -> impl Iterator<Item = CatalogEntry> {
         let Self { manifest, ctimes } = self;
         (0..).map(FileOrdinal).zip(manifest.files).map(move |(file, entry)| {

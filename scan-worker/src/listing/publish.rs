@@ -1,4 +1,4 @@
-//! Stores new segments, and reports them and the gone files to the leader.
+//! Stores new segments and reports them to the leader. Also reports deleted and changed files.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -18,12 +18,13 @@ use super::{
 };
 use crate::{leader::RequestOutcome, origin::Origin};
 
-/// Maximum number of gone files per message (a few hundred kilobytes).
+/// Maximum number of deleted or changed files to report in one message to the leader. A full message is a few hundred
+/// kilobytes.
 const GONE_FILES_PER_APPEND: usize = 65_536;
 /// Number of manifests that are written concurrently and reported in one message.
 const SEGMENTS_PER_BATCH: usize = 16;
 
-/// The state of a job's keys after its changes were committed.
+/// The state of the files that a listing job covered, after the job's changes were committed.
 pub(super) struct Committed {
     /// The live files, in no particular order.
     pub(super) files: Vec<CatalogEntry>,
@@ -32,7 +33,8 @@ pub(super) struct Committed {
 }
 
 impl Lister {
-    /// Checks the touched files for rewrites, then commits the new files, and then the gone ones.
+    /// Commits the changes that a listing found. First checks whether files with a new change time were rewritten. Then
+    /// commits the new files, and finally reports the deleted and changed files.
     pub(super) async fn commit(
         &self,
         job: &Job<'_>,
@@ -68,7 +70,8 @@ impl Lister {
         Ok(Committed { files: kept, unreadable: rewritten.unreadable })
     }
 
-    /// Stores files as new segments, whose ordinals will be at least `next`, and adds their entries to `entries`.
+    /// Stores files as new segments, and adds a catalog entry for each file to `entries`. The new segments get ordinals
+    /// of at least `next`.
     async fn store_files(
         &self,
         job: &Job<'_>,
@@ -86,7 +89,8 @@ impl Lister {
         if self.append_segments(job, ignored, next, entries).await?.is_empty() { Ok(()) } else { Err(Error::NotStored) }
     }
 
-    /// Appends segments and adds their files to `entries`. Returns the segments that the leader ignored.
+    /// Appends segments to the corpus and adds their files to `entries`. Returns the segments that the leader ignored
+    /// as duplicates.
     async fn append_segments(
         &self,
         job: &Job<'_>,
@@ -163,7 +167,7 @@ impl Job<'_> {
     }
 }
 
-/// Splits the gone files into messages of bounded size.
+/// Splits the list of deleted or changed files into messages of bounded size.
 fn chunks(gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>) -> Vec<Vec<v1::SegmentFiles>> {
     let mut chunks: Vec<Vec<v1::SegmentFiles>> = Vec::new();
     let mut files_in_last = GONE_FILES_PER_APPEND;

@@ -67,8 +67,8 @@ impl Lister {
         Ok(Outcome::Ranges { ranges: std::iter::once(listed).chain(pending).collect(), mounts })
     }
 
-    /// Reads the stored files and lists the corpus, both from the start of `ranges`. Stops at the key where either side
-    /// reaches its file limit.
+    /// Reads the stored files and lists the corpus's current files, starting at the beginning of `ranges`. Stops at the
+    /// first key where either list reaches the file limit.
     async fn read_part_of(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<Part, Error> {
         let (first, last) = ranges.first().zip(ranges.last()).ok_or_else(ConvertError::missing("ranges"))?;
         let mut span = KeySpan { start: first.span.start.clone(), end: last.span.end.clone() };
@@ -89,8 +89,8 @@ impl Lister {
 /// Returns the stored files that this job handles, and split points for the remaining keys, as in
 /// [`SpanListing::rest`].
 ///
-/// If the number of files exceeds 75% of `limit`, they are split into parts of `limit / 2`, which leaves each part room
-/// to grow.
+/// If there are more files than 75% of `limit`, the key range is split into ranges of `limit / 2` files. Each new range
+/// then has room to grow.
 fn cut_known(selection: Selection<CatalogEntry>, limit: usize) -> (Vec<CatalogEntry>, Vec<Vec<u8>>) {
     let Selection { mut items, samples, stride } = selection;
     if items.len() <= limit * 3 / 4 {
@@ -123,8 +123,8 @@ fn find_unmounted<'s>(known: &[CatalogEntry], stored: &Stored, summary: &'s List
 /// Returns the mounts to record: the root and the mount points in `span`. Returns nothing if the root seems to be
 /// unmounted.
 ///
-/// A previously recorded mount is kept if it seems to be unmounted, or if its files sort after the span. Other ranges
-/// may need it to distinguish an unmounted volume from deleted files.
+/// A previously recorded mount is kept if it seems to be unmounted, or if its files sort after `span`. Listings of
+/// other key ranges may need that record to distinguish an unmounted volume from deleted files.
 fn mounts_to_record(span: &KeySpan, recorded: &[Mount], summary: ListingSummary) -> Vec<Mount> {
     let ListingSummary { mut mounts, unmounted, .. } = summary;
     if unmounted.iter().any(Vec::is_empty) {

@@ -1,18 +1,20 @@
 //! Rebuilds lost manifests from the files of a listing. Does no I/O.
 //!
-//! A segment's files were adjacent in a listing, and the manifest is named by the digest of their entries. If the files
-//! are unchanged, they form a contiguous run among the files that belong to no other segment. File and byte counts
-//! identify candidate runs, and the digest confirms one.
+//! A segment's files were adjacent in the original listing. If unchanged, they still form a contiguous run once the
+//! files of other segments are left out. This module searches for runs with the lost segment's file count and total
+//! size. It then confirms a run by comparing the digest of the run's entries with the lost manifest's digest.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use corpus::{CatalogEntry, Ctimes, FileEntry, Manifest};
 use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
-/// Maximum number of distinct segment lengths to search for, which bounds the work per file.
+/// Maximum number of distinct segment sizes (file counts) to search for. This bounds the work per listed file.
 const MAX_LENGTHS: usize = 256;
-/// Number of entries that each file adds to the hashing budget, which starts at `INITIAL_BUDGET`. The budget limits the
-/// work when files have equal sizes, which makes every run of files a candidate.
+/// Amount by which each listed file raises the limit on manifest entries to hash. The limit starts at `INITIAL_BUDGET`.
+///
+/// The limit matters when all files have the same size. Every run of files then matches a lost segment's total size,
+/// and would have to be hashed.
 const BUDGET_PER_FILE: usize = 64;
 const INITIAL_BUDGET: usize = 1 << 20;
 

@@ -1,11 +1,11 @@
-//! Computes the ranges that a list range job leaves pending. Does no I/O.
+//! Computes the key ranges that remain to be listed after a listing job stops. Does no I/O.
 
 use protocol::v1::KeyRange;
 
-/// Returns the parts of the `granted` ranges that the job did not list. `rest` holds the split points, starting with
-/// the first unlisted key; see [`corpus::SpanListing::rest`].
+/// Returns the parts of the `granted` key ranges that the job did not list. `rest` holds the split points, starting
+/// with the first unlisted key; see [`corpus::SpanListing::rest`].
 ///
-/// Only the range in which the job stopped is split. The resulting ranges inherit its catalog.
+/// Only the range in which the job stopped is split. The new ranges inherit the original range's catalog.
 pub(super) fn pending_ranges(granted: Vec<KeyRange>, rest: &[Vec<u8>]) -> Vec<KeyRange> {
     let Some(stop) = rest.first() else { return Vec::new() };
     let mut pending = Vec::new();

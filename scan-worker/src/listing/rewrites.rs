@@ -24,7 +24,8 @@ use crate::{
 };
 
 /// Time budget per listing for reading files that have no recorded change time, for example after an upgrade. Later
-/// listings continue the work, so that a large corpus does not delay new files for hours.
+/// listings continue the work. Without the limit, reading a large corpus could delay the discovery of new files for
+/// hours.
 const BACKFILL_PER_LISTING: Duration = Duration::from_secs(60);
 
 /// The result of checking for rewritten files.
@@ -34,14 +35,15 @@ pub(super) struct Rewritten {
     pub(super) files: Vec<ListedFile>,
     /// The positions of the rewritten files in their old segments.
     pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
-    /// Files with a new change time whose content is still the content that was scanned.
+    /// Files that have a new change time, but whose content is unchanged since their scan.
     pub(super) verified: Vec<(SegmentOrdinal, TouchedFile)>,
     /// Files that could not be read for the comparison. The next listing tries again.
     pub(super) unreadable: u64,
 }
 
 impl Lister {
-    /// Checks which of the `touched` files were rewritten. `segments` holds their segments.
+    /// Checks which of the `touched` files, whose change time has moved, also have new content. `segments` describes
+    /// the segments that contain those files.
     pub(super) async fn find_rewrites(
         &self,
         job: &Job<'_>,

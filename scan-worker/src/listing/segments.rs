@@ -10,11 +10,11 @@ use super::{Error, LIST_SEGMENTS_TIMEOUT, Lister, index};
 /// Maximum number of ordinals per request.
 const ORDINALS_PER_REQUEST: usize = 10_000;
 
-/// Segments that have not been dropped, and their gone files.
+/// Segments that are still part of a corpus, with the deleted or changed files in each segment.
 #[derive(Debug, Default)]
 pub(super) struct Segments {
     pub(super) live: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
-    /// The ordinals of each segment's gone files, in ascending order.
+    /// The ordinals of each segment's deleted or changed files, in ascending order.
     gone: BTreeMap<SegmentOrdinal, Vec<u32>>,
     /// The ordinal of the corpus's next segment, if the request had `with_dropped`.
     pub(super) next: Option<u32>,
@@ -26,14 +26,14 @@ impl Segments {
             && self.gone.get(&segment).is_none_or(|gone| gone.binary_search(&file.0).is_err())
     }
 
-    /// Returns the segments in which some file is not gone.
+    /// Returns the segments that still have at least one file that is neither deleted nor changed.
     pub(super) fn with_files(&self) -> impl Iterator<Item = (SegmentOrdinal, SegmentDescriptor)> {
         let segments = self.live.iter().map(|(ordinal, descriptor)| (*ordinal, *descriptor));
         segments.filter(|(ordinal, descriptor)| self.gone.get(ordinal).map_or(0, Vec::len) < descriptor.files as usize)
     }
 }
 
-/// Returns a request for the segments from ordinal `from` whose files are not all in catalogs.
+/// Returns a request for the segments that catalogs do not fully cover yet, starting at ordinal `from`.
 pub(super) fn tail_request(corpus: CorpusId, from: u32) -> v1::ListSegmentsRequest {
     v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: from, tail_only: true, ..Default::default() }
 }

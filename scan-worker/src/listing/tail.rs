@@ -18,8 +18,8 @@ use super::{Error, Lister, index, lock, segments::Segments};
 
 /// Number of manifests that are read concurrently. Each takes about 1 MB of memory.
 const CONCURRENT_READS: usize = 8;
-/// Memory limit for cached summaries. At 4 bytes per file, this fits all segments that catalogs do not yet cover, even
-/// in a corpus of a billion files.
+/// Memory limit for the cached summaries of manifest keys. A summary takes 4 bytes per file. The limit fits all
+/// segments not yet covered by catalogs, even in a corpus of a billion files.
 const MAX_CACHED_BYTES: usize = 48 << 20;
 /// Time after which an unused summary is evicted from a full cache.
 const MAX_UNUSED: Duration = Duration::from_secs(600);
@@ -49,7 +49,7 @@ impl<'a> Wanted<'a> {
 struct Summary {
     first: Vec<u8>,
     last: Vec<u8>,
-    /// Sorted hashes of the keys. Only look-ups need and compute them.
+    /// Sorted hashes of the manifest's keys. Computed only by look-up jobs, because listings do not need the hashes.
     hashes: Option<Vec<u32>>,
     used_at: Instant,
 }
@@ -80,8 +80,8 @@ impl Summary {
     }
 }
 
-/// Cache of summaries by manifest digest. If it is full and all entries were used recently, new summaries are not
-/// cached.
+/// A cache of each manifest's key summary, by manifest digest. If the cache is full of recently used entries, new
+/// summaries are not cached.
 #[derive(Debug, Default)]
 pub(super) struct SummaryCache {
     summaries: HashMap<Digest, Summary>,
@@ -114,7 +114,8 @@ impl SummaryCache {
 }
 
 impl Lister {
-    /// Passes each wanted, live file of `segments` to `found`. Returns the segments whose manifest is lost.
+    /// Calls `found` for each requested file in `segments`, skipping deleted and changed files. Returns the segments
+    /// whose manifest is missing or corrupt.
     pub(super) async fn read_manifests(
         &self,
         segments: &Segments,

@@ -39,13 +39,15 @@ pub(super) struct Scope {
     pub(super) patterns: GlobFilter,
     /// Mounts recorded by the last complete listing.
     pub(super) mounts: Vec<Mount>,
-    /// Whether to report only gone and changed files, and leave new content to the next listing.
+    /// Whether to report only which stored files were deleted or changed. New content is then left for the next
+    /// listing.
     pub(super) confirm_only: bool,
     /// Number of files after which the walk gives up.
     pub(super) max_files: usize,
 }
 
-/// Walks the corpus and sends segments of new and changed files as they fill. Blocks.
+/// Walks the corpus and packs new and changed files into segments. Sends each segment as soon as it is full. Blocks the
+/// calling thread.
 pub(super) fn walk(
     origin: &Origin,
     scope: Scope,

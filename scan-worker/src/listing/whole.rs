@@ -37,8 +37,8 @@ struct Summary {
 }
 
 impl Lister {
-    /// Lists a whole corpus. If it has too many files for one job and `may_split` is set, asks the leader to split it
-    /// into key ranges instead.
+    /// Lists a whole corpus. If the corpus is too large for one job and `may_split` is set, instead asks the leader to
+    /// split the corpus into key ranges.
     pub(super) async fn list_whole(&self, job: &Job<'_>, may_split: bool) -> Result<Outcome, Error> {
         let (mut index, unused) = self.indexes().take(job.corpus.id, Instant::now());
         let outcome = self.list_or_split(job, may_split, &mut index).await;
@@ -137,8 +137,8 @@ impl Lister {
     }
 }
 
-/// Encodes a manifest so that its digest differs from every digest in `stored`. Files that were deleted and then
-/// restored would otherwise produce a duplicate segment, which would be ignored.
+/// Encodes a manifest so that its digest differs from every digest in `stored`. Deleting and then restoring files could
+/// otherwise reproduce an earlier manifest. The leader would ignore that segment as a duplicate.
 fn encode(mut manifest: Manifest, stored: &HashSet<Digest>) -> (SegmentDescriptor, Bytes) {
     let mut descriptor = manifest.descriptor();
     while stored.contains(&descriptor.manifest) {

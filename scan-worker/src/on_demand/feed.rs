@@ -14,8 +14,8 @@ use tokio::{
 };
 use tracing::info;
 
-/// Allows only one compiler process at a time. Otherwise they could pile up, because a cancelled request's compiler
-/// runs until it finishes or times out.
+/// Allows only one compiler process at a time. Cancelling a request does not stop its compiler, so compiler processes
+/// could otherwise pile up.
 static COMPILER: Semaphore = Semaphore::const_new(1);
 
 /// Compiles a feed's rules for the leader. An error means that the environment failed, not the rules.

@@ -18,7 +18,8 @@ use crate::{
 
 /// Number of concurrent object reads, which hides the bucket's latency.
 const CONCURRENT_READS: usize = 32;
-/// Maximum number of unreadable segments to tolerate. More indicates a storage failure.
+/// Maximum number of unreadable segments to skip while searching for a file. A higher number indicates a storage
+/// failure.
 const MAX_UNREADABLE_SEGMENTS: usize = 64;
 const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -43,8 +44,8 @@ enum SearchKey {
     Sha256(Digest),
 }
 
-/// Finds a file in `corpora`. Returns `None` if it is in none of them, or has been deleted or changed. An error means
-/// that the environment failed.
+/// Finds a file in `corpora`. Returns `None` if no corpus has the file, or if the file has been deleted or changed. An
+/// error means that the environment failed.
 pub(super) async fn find(
     runner: &Runner,
     leader: &LeaderClient,

@@ -63,7 +63,7 @@ const MAX_UPLOAD_BYTES: u64 = 512 << 20;
 pub(crate) struct Server {
     pub(crate) leader: Arc<LeaderClient>,
     pub(crate) worker: String,
-    /// The pool of the reserved scanner.
+    /// A pool with one scanner, which is reserved for on-demand requests.
     pub(crate) pool: pool::Handle,
     /// Starts the sandboxed processes that inspect files.
     pub(crate) launcher: Launcher,

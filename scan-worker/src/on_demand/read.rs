@@ -64,7 +64,7 @@ pub(super) async fn execute(
     sender: ChunkSender,
 ) -> Result<Outcome, String> {
     let (Some(corpus), Some(stored), Some(action)) = (order.corpus, order.file, order.action) else {
-        return Err("the order to read a file is incomplete".to_owned());
+        return Err("the request to read a file is incomplete".to_owned());
     };
     let corpus = Corpus::from_wire(corpus).map_err(|error| chain(&error))?;
     let read = async {
@@ -148,8 +148,8 @@ impl OpenFile {
         }
     }
 
-    /// Sends the file to the leader. Reads it once beforehand to verify its hash, so that nothing is sent if the file
-    /// has already changed.
+    /// Sends the file to the leader. First reads the file once to verify its hash, so that a file that has already
+    /// changed is not sent.
     async fn download(&self, sender: &ChunkSender) -> Result<Outcome, Failure> {
         let size = self.read_verified(None).await?;
         if size == 0 {

@@ -19,8 +19,8 @@ use types::{Exception, Skipped};
 
 use super::{OpenError, memfd};
 
-/// Number of concurrent fetches per scanner. It is enough to fetch a batch, at a few milliseconds per round trip, while
-/// the previous batch is being scanned.
+/// Number of concurrent object downloads per scanner. At a few milliseconds per round trip, this is enough to download
+/// the next batch of files during the scan of the current batch.
 const CONCURRENT_FETCHES: usize = 16;
 
 /// A corpus in object storage.
@@ -36,8 +36,8 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// Returns whether `url` refers to a bucket. The scheme must be alphanumeric, because URL parsers strip whitespace
-    /// and control characters. A scheme with such characters could be a disguised `file` scheme.
+    /// Returns whether `url` refers to a bucket. The scheme must be alphanumeric. URL parsers strip whitespace and
+    /// control characters, so a scheme with such characters could be parsed as `file`.
     pub(super) fn is_url(url: &str) -> bool {
         let is_bucket = |scheme: &str| {
             scheme.bytes().all(|byte| byte.is_ascii_alphanumeric()) && !scheme.eq_ignore_ascii_case("file")
@@ -104,7 +104,7 @@ impl Bucket {
         OpenError::Outcome(Exception::Unreadable)
     }
 
-    /// Returns the storage's reason for an object that was fetched and turned out to be unreadable.
+    /// Returns the reason that the storage gave for failing to return an object, if an earlier fetch failed.
     pub fn unreadable_reason(&self, entry: &FileEntry) -> Option<String> {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).cloned()
     }
@@ -185,7 +185,7 @@ impl Iterator for Listing {
     }
 }
 
-/// Returns an object as a file of the corpus, or counts it in `skipped`.
+/// Converts a listed object to a corpus file entry. If listings skip the object, counts it in `skipped` instead.
 pub(super) fn classify(entry: Entry, storage_prefix: Option<&str>, skipped: &mut Skipped) -> Option<FileEntry> {
     let Entry { key, bytes, etag } = entry;
     // Bucket consoles create empty objects as folder placeholders.

@@ -12,7 +12,7 @@ use super::bucket::{Bucket, classify};
 /// Number of keys to read past the end of a range to check that the listing is sorted. In an unsorted listing, later
 /// keys could still belong to the range.
 const LOOKAHEAD: usize = 100;
-/// Number of keys that [`Bucket::is_sorted`] checks: 2 requests.
+/// Number of keys that [`Bucket::is_sorted`] checks. Listing this many keys takes 2 requests.
 const ORDER_SAMPLE: usize = 2_000;
 /// Maximum number of requests used to find split points in the unlisted part of a range.
 const MAX_PROBES: usize = 32;
@@ -62,7 +62,8 @@ impl Bucket {
         Ok(Some((entries, rest)))
     }
 
-    /// Reads the whole listing of the bucket, and selects the objects from it.
+    /// Lists `span` on a server that does not sort its keys. Reads the whole bucket listing, and keeps the first
+    /// `limit` objects of `span`.
     async fn list_unsorted(&self, span: &KeySpan, limit: usize) -> Result<(Vec<Entry>, Vec<Vec<u8>>), Error> {
         tracing::warn!(
             url = self.store.url(),

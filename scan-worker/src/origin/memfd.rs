@@ -1,11 +1,12 @@
-//! Anonymous files that hold an object's content, so that a scanner can map it and it cannot be modified.
+//! Anonymous files that hold a downloaded object's content. A scanner can memory-map such a file, and the content
+//! cannot be modified.
 
 use std::{fs::File, io};
 
 use rustix::fs::{CWD, MemfdFlags, Mode, OFlags, SealFlags, fcntl_add_seals, memfd_create, openat};
 
-/// Size limit for objects held in memory. Larger objects go to disk, so that the kernel can reclaim their pages when
-/// scanners need memory.
+/// Size limit for objects held in memory. Larger objects go to disk, so that the kernel can evict those objects from
+/// memory when scanners need the space.
 const MAX_IN_MEMORY_BYTES: u64 = 32 << 20;
 
 /// Creates an empty anonymous file for `bytes` bytes of content.
@@ -24,7 +25,8 @@ pub(super) fn create(bytes: u64) -> io::Result<File> {
     Ok(memfd_create("dragnet-object", MemfdFlags::CLOEXEC | MemfdFlags::ALLOW_SEALING)?.into())
 }
 
-/// Prevents further writes. A file on disk cannot be sealed, but it has no path by which to open it.
+/// Seals an in-memory file against further writes. A temporary file on disk cannot be sealed, but has no path through
+/// which another process could open it.
 pub(super) fn seal(file: &File) {
     let seals = SealFlags::SHRINK | SealFlags::GROW | SealFlags::WRITE | SealFlags::SEAL;
     let _ = fcntl_add_seals(file, seals); // fails for files on disk

@@ -71,15 +71,15 @@ impl Buckets {
         Self { stores: Mutex::default(), buckets_only }
     }
 
-    /// Closes the connections of a bucket once its running jobs have ended. It is opened again on demand.
+    /// Closes a bucket's connections once the jobs that use the bucket have ended. The bucket is reopened on demand.
     pub fn release(&self, url: &str) {
         self.stores.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(url);
     }
 
-    /// Opens an origin. Blocks, and must be called within a Tokio runtime.
+    /// Opens a corpus's directory or bucket. Blocks, and must be called within a Tokio runtime.
     ///
-    /// A directory must resolve to a path within each `approved` location. A bucket is not checked here: it has no
-    /// symlinks, so the leader's check of its URL is sufficient.
+    /// A directory must resolve to a path within each `approved` location. Buckets are not checked here. They have no
+    /// symlinks, so the leader's check of the URL is sufficient.
     pub fn open(&self, url: &str, approved: &[String]) -> Result<Origin, Error> {
         if !Bucket::is_url(url) {
             return if self.buckets_only {
@@ -204,21 +204,23 @@ impl Iterator for Listing {
 }
 
 impl Listing {
-    /// See [`corpus::Listing::track_mounts`]. Buckets have no mounts.
+    /// Enables the detection of unmounted volumes; see [`corpus::Listing::track_mounts`]. Does nothing for a bucket.
     pub fn track_mounts(&mut self, recorded: Vec<Mount>) {
         if let Self::Directory(listing) = self {
             listing.track_mounts(recorded);
         }
     }
 
-    /// See [`corpus::Listing::limit_directories`]. Buckets are listed in pages of bounded size.
+    /// Limits the number of entries per directory; see [`corpus::Listing::limit_directories`]. Buckets need no limit,
+    /// because they are listed in pages of bounded size.
     pub fn limit_directories(&mut self, max_names: usize) {
         if let Self::Directory(listing) = self {
             listing.limit_directories(max_names);
         }
     }
 
-    /// See [`corpus::Listing::is_too_large`].
+    /// Returns whether the listing ended early at a directory with too many entries. See
+    /// [`corpus::Listing::is_too_large`].
     pub fn is_too_large(&self) -> bool {
         matches!(self, Self::Directory(listing) if listing.is_too_large())
     }

@@ -6,8 +6,8 @@ use types::Mount;
 
 use super::Origin;
 
-/// Error for a directory that appears to be unmounted. The leader keeps 500 characters of a message, which is enough
-/// for this one if the path has at most 180 characters.
+/// Error for a directory that appears to be unmounted. The leader truncates error messages to 500 characters. This
+/// error's message fits if the path has at most 180 characters.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "{path} is empty and does not seem to be the directory that held the listed files; mount its volume on this \

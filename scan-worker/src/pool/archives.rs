@@ -1,5 +1,5 @@
-//! Limits the size of archive results. They come from scanners and, through work stealing, from other workers, and
-//! neither is trusted.
+//! Limits the size of archive scan results. The results come from scanner processes or, through work stealing, from
+//! other workers. Neither source is trusted.
 
 use std::collections::BTreeSet;
 
@@ -10,21 +10,22 @@ use super::FileOutcome;
 
 /// Maximum total length of the names in a finding's member path. It is twice the longest path that Linux accepts.
 const MAX_PATH_BYTES: usize = 8 << 10;
-/// Maximum length of an archive problem's member path, and also of its detail text. In the worst case, each of a
-/// segment's 4,096 files has all 11 kinds of problem, which takes 11 × 2 KiB × 4,096 = 88 MiB.
+/// Maximum length of each text field of an archive problem: the member path and the detail. In the worst case, each of
+/// a segment's 4,096 files has all 11 kinds of problem. That takes 11 × 2 KiB × 4,096 = 88 MiB.
 const MAX_PROBLEM_BYTES: usize = 1 << 10;
 /// Maximum number of names in a member path. This is the depth limit plus 1, so that a member that is nested too deeply
 /// can still be reported.
 const MAX_PATH_NAMES: usize = ArchiveLimits::MAX.max_depth as usize + 1;
 const ELLIPSIS: char = '…';
 
-/// The result of unpacking a stored file in one pass.
+/// The result of unpacking an archive during one scan of the file.
 #[derive(Debug, Default)]
 pub struct ScannedArchive {
     pub report: ArchiveReport,
     /// The distinct hashes of the members, if they were requested.
     pub member_hashes: Vec<Digest>,
-    /// The program parts for which hits in archive members were dropped because the findings budget ran out.
+    /// The rulesets that lost hits in archive members because the memory budget for findings ran out. Each ruleset is
+    /// identified by its position in the compiled program.
     pub truncated_parts: BTreeSet<usize>,
 }
 
@@ -35,7 +36,7 @@ impl From<Unpacked> for ScannedArchive {
 }
 
 impl ScannedArchive {
-    /// Returns the report as it applies to one part of the program.
+    /// Returns the archive report for one ruleset. `part` is the ruleset's position in the compiled program.
     pub fn report_for(&self, part: usize) -> ArchiveReport {
         let mut report = self.report.clone();
         if self.truncated_parts.contains(&part) {

@@ -24,7 +24,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum compare-and-swap attempts per write. If every attempt conflicts with another worker, the costs are kept for
 /// the next write.
 const MAX_ATTEMPTS: u32 = 5;
-/// Limit on the number of buffered units (about 20 MB). Above the limit, units that never ran are dropped.
+/// Maximum number of rule units with buffered costs (about 20 MB). Above the limit, the entries of units that never ran
+/// are dropped.
 const MAX_UNITS: usize = 200_000;
 
 #[derive(Debug, Default)]
@@ -33,7 +34,8 @@ pub struct Costs(Mutex<PendingCosts>);
 /// Costs that have not been written yet.
 #[derive(Debug, Default)]
 struct PendingCosts {
-    /// Number of files scanned with each part. It is credited to each of the part's units at write time.
+    /// Number of files scanned with each ruleset's rules. When costs are written, this number is added to each of those
+    /// rule units.
     files: HashMap<(Option<Digest>, Digest), (Arc<Part>, u64)>,
     units: BTreeMap<Digest, UnitCost>,
     last_write: Option<Instant>,
@@ -103,8 +105,8 @@ impl Costs {
     }
 }
 
-/// Merges `unwritten` into the stored object and removes the written entries from it. Returns `false` if every attempt
-/// lost to a concurrent writer.
+/// Merges `unwritten` into the stored costs, and removes the merged entries from `unwritten`. Returns `false` if every
+/// attempt conflicted with a concurrent writer.
 async fn merge_into_store(store: &Store, unwritten: &mut BTreeMap<Digest, UnitCost>) -> Result<bool, store::Error> {
     for _ in 0..MAX_ATTEMPTS {
         let stored = store.get_versioned(keys::UNIT_COSTS).await?;

@@ -1,4 +1,5 @@
-//! Collects the per-rule costs of a rule test, which are returned to its caller and never stored.
+//! Collects the per-rule costs of a rule test. The costs are returned to the client that requested the test, and are
+//! never stored.
 
 use std::{
     collections::BTreeMap,
@@ -9,7 +10,7 @@ use std::{
 use scanner::wire;
 use types::UnitCost;
 
-/// Costs by the unit's position in its part.
+/// The scan cost of each rule unit in a rule test, keyed by the unit's position in the tested rules.
 #[derive(Debug, Default)]
 pub struct DraftCosts(Mutex<BTreeMap<usize, UnitCost>>);
 

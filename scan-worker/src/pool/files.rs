@@ -35,10 +35,11 @@ pub struct SegmentFiles {
     pub password_id: u32,
     /// Enrichment variables of each file's members, by their SHA-256. Members without an entry get the defaults.
     pub member_enrichment: BTreeMap<FileOrdinal, BTreeMap<Digest, EnrichmentVars>>,
-    /// Files that were removed from the corpus. They are not opened, because a file that was restored since is also in
-    /// a new segment and would be counted twice.
+    /// Files that were removed from the corpus. The scan does not open these files. If such a file has been restored,
+    /// it is also in a newer segment, so scanning it here would count it twice.
     pub gone: BTreeSet<FileOrdinal>,
-    /// If set, the scan also builds each file's signature for a content index of this size.
+    /// If set, the scan also builds each file's content index signature. The value is the index size as a percentage of
+    /// the files' size.
     pub index_percent: Option<u8>,
 }
 

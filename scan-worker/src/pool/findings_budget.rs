@@ -18,25 +18,25 @@ const ENTRY_BYTES: usize = 64;
 const MAX_HITS: usize = 1 << 19;
 /// Memory for one finding without its matches, tags, metadata and member path.
 const HIT_BYTES: usize = 768;
-/// Memory budget for a segment's findings in archive members: about 230,000 with short names, which is less than half
-/// of [`MAX_HITS`].
+/// Memory budget for a segment's findings in archive members. It fits about 230,000 findings with short member names,
+/// less than half of [`MAX_HITS`].
 const MEMBER_BYTES: usize = 192 << 20;
 
 /// The memory budget for one segment's findings.
 ///
 /// File content determines the number of matches, and a worker that runs out of memory loses all its results. Once the
 /// budget is spent, a finding keeps only its first match, and eventually only its rule name. Findings are never
-/// silently dropped: if there are still too many findings, the ruleset with the most findings fails, and the other
-/// rulesets keep their results.
+/// silently dropped. If there are still too many, the ruleset with the most findings fails, and the other rulesets keep
+/// their results.
 ///
-/// A few archives must not be able to fail a ruleset, so findings in members have a smaller budget of their own. Once
-/// that is spent, an archive keeps one member for each rule and is reported as incomplete.
+/// Findings in archive members have a separate, smaller budget, so that a few archives cannot make a ruleset fail. Once
+/// the member budget is spent, each archive keeps only one matching member per rule and is reported as incomplete.
 #[derive(Debug)]
 pub struct FindingsBudget {
     matches: usize,
     rules: usize,
     members: usize,
-    /// Number of hits per target. A hit with a long member path counts as several.
+    /// Number of hits for each ruleset of the job. A hit with a long archive member path counts as several hits.
     hits: BTreeMap<usize, usize>,
 }
 
@@ -47,8 +47,8 @@ impl Default for FindingsBudget {
 }
 
 impl FindingsBudget {
-    /// Returns the budget that remains after deducting the reused `findings`. Reused findings count because they can
-    /// accumulate with each version.
+    /// Returns the budget that remains after deducting `findings`, which are reused from the previous ruleset version.
+    /// Reused findings count because they can accumulate with each new version.
     pub fn after_reused<'f>(findings: impl Iterator<Item = &'f Finding>) -> Self {
         let mut budget = Self::default();
         for Finding { matches, member, .. } in findings {
@@ -61,7 +61,7 @@ impl FindingsBudget {
     }
 
     /// Charges a file's hits in archive members to the budget. Drops the hits that do not fit, but always keeps each
-    /// rule's first hit. Returns the program parts that lost hits.
+    /// rule's first hit. Returns the rulesets that lost hits, as positions in the compiled program.
     pub(super) fn fit_members(&mut self, hits: &mut Vec<Hit>) -> BTreeSet<usize> {
         let (mut seen, mut truncated) = (BTreeSet::new(), BTreeSet::new());
         let mut keep = Vec::with_capacity(hits.len());
@@ -79,8 +79,8 @@ impl FindingsBudget {
         truncated
     }
 
-    /// Counts a hit for `target`. If the total exceeds the limit, returns the target with the most hits, and whether
-    /// that target has more than half of all hits.
+    /// Counts a hit for the ruleset at index `target`. If the job now exceeds the hit limit, returns the ruleset with
+    /// the most hits. The flag shows whether that ruleset has more than half of all hits.
     pub(super) fn count(&mut self, target: usize, member: Option<&Member>) -> Option<(usize, bool)> {
         *self.hits.entry(target).or_default() += 1 + member.map_or(0, path_bytes) / HIT_BYTES;
         let total: usize = self.hits.values().sum();
@@ -89,7 +89,7 @@ impl FindingsBudget {
         if total > MAX_HITS { largest() } else { None }
     }
 
-    /// Resets the count of a target whose hits were dropped.
+    /// Resets the hit count of a ruleset whose hits were dropped.
     pub(super) fn reset(&mut self, target: usize) {
         self.hits.remove(&target);
     }

@@ -1,7 +1,7 @@
-//! Measures a job's cost to its tenant: the time for which it occupies scanners.
+//! Measures the scanner time that a job uses, which is charged to the job's tenant.
 //!
-//! Time is measured per slot, not per process, so it includes fetching files, compiling rules and waiting for a hung
-//! scanner.
+//! Time is measured on the thread that feeds each scanner, not in the scanner process. The cost therefore includes
+//! fetching files, compiling rules and waiting for a hung scanner.
 
 use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -32,10 +32,10 @@ impl Meter {
         self.lock().in_pool += time;
     }
 
-    /// Returns the cost of a job that took `elapsed`.
+    /// Returns the scanner time to charge for a job that took `elapsed`.
     ///
-    /// Time outside the pool is charged as if the job occupied one scanner. A worker has about one job per scanner, so
-    /// a job that waits for storage leaves one scanner idle.
+    /// Time spent outside the scanner pool is charged as if the job occupied one scanner. A worker runs about one job
+    /// per scanner, so a job that waits for storage leaves one scanner idle.
     pub fn cost(&self, elapsed: Duration) -> Duration {
         let times = self.lock();
         times.scanners.saturating_add(elapsed.saturating_sub(times.in_pool))
@@ -46,7 +46,7 @@ impl Meter {
     }
 }
 
-/// The meter that a slot is currently charging, and the start of the interval.
+/// The meter of the job that a scanner thread is working for, and the time up to which that job has been charged.
 #[derive(Debug, Default)]
 pub(super) struct BillingInterval(Option<(Meter, Instant)>);
 

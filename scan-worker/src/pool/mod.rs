@@ -47,17 +47,18 @@ use types::LeaseId;
 use crate::metrics::Metrics;
 use slot::Slot;
 
-/// A steal takes `1 / STEAL_DIVISOR` of the remaining work. Steals shrink as jobs near their end, so all workers finish
-/// at about the same time.
+/// Determines how much work another worker steals at a time: `1 / STEAL_DIVISOR` of the remaining work. The amount
+/// shrinks as jobs near their end, so all workers finish at about the same time.
 const STEAL_DIVISOR: u64 = 8;
-/// Minimum weight of a steal, in scanned bytes. A smaller one costs more to transfer than to scan.
+/// Minimum amount of work for another worker to steal, in bytes to scan. A smaller amount costs more to transfer than
+/// to scan locally.
 const MIN_STEAL_WEIGHT: u64 = 512 << 10;
 
 #[derive(Debug, thiserror::Error)]
 #[error("failed to start a thread for a scanner")]
 pub struct Error(#[from] std::io::Error);
 
-/// The slot threads. Must be shut down with [`Pool::stop`].
+/// The threads that feed the scanner processes. The pool must be shut down with [`Pool::stop`].
 #[derive(Debug)]
 pub struct Pool {
     handle: Handle,
@@ -149,7 +150,8 @@ impl Handle {
             .find_map(|task| task.offer_steal(state.last_steal_id, weight))
     }
 
-    /// Accepts a thief's results and charges `cost` to the job. Returns the number of files that were still pending.
+    /// Accepts results from a worker that stole files, and charges `cost` to the job. Returns how many of those files
+    /// still needed a result.
     pub fn complete_steal(
         &self,
         lease: LeaseId,
@@ -182,7 +184,7 @@ struct Queue {
 struct QueueState {
     /// Oldest first.
     tasks: Vec<Arc<Task>>,
-    /// ID of the most recent steal.
+    /// The ID of the most recent set of files offered for work stealing.
     last_steal_id: u64,
     stopping: bool,
 }
@@ -195,7 +197,8 @@ enum Next {
 }
 
 impl Queue {
-    /// Takes the next batch, limited to the given `weight`. If `wait` is true, blocks until a batch is available.
+    /// Takes the next batch of files. `weight` limits the batch's estimated work, in bytes to scan. If `wait` is true,
+    /// blocks until a batch is available.
     fn next(&self, wait: bool, weight: u64) -> Next {
         let mut state = self.lock();
         loop {
@@ -212,7 +215,8 @@ impl Queue {
         }
     }
 
-    /// Wakes slots or removes a finished task. Call it after returning files to a task or adding results.
+    /// Wakes the scanner threads, or removes `task` from the queue if the task has finished. Call this after requeueing
+    /// files or adding results.
     fn task_changed(&self, task: &Task) {
         if task.is_done() {
             self.remove_done();
@@ -240,10 +244,11 @@ impl Queue {
     }
 }
 
-/// Takes a batch from the oldest task that has files left.
+/// Takes a batch of files from the oldest task that has files left.
 ///
-/// A task's stolen files are taken back before a newer task starts. Otherwise a busy worker would never scan the files
-/// of a thief that has failed. If no newer task has queued files, only an idle slot takes stolen files back.
+/// Files that other workers stole from a task are taken back before a newer task starts. Otherwise, if the other worker
+/// failed, a busy worker would never get to those files. If no newer task has queued files, only an idle scanner thread
+/// takes stolen files back.
 fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
     let reclaim = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.reclaim_batch(weight));
     for (index, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_queued_files()) {

@@ -4,30 +4,32 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use types::FileOrdinal;
 
-/// The work that one target of the job requires.
+/// The scanning that one ruleset of the job requires.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TargetWork {
-    /// Whether the version has units that the previous one lacks.
+    /// Whether this ruleset version has rule units that the previous version lacks.
     pub adds_units: bool,
-    /// Files without a result from the previous version. They must be scanned with the full version.
+    /// Files without a result from the previous ruleset version. These files must be scanned with all rules, not just
+    /// the new rules.
     pub excepted: BTreeSet<FileOrdinal>,
 }
 
-/// The rules that one target runs in a pass.
+/// The rules that one ruleset runs on a group of files: either all rules or only the new rules.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct PassTarget {
-    /// Index of the target in the job.
+    /// The index of the ruleset in the job.
     pub target: usize,
-    /// Whether to run the full version rather than only its new units.
+    /// Whether to run all rules of the ruleset, rather than only the rules that are new in this version.
     pub full: bool,
 }
 
-/// A pass: a group of files that are scanned with the same program.
+/// A group of files that are all scanned with the same compiled rules.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Pass {
-    /// Sorted by target. Never empty.
+    /// The rulesets to run, sorted by their index in the job. Empty only if the files are read just to hash or index
+    /// them.
     pub pass_targets: Vec<PassTarget>,
-    /// Sorted. Never empty.
+    /// The files to scan, sorted. Never empty.
     pub files: Vec<FileOrdinal>,
 }
 
@@ -39,12 +41,12 @@ impl Pass {
     }
 }
 
-/// Groups a segment's files into passes.
+/// Groups a segment's files into passes. All files in a pass are scanned with the same rules.
 ///
-/// Each file is in at most one pass, so it is read once for all rulesets. A target without new units needs only the
-/// files that have no previous result (`excepted`), and files that no target needs are omitted.
+/// Each file is in at most one pass, so the file is read once for all rulesets. A ruleset without new rules needs only
+/// the files that have no previous result (`excepted`). Files that no ruleset needs are omitted.
 ///
-/// Runs in O(files × targets). Two files are in the same pass if the same targets lack a previous result for them.
+/// Two files share a pass if they lack a previous result for the same rulesets. Runs in O(files × rulesets).
 pub fn passes(files: u32, work: &[TargetWork]) -> Vec<Pass> {
     let default_targets: Vec<PassTarget> = pass_targets(work, |_| false);
     let excepted_files: BTreeSet<FileOrdinal> =

@@ -10,7 +10,8 @@ use types::{Digest, RulesetSource};
 
 use super::DraftCosts;
 
-/// One ruleset's part of a program: the units that must run to update its results from one version to another.
+/// The rules that one ruleset contributes to a compiled program. These are the rule units that must run to update the
+/// ruleset's results from one version to another.
 #[derive(Debug)]
 pub struct Part {
     /// Display name: the ruleset and version.
@@ -19,9 +20,10 @@ pub struct Part {
     pub to: Digest,
     pub units: SharedUnits,
     pub owners: rules::Owners,
-    /// Sorted digests of the units in both versions, whose results are reused.
+    /// Sorted digests of the rule units that the old and new ruleset versions share. The results of these units are
+    /// reused.
     pub reused_units: Vec<Digest>,
-    /// The compile error, once a scanner has reported one. Compilation is not retried while the part is cached.
+    /// The compile error, once a scanner has reported one. Compilation is not retried while these rules stay cached.
     pub failure: OnceLock<String>,
     /// Whether the rules may use enrichment variables.
     pub uses_enrichment: bool,
@@ -55,7 +57,7 @@ impl Part {
     }
 }
 
-/// A set of units, and the subset that bypasses the prefilter because of a false negative.
+/// A set of rule units. Also tracks which of the units bypass the prefilter because of a false negative.
 #[derive(Debug)]
 pub struct SharedUnits(Mutex<UnitsState>);
 
@@ -100,10 +102,12 @@ impl SharedUnits {
     }
 }
 
-/// Identifies a program: for each part, its `from` and `to` versions and the number of units that bypass the prefilter.
+/// Identifies a compiled program. Has one entry per ruleset: the `from` version, the `to` version, and the number of
+/// rule units that bypass the prefilter.
 pub type ProgramKey = Vec<(Option<Digest>, Digest, usize)>;
 
-/// Parts that are compiled together. They are sorted by key, so that equal sets are compiled only once.
+/// The rules of one or more rulesets, which a scanner compiles together. The rulesets are sorted, so that the same
+/// combination is compiled only once.
 #[derive(Clone, Debug)]
 pub struct Program {
     pub parts: Vec<Arc<Part>>,
@@ -114,7 +118,7 @@ impl Program {
         self.parts.iter().map(|part| (part.from, part.to, part.units.false_negative_count())).collect()
     }
 
-    /// Returns the cost collector if this program belongs to a rule test. Such a program has only one part.
+    /// Returns the cost collector if this program belongs to a rule test. Such a program contains only one ruleset.
     pub fn draft_costs(&self) -> Option<&DraftCosts> {
         self.parts.first()?.draft_costs.as_ref()
     }

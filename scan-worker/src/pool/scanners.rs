@@ -15,22 +15,23 @@ use super::{
     task::Task,
 };
 
-/// Interval at which a busy slot checks its scanner's progress and whether it should stop.
+/// Interval at which a busy scanner thread checks for scanner progress and for a stop request.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum total source size of a scanner's loaded programs: 4 times the largest ruleset. Compiled programs are about 3
 /// times as large as their sources.
 const MAX_LOADED_BYTES: usize = 64 << 20;
 const MAX_LOADED: usize = 64;
-/// Maximum number of idle scanners per slot. Starting one and compiling its rules takes at most 1 s.
+/// Maximum number of idle scanner processes that each pool thread keeps. Starting a new scanner and compiling its rules
+/// takes at most 1 s.
 const MAX_IDLE: usize = 16;
 
 /// One tenant's scanner.
 #[derive(Debug)]
 pub(super) struct Scanner {
-    /// `None` until the slot gets its first batch.
+    /// The tenant that this scanner serves. `None` until the pool thread gets its first batch of files.
     pub(super) tenant: Option<Tenant>,
     pub(super) driver: Driver<InFlight>,
-    /// The programs of the current process.
+    /// The compiled rules that are loaded in the current scanner process.
     pub(super) loaded: LoadedPrograms,
 }
 
@@ -62,8 +63,8 @@ impl IdleScanners {
         self.0.remove(index)
     }
 
-    /// Adds an idle scanner. Then stops the oldest idle scanners until at most `MAX_IDLE` remain and at least `needed`
-    /// bytes of memory are available for the active scanner.
+    /// Adds an idle scanner, and then stops the oldest idle scanners as needed. At most `MAX_IDLE` may remain, and the
+    /// active scanner must have `needed` bytes of memory available.
     pub(super) fn park(&mut self, scanner: Scanner, needed: u64) {
         if scanner.tenant.is_some() {
             self.0.push_back(scanner);

@@ -31,14 +31,17 @@ use crate::{
 /// Maximum number of batches in flight. Pipelining keeps the scanner from waiting for its next batch.
 const MAX_BATCHES_IN_FLIGHT: usize = 3;
 
-/// Limit on the bytes in flight, so that large files do not queue up here while another slot is idle.
+/// Maximum total size of the files in flight to one scanner. Keeps large files from queueing for this scanner while
+/// another scanner is idle.
 const MAX_BYTES_IN_FLIGHT: u64 = 6 << 20;
 
-/// Target duration of a batch, estimated from the previous one. Files in flight cannot move to another scanner or
-/// worker, and with slow rules a full batch would take minutes.
+/// Target scan time for one batch of files. Each batch is sized from the speed of the previous batch.
+///
+/// Batches must be short, because files in flight cannot move to another scanner or worker. With slow rules, a
+/// full-size batch would take minutes.
 const TARGET_BATCH_US: u64 = 50_000;
 
-/// Weight of the first batch, in scanned bytes, while the speed of the rules is unknown.
+/// Size limit for the first batch of files, in bytes to scan. Used until the speed of the rules has been measured.
 const FIRST_BATCH_WEIGHT: u64 = 256 << 10;
 
 /// A thread and its scanners, one per tenant. It feeds one scanner at a time.
@@ -53,7 +56,7 @@ pub(super) struct Slot {
     idle: IdleScanners,
     /// A batch that was taken from the queue but cannot be sent yet.
     waiting: Option<Batch>,
-    /// Maximum weight of the next batch.
+    /// Size limit for the next batch of files, in bytes to scan including per-file overhead.
     batch_weight: u64,
     billing: BillingInterval,
 }
@@ -95,8 +98,10 @@ impl Slot {
         self.idle.stop();
     }
 
-    /// Charges the time since the last call to the task that was being charged, then starts charging the task whose
-    /// files are next. Call this after every wait and before recording results, because a result may finish the task.
+    /// Charges the time since the last call to the current task. Then starts timing the task whose files are next.
+    ///
+    /// Call this after every wait and before recording results. A result may finish the task, so the task's time must
+    /// already be charged.
     fn charge(&mut self) {
         let scanning = self.scanner.driver.in_flight().next().map(|file| &file.task);
         let task = scanning.or(self.waiting.as_ref().map(|batch| &batch.task));
@@ -123,8 +128,8 @@ impl Slot {
         }
     }
 
-    /// Switches to the scanner of the waiting batch's tenant. Returns `false` if another tenant's scanner is still
-    /// busy.
+    /// Switches to the scanner for the tenant that owns the next batch. Returns `false` if another tenant's scanner is
+    /// still busy.
     fn switch_tenant(&mut self) -> bool {
         let Some(tenant) = self.waiting.as_ref().map(|batch| batch.task.owner.tenant.clone()) else { return true };
         if self.scanner.tenant.as_ref() == Some(&tenant) {
@@ -235,8 +240,8 @@ impl Slot {
         self.abort_cancelled_test();
     }
 
-    /// Kills the scanner if it is still busy with a rule test that has ended. A slow draft could otherwise block the
-    /// scanner until each file in flight has timed out.
+    /// Kills the scanner if it is still busy with a rule test that has ended. Slow rules from the test could otherwise
+    /// block the scanner until each file in flight has timed out.
     fn abort_cancelled_test(&mut self) {
         let scanning = self.scanner.driver.in_flight().next();
         if !scanning.is_some_and(|file| file.program.draft_costs().is_some() && file.task.is_done()) {
@@ -263,7 +268,7 @@ impl Slot {
         }
     }
 
-    /// Records the cost of scanning `files`, and sizes the next batch from it.
+    /// Records the cost of scanning `files`, and uses the measured speed to size the next batch.
     fn record_costs(&mut self, files: &[ScannedFile<InFlight>], engine_time: Duration, costs: &[wire::UnitCost]) {
         self.metrics.record_engine_time(engine_time);
         let weights = files.iter().map(|ScannedFile { context, .. }| context.task.files.weight(context.file));
@@ -297,7 +302,8 @@ impl Slot {
         }
     }
 
-    /// Disables the prefilter for the unit on this worker. `job::false_negatives` informs the other workers.
+    /// Handles a prefilter false negative by disabling the prefilter for the affected rule unit on this worker.
+    /// `job::false_negatives` informs the other workers.
     fn on_false_negative(&self, file: &InFlight, false_negative: &wire::FalseNegative) {
         let wire::FalseNegative { part, unit, rule, sequence: _ } = false_negative;
         let Some(part) = file.program.parts.get(*part) else { return };
@@ -403,14 +409,16 @@ fn excepted(file: FileOrdinal, pass_targets: &Arc<[PassTarget]>, exception: Exce
     FileResult { file, pass_targets: Arc::clone(pass_targets), outcome: FileOutcome::Excepted(exception) }
 }
 
-/// Logs a request that could not be encoded, which is a bug. The driver has killed the scanner and reports its exit.
+/// Logs a failure to encode a request to the scanner, which indicates a bug. No further handling is needed here: the
+/// scanner driver has already killed the process and will report the exit.
 fn log_send_error(result: Result<(), wire::Error>) {
     if let Err(error) = result {
         error!(%error, "failed to send request to scanner");
     }
 }
 
-/// Converts a scanner's result, and records its signature. The file is `gone` if it has changed since it was listed.
+/// Converts a scanner's result to a file outcome, and records the file's content index signature. The outcome is `gone`
+/// if the file has changed since it was listed.
 fn file_outcome(task: &Task, file: FileOrdinal, open: &File, outcome: ScanOutcome) -> FileOutcome {
     if !task.files.is_unchanged(file, open) {
         return FileOutcome::Excepted(Exception::Gone);

@@ -1,7 +1,7 @@
-//! Runs the watches that the leader assigns to this worker: SQS queues and inotify.
+//! Watches the event sources that the leader assigns to this worker: SQS queues, and directories through inotify.
 //!
-//! A watch holds no lease and no job slot. It only sends hints that files may have changed. The leader then assigns
-//! look-up jobs to check those files.
+//! A watch holds no lease and does not count towards the worker's job limit. It only reports files that may have
+//! changed. The leader then assigns look-up jobs to check those files.
 
 mod sink;
 mod source;

@@ -1,4 +1,4 @@
-//! Forwards a watch's hints and health to the leader.
+//! Forwards an event source's file changes and health status to the leader.
 
 use discovery::{Changes, Sink};
 use futures::future::BoxFuture;
@@ -15,7 +15,7 @@ pub(super) struct SessionSink {
     corpus_id: u32,
     session: leader::Handle,
     metrics: Metrics,
-    /// `None` until the watch has started or failed.
+    /// The health of the event source. `None` until watching has started or failed.
     health: watch::Sender<Option<Result<(), String>>>,
 }
 
@@ -24,7 +24,7 @@ impl SessionSink {
         Self { corpus_id, session, metrics, health: watch::Sender::new(None) }
     }
 
-    /// Sends each change of health to the leader. Runs until it is dropped.
+    /// Reports each change in the event source's health to the leader. Runs until the future is dropped.
     pub(super) async fn report_health(&self) {
         let mut health = self.health.subscribe();
         loop {

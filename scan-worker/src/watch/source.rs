@@ -50,7 +50,7 @@ async fn try_run(watch: v1::Watch, limits: Limits, sink: &dyn Sink) -> Result<In
     }
 }
 
-/// Checks that the worker may read the corpus's directory, and returns it. Blocks.
+/// Checks that the worker may read the corpus's directory, and returns the directory. Blocks the calling thread.
 fn locate(corpus: &Corpus, limits: &Limits) -> Result<Directory, String> {
     let origin = Buckets::new(limits.buckets_only).open(&corpus.url, &corpus.approved_urls);
     let (Origin::Directory(_), Some(root)) = (origin.map_err(|error| chain(&error))?, local_path(&corpus.url)) else {

@@ -1,4 +1,5 @@
-//! Writes a segment's index, after a scan that built the signatures or in a job of its own.
+//! Writes a segment's content index. The file signatures for the index come either from a normal scan or from a
+//! dedicated index job.
 
 use std::collections::BTreeMap;
 
@@ -65,9 +66,10 @@ impl Runner {
         Ok(SegmentFiles { gone: job.gone.clone(), index_percent: Some(percent), ..files })
     }
 
-    /// Writes the index that a scan has built. A failure does not affect the scan's result.
+    /// Writes the content index that a scan has built. A failure does not affect the scan's result.
     ///
-    /// If a file has no signature, for example because a rule timed out on it, the index is left to an index job.
+    /// A file may lack its index signature, for example after a rule timed out. In that case nothing is written, and an
+    /// index job builds the index later.
     pub(in crate::job) async fn write_scanned_index(
         &self,
         job: &ScanJob,

@@ -1,5 +1,5 @@
-//! Detects content index false negatives by checking for findings in files that the index excluded but that were
-//! scanned anyway.
+//! Detects false negatives of the content index. Some files are scanned even though the index excluded them. A finding
+//! in such a file shows that the index was wrong.
 
 use std::collections::BTreeSet;
 
@@ -16,10 +16,11 @@ use crate::{
 };
 
 impl Runner {
-    /// Fails the job if a file that the index excluded has a finding, because the other exclusions may be wrong too.
+    /// Fails the job if the content index wrongly excluded a file that has a finding. The index's other exclusions may
+    /// be wrong too.
     ///
-    /// On failure, the prefilter is disabled for the matching unit, and the index is deleted so that the next scan
-    /// rebuilds it. The caller must then share the false negative with the cluster.
+    /// On failure, this function disables the prefilter for the matching rule unit. It also deletes the index, which
+    /// the next scan rebuilds. The caller must then share the false negative with the cluster.
     pub(in crate::job) async fn check_index(
         &self,
         job: &ScanJob,
@@ -36,7 +37,8 @@ impl Runner {
         Err(Verdict::Hindered("the content index excluded a matching file; the segment will be scanned again".into()))
     }
 
-    /// Disables the prefilter for each unit that matched an excluded file. Returns whether there is such a unit.
+    /// Disables the prefilter for each rule unit that matched a file excluded by the content index. Returns whether
+    /// there is such a unit.
     fn record_index_misses(&self, plan: &IndexPlan, prepared: &[PreparedTarget], scanned: &ScannedSegment) -> bool {
         let mut missed = BTreeSet::new();
         for FileResult { file, pass_targets, outcome } in &scanned.result.results {

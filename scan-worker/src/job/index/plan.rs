@@ -13,22 +13,25 @@ use crate::{
     pool::{SegmentFiles, plan::Pass},
 };
 
-/// One in this many excluded files is scanned anyway, to detect false negatives.
+/// Sampling rate for checking the content index. One in this many files excluded by the index is scanned anyway, to
+/// detect false negatives.
 const CHECK_EVERY: usize = 1024;
 
 /// A scan job's use of the content index.
 #[derive(Debug, Default)]
 pub(in crate::job) struct IndexPlan {
-    /// For each prepared target, the files that its new units cannot match. Empty if no index is used.
+    /// For each ruleset in the job, the files that cannot match the ruleset's new rules. Empty if no content index is
+    /// used.
     excluded: Vec<BTreeSet<FileOrdinal>>,
-    /// Whether the index that the leader announced is missing or damaged.
+    /// Whether the segment's content index is missing or damaged, although the leader reported that it exists.
     is_lost: bool,
     percent_to_build: Option<u8>,
     pub(super) is_written: bool,
 }
 
 impl Runner {
-    /// Queries the segment's index, if it has one. If that fails, no file is excluded.
+    /// Queries the segment's content index, if any, to find the files that the scan can skip. If the query fails, no
+    /// file is skipped.
     pub(in crate::job) async fn plan_index(
         &self,
         job: &ScanJob,
@@ -78,7 +81,8 @@ impl Runner {
 }
 
 impl IndexPlan {
-    /// Returns the size of the index that the scan should build, if any.
+    /// Returns the size of the content index to build, as a percentage of the files' size. Returns `None` if the scan
+    /// should not build an index.
     pub(in crate::job) fn percent_to_build(&self) -> Option<u8> {
         self.percent_to_build
     }
@@ -87,8 +91,8 @@ impl IndexPlan {
         self.excluded.get(target).is_some_and(|excluded| excluded.contains(&file))
     }
 
-    /// Removes a file from its pass if the index excludes it for all of the pass's targets. Returns the number of files
-    /// removed.
+    /// Removes files that need no scan from `passes`, and returns the number removed. A file is removed if the content
+    /// index excludes it for every ruleset that would scan it.
     ///
     /// Keeps a small sample of the excluded files to detect false negatives. `lease` seeds the sample.
     pub(in crate::job) fn restrict(&self, passes: &mut Vec<Pass>, lease: LeaseId) -> usize {
@@ -107,10 +111,11 @@ impl IndexPlan {
         removed
     }
 
-    /// Adds content index statistics to the result of the prepared target at position `target`.
+    /// Adds content index statistics to one ruleset's result. `target` is the ruleset's position among the job's loaded
+    /// rulesets.
     ///
-    /// To keep the count reproducible, a file counts as excluded even if it was read for another target or to check the
-    /// index.
+    /// An excluded file may still have been read, for another ruleset or to check the index. Such a file counts as
+    /// excluded, so that the count is reproducible.
     pub(in crate::job) fn report(&self, target: usize, mut merged: Merged) -> Merged {
         let Merged { rows, done, rule_failures: _ } = &mut merged;
         let not_clean: BTreeSet<_> =

@@ -1,4 +1,4 @@
-//! Answers queries from a stored index, and fetches only the rows that they need.
+//! Evaluates queries against a stored content index. Fetches only the index rows that the queries need.
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
@@ -16,10 +16,11 @@ use crate::pool::SegmentFiles;
 /// Largest gap between two rows that are fetched in one request. Transferring this many extra bytes costs as much as
 /// another request.
 const REQUEST_BYTES: u64 = 64 << 10;
-/// Minimum length of the first request, which covers the whole index of a small segment.
+/// Minimum size of the first read of a content index. For a small segment, this read covers the whole index.
 const FIRST_READ_BYTES: usize = 256 << 10;
 const CONCURRENT_READS: usize = 16;
-/// How many rows to fetch in each round of query evaluation. Most queries have no candidates left after 1 or 2 rounds.
+/// How many index rows to fetch in each round of query evaluation. Most queries have excluded every file after 1 or 2
+/// rounds.
 const ROUNDS: [Fetch; 3] = [Fetch::Few, Fetch::Few, Fetch::All];
 
 /// Returns, for each query, the files that must be read.

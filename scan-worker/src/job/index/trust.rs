@@ -11,12 +11,11 @@ use types::{Digest, FileOrdinal};
 use super::Error;
 use crate::{origin::Origin, pool::SegmentFiles};
 
-/// Returns the files that the index must not exclude.
+/// Returns the files that must be scanned because their content index signature may be stale.
 ///
-/// A file in a directory can be rewritten without changing its size or modification time, which makes its signature
-/// stale. Listings detect such rewrites by checking the file against its stored hash, so a signature built from content
-/// with that hash can be trusted. If there is no stored hash, the signature is trusted only if the file has not been
-/// touched since it was listed.
+/// A local file can be rewritten without changing its size or modification time. Listings detect such rewrites by
+/// comparing the file with its stored hash. A signature is therefore trusted if it was built from content with the
+/// stored hash. Without a stored hash, the signature is trusted only if the file is untouched since it was listed.
 ///
 /// Objects in a bucket need no such check, because their etag changes with their content.
 pub(super) async fn untrusted_files(
@@ -43,7 +42,7 @@ pub(super) async fn untrusted_files(
     Ok(untrusted)
 }
 
-/// Returns those of the `suspects` that may have changed since they were listed. Blocks.
+/// Returns the files in `suspects` that may have changed since they were listed. Blocks the calling thread.
 fn touched(files: &SegmentFiles, mut suspects: Vec<FileOrdinal>, ctimes: Option<&Ctimes>) -> Vec<FileOrdinal> {
     let entry = |file: &FileOrdinal| &files.manifest.files[file.0 as usize];
     let mut open = files.source.opener(suspects.iter().map(entry).collect(), files.max_file_bytes);

@@ -1,5 +1,5 @@
-//! Builds one target's findings and counts by merging scanner results with the previous version's findings. Does no
-//! I/O.
+//! Builds one ruleset's findings and counts for a segment. Merges new scanner results with the findings of the previous
+//! ruleset version. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,14 +32,14 @@ pub struct SegmentContext<'a> {
     pub now: Timestamp,
 }
 
-/// The previous version's results for the segment.
+/// The segment's results from the previous ruleset version.
 #[derive(Debug, Default)]
 pub struct Prior {
     pub rows: Vec<Finding>,
     pub rule_failures: Vec<RuleFailureRecord>,
 }
 
-/// The complete result of one target.
+/// The complete result of scanning a segment with one ruleset.
 #[derive(Debug, PartialEq)]
 pub struct Merged {
     pub rows: Vec<Finding>,
@@ -48,21 +48,23 @@ pub struct Merged {
     pub done: v1::ScanDone,
 }
 
-/// Error for planned files that have no result. They must never be counted as clean.
+/// Error for files that should have been scanned but have no result. Such files must never be counted as clean.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{files} files of the segment have no result")]
 pub struct MissingResults {
     pub files: usize,
 }
 
-/// Builds the result of the job's `index`th target.
+/// Builds the result of the ruleset at position `index` in the job.
 ///
-/// `planned` is the set of files to be scanned, and `prior` holds the previous version's findings. A prior row is
-/// reused on two conditions: its unit is in both versions, and its file was not rescanned with the full version. A file
-/// that is now an exception loses its rows, so that findings and counts agree. The target's hits are moved out of
-/// `results`, because there can be many and no other target needs them.
+/// `planned` is the set of files to be scanned, and `prior` holds the findings of the previous ruleset version. A prior
+/// finding is reused on two conditions: its rule unit is in both versions, and its file was not rescanned with all
+/// rules. If a file's outcome is now an exception, the file's findings are dropped, so that findings and counts agree.
 ///
-/// A file without findings is clean only if every rule completed and, if it is an archive, all of it was scanned.
+/// The ruleset's hits are moved out of `results` instead of copied. There can be many hits, and no other ruleset needs
+/// them.
+///
+/// A file without findings is clean only if every rule completed. An archive must also have been scanned completely.
 pub fn merge(
     segment: &SegmentContext<'_>,
     index: usize,
@@ -155,7 +157,7 @@ pub fn merge(
     Ok(Merged { rows, rule_failures: failures, done })
 }
 
-/// Returns the segment's archives after a scan that produced `reports`.
+/// Returns the segment's archive statistics, updated with the per-file `reports` from a scan.
 fn archives(
     target: &Target,
     delta: &Part,
@@ -173,9 +175,11 @@ fn archives(
     archives
 }
 
-/// Copies the `first_found` timestamp to each row from the prior row for the same file, member and rule, even if the
-/// prior row's timestamp is unknown. Rules are identified by namespace and name. Members are identified by path and
-/// content, because an archive can have several with the same name.
+/// Copies each finding's `first_found` timestamp from the earlier finding for the same file, archive member and rule.
+/// An unknown timestamp is copied too.
+///
+/// Rules are identified by namespace and name. Members are identified by path and content, because an archive can have
+/// several members with the same name.
 fn preserve_first_found(rows: &mut [Finding], prior: &[Finding]) {
     if rows.is_empty() {
         return;

@@ -1,4 +1,4 @@
-//! Divides a test's time and bytes between its corpora, and sizes its rounds.
+//! Divides a rule test's time and byte budgets among the tested corpora, and chooses how much to scan in each round.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 use super::files::SampledFile;
 
-/// Extra time that a running round gets to finish after the test's time limit.
+/// Extra time for a batch of files to finish scanning after the rule test's time limit.
 const GRACE_PERIOD: Duration = Duration::from_secs(3);
 const TARGET_ROUND_US: u64 = 200_000;
 /// Fixed overhead of a file, as an equivalent number of scanned bytes.
@@ -19,7 +19,7 @@ const MAX_ROUND_FILES: usize = 1024;
 pub(super) struct Budget {
     deadline: Instant,
     bytes: u64,
-    /// The shares of the corpora that have not started.
+    /// The total number of budget shares held by the corpora that have not been scanned yet.
     shares: u32,
     known_good_shares: u32,
 }
@@ -29,7 +29,7 @@ pub(super) struct Budget {
 pub(super) struct Allowance {
     stop_at: Instant,
     bytes: u64,
-    /// The time at which even a running round is abandoned.
+    /// The hard deadline, at which even a scan in progress is abandoned.
     pub(super) abort_at: Instant,
 }
 
@@ -48,7 +48,7 @@ impl Budget {
         Self { deadline: Instant::now() + time, bytes, shares, known_good_shares }
     }
 
-    /// Returns the allowance of the next corpus.
+    /// Returns the time and byte budget for the next corpus.
     pub(super) fn allot(&mut self, known_good: bool) -> Allowance {
         let (own, all) = (if known_good { self.known_good_shares } else { 1 }, self.shares.max(1));
         self.shares = self.shares.saturating_sub(own);
@@ -71,13 +71,13 @@ impl Allowance {
     }
 }
 
-/// The size limit of the next round, in bytes including per-file overhead. The first round has only one file, because
-/// the speed of the rules is unknown.
+/// The size limit for the next round (batch of files to scan), in bytes including per-file overhead. The first round
+/// has only one file, because the speed of the rules is not known yet.
 #[derive(Default)]
 pub(in crate::job) struct RoundSize(u64);
 
 impl RoundSize {
-    /// Splits off the next round, which has at least one file unless `files` is empty.
+    /// Splits the next batch to scan off the front of `files`. The batch has at least one file unless `files` is empty.
     pub(in crate::job) fn split<'f>(
         &mut self,
         files: &'f [SampledFile],

@@ -1,4 +1,4 @@
-//! Prepares the rules of a test for the pool.
+//! Prepares the draft rules of a rule test for the scanner pool.
 
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ pub(in crate::job) struct Draft {
 }
 
 impl Draft {
-    /// Analyzes an untrusted artifact, which can take seconds. Compiling is left to the scanner.
+    /// Analyzes an untrusted, encoded ruleset. The analysis can take seconds. The scanner process compiles the rules
+    /// later.
     pub(in crate::job) fn new(tenant: Tenant, artifact: &[u8]) -> Result<Self, String> {
         let invalid = |error: &dyn std::error::Error| format!("the rules are invalid: {error}");
         // Scanners cache programs by this digest. A pushed version with the same sources has a different digest.

@@ -21,7 +21,8 @@ const CONCURRENT_READS: usize = 32;
 
 pub(in crate::job) struct SampledFile {
     pub(in crate::job) entry: FileEntry,
-    /// The hash from an earlier scan. A hunt would not compute it again, so neither does the test.
+    /// The file's hash from an earlier scan. The rule test reuses the hash, because a real hunt would not recompute it
+    /// either.
     pub(in crate::job) sha256: Option<Digest>,
 }
 

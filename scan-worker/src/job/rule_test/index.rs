@@ -1,4 +1,4 @@
-//! Asks the content index how much of a sample a hunt would read, in total and for each rule.
+//! Uses the content index to estimate how much of a corpus sample a hunt would have to read, in total and per rule.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -15,9 +15,10 @@ use crate::{
     pool::SegmentFiles,
 };
 
-/// Time budget for the index estimates of all corpora in a test. No new segment is started once it is spent.
+/// Time budget for all content index estimates in a rule test. Once the budget is spent, no further segment is started.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
-/// Time after which the estimates are abandoned. Thousands of rules take seconds for one segment.
+/// Hard timeout for the content index estimates. With thousands of rules, the estimate for a single segment takes
+/// seconds.
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The sample of a corpus that has an index.
@@ -28,14 +29,16 @@ pub(super) struct IndexedSample {
     pub(super) segments: Vec<v1::SegmentSample>,
 }
 
-/// The running estimate for a sample, and the total size of each unit's candidate files.
+/// The running estimate of how much of a sample must be read. Includes, for each rule unit, the total size of the files
+/// that the content index does not exclude.
 struct Totals {
     estimate: v1::IndexEstimate,
     unit_bytes: Vec<u64>,
 }
 
 impl Runner {
-    /// Adds an estimate to the result of each sample, unless its corpus or all of its manifests cannot be read.
+    /// Adds a content index estimate to each sample's result. Skips a sample if its corpus is unreadable, or if none of
+    /// its manifests can be read.
     pub(super) async fn estimate_with_index(
         &self,
         units: Arc<Units>,
@@ -82,7 +85,8 @@ impl Runner {
 }
 
 impl Totals {
-    /// Adds a file. `found` is empty if its segment has no usable index.
+    /// Adds a file to the estimate. `found` holds the files that each content index query selected, and is empty if the
+    /// segment has no usable index.
     fn add(&mut self, files: &SegmentFiles, file: FileOrdinal, found: &[BTreeSet<FileOrdinal>]) {
         let size = files.manifest.files.get(file.0 as usize).map(|entry| entry.size);
         let Some(size) = size.filter(|size| *size <= files.max_file_bytes) else { return };

@@ -98,7 +98,8 @@ impl Runner {
         Ok(v1::TestRulesResponse { samples: results, matches, exceptions, costs: draft.costs(), ..Default::default() })
     }
 
-    /// Starts the scanner and compiles the rules by scanning an empty file, so that neither counts as scan time.
+    /// Scans an empty file to start the scanner and compile the rules. This keeps start-up and compilation out of the
+    /// measured scan time.
     pub(super) async fn compile(&self, draft: &Draft) -> Result<(), Failure> {
         let source = Origin::Uploaded(Upload::new(0).map_err(environment)?.finish());
         let entry = FileEntry { key: b"empty".to_vec(), size: 0, etag: String::new() };
@@ -180,7 +181,7 @@ pub(super) fn segment_files(source: &Origin, round: &[SampledFile], max_file_byt
     SegmentFiles::new(source.clone(), Arc::new(manifest), Some(hashes), max_file_bytes)
 }
 
-/// Names the largest file of a round.
+/// Describes a batch of files by the number of files and the path of the largest file.
 fn describe(source: &Origin, round: &[SampledFile]) -> String {
     let largest = round.iter().map(|file| &file.entry).max_by_key(|entry| entry.size);
     let path = corpus::display_key(&largest.map(|entry| source.path_of(entry)).unwrap_or_default());

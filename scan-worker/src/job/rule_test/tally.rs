@@ -32,8 +32,8 @@ pub(super) struct Tally {
 
 /// The matches to report, keyed by rank and then by arrival order. A rule's nth match in a corpus has rank n.
 ///
-/// When the map is full, the highest rank is dropped, so that a noisy rule or an early corpus cannot crowd out the
-/// others.
+/// When the map is full, the match with the highest rank is dropped. This keeps one noisy rule, or the first corpus
+/// scanned, from crowding out all other matches.
 type Listed = BTreeMap<(u64, u64), v1::SampleMatch>;
 
 impl Tally {
@@ -57,7 +57,7 @@ impl Tally {
         self.current.scanner_time_us += u64::try_from(time.as_micros()).unwrap_or_default();
     }
 
-    /// Adds the result of a round.
+    /// Adds the results of one scanned batch of files.
     pub(super) fn add(&mut self, source: &Origin, files: &[SampledFile], merged: Merged) {
         let incomplete = incomplete_files(&merged);
         let current = &mut self.current;
@@ -92,7 +92,7 @@ impl Tally {
     }
 }
 
-/// Returns the exception and reason of each file that has no result or a partial one.
+/// Returns the outcome and the reason for each file that was not scanned completely.
 pub(in crate::job) fn incomplete_files(merged: &Merged) -> BTreeMap<u32, v1::SampleException> {
     let Merged { rows: _, rule_failures, done } = merged;
     let mut files: BTreeMap<u32, v1::SampleException> = BTreeMap::new();

@@ -1,7 +1,8 @@
-//! Searches stored files for a string or a byte sequence, one page at a time.
+//! Searches stored files for a string or a byte sequence, one page of results at a time.
 //!
-//! The pattern becomes a draft rule. The content index selects the candidates, and the sandboxed scanner reads each of
-//! them, including the members of archives. A search needs no lease and writes nothing to storage.
+//! The search pattern is converted to a temporary YARA rule. The content index selects the files that may match. The
+//! sandboxed scanner then reads those files, including archive members. A search needs no lease and writes nothing to
+//! storage.
 
 mod page;
 
@@ -23,10 +24,11 @@ use crate::{origin::Origin, pool::Meter};
 
 /// Number of segments whose manifests and indexes are read concurrently, which hides the bucket's latency.
 const CONCURRENT_READS: usize = 8;
-/// Extra time that a running round gets to finish after the time limit. The leader waits 100 s for a page.
+/// Extra time for a batch of files to finish scanning after the search's time limit. The leader waits 100 s for a page
+/// of results.
 const GRACE_PERIOD: Duration = Duration::from_secs(80);
 
-/// A page that is being searched.
+/// The state of a search while it produces one page of results.
 struct Search<'r> {
     runner: &'r Runner,
     draft: &'r Draft,
@@ -41,7 +43,7 @@ struct Selection {
     /// The files to read, and their indexes in the manifest.
     candidates: Vec<SampledFile>,
     candidate_indexes: Vec<u32>,
-    /// The index and size of each file that the content index rules out.
+    /// The manifest position and size of each file that the content index excludes.
     excluded: Vec<(u32, u64)>,
 }
 
@@ -132,7 +134,8 @@ impl Search<'_> {
         Ok(selection)
     }
 
-    /// Reads at least one round of candidates. Returns the index of the first one that is left for the next page.
+    /// Scans the selected files in batches until the result page must end. Always scans at least one batch. Returns the
+    /// manifest position of the first file left for the next page, if any.
     async fn read(&self, selection: &Selection, size: &mut RoundSize, page: &mut Page) -> Result<Option<u32>, Failure> {
         let mut rest = selection.candidates.as_slice();
         while !rest.is_empty() {

@@ -13,8 +13,8 @@ use crate::{
     origin::Origin,
 };
 
-/// Number of matches at which a page is full. The remaining files of the current round still add at most one match
-/// each.
+/// Number of matches at which a page of search results is full. Each remaining file in the current batch can still add
+/// one match.
 const FULL_PAGE_MATCHES: usize = 1000;
 /// Maximum number of matches listed for one archive.
 const MAX_MATCHES_PER_FILE: usize = 100;
@@ -39,7 +39,7 @@ impl Page {
         self.response.matches.len() >= FULL_PAGE_MATCHES
     }
 
-    /// Adds the result of a round.
+    /// Adds the results of one scanned batch of files.
     pub(super) fn add(&mut self, source: &Origin, round: &[SampledFile], merged: Merged) {
         let incomplete = incomplete_files(&merged);
         self.counts.read_files += round.len().saturating_sub(incomplete.len()) as u64;
@@ -60,7 +60,7 @@ impl Page {
         }
     }
 
-    /// Adds a round that had to be abandoned.
+    /// Records a batch of files whose scan timed out.
     pub(super) fn add_timed_out(&mut self, source: &Origin, round: &[SampledFile]) {
         let exception = v1::SampleException { exception: v1::FileException::TimedOut.into(), ..Default::default() };
         round.iter().for_each(|file| self.add_unreadable(source, file, exception.clone()));
@@ -74,8 +74,8 @@ impl Page {
         }
     }
 
-    /// Moves the cursor to `next_file`, or to the next segment if it is `None`. Counts the `excluded` files before the
-    /// new position.
+    /// Sets the start of the next page to `next_file`, or to the next segment if `next_file` is `None`. Counts the
+    /// `excluded` files that precede the new position.
     pub(super) fn advance(&mut self, segment: &v1::SearchSegment, next_file: Option<u32>, excluded: &[(u32, u64)]) {
         for (_, bytes) in excluded.iter().take_while(|(file, _)| next_file.is_none_or(|next| *file < next)) {
             self.counts.excluded_files += 1;

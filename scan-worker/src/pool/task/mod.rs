@@ -24,15 +24,15 @@ use super::{
 };
 use steals::Steal;
 
-/// Number of times that compiling a program may crash a scanner before the task stops retrying the program.
+/// Maximum number of scanner crashes while compiling the same rules. After that, the task stops retrying those rules.
 const MAX_LOAD_CRASHES: u32 = 2;
 
-/// The scan of one segment, shared by all slots: its queued files, files in flight and results.
+/// The state of one segment's scan: queued files, files in flight and results. All scanner threads share this state.
 #[derive(Debug)]
 pub struct Task {
     pub owner: TaskOwner,
     pub files: SegmentFiles,
-    /// Indexed by target.
+    /// The rules of each ruleset, indexed by the ruleset's position in the job.
     parts: Vec<TargetParts>,
     state: Mutex<State>,
 }
@@ -47,7 +47,8 @@ pub struct TaskOwner {
     pub lease: Option<LeaseId>,
 }
 
-/// The rules of one target: its new units, and the full version for files without a previous result.
+/// The two sets of rules that a job may run for one ruleset. The new rules run on files that have a previous result.
+/// The full ruleset runs on all other files.
 #[derive(Clone, Debug)]
 pub struct TargetParts {
     pub delta: Arc<Part>,
@@ -56,7 +57,7 @@ pub struct TargetParts {
 }
 
 impl TargetParts {
-    /// Returns the part that runs for `pass_target`.
+    /// Returns the full ruleset or only its new rules, as `pass_target` specifies.
     pub fn part(&self, pass_target: &PassTarget) -> &Arc<Part> {
         if pass_target.full {
             self.full.as_ref().expect("the full version is loaded if a file has no previous result")
@@ -65,12 +66,12 @@ impl TargetParts {
         }
     }
 
-    /// Returns the parts that are loaded.
+    /// Returns the ruleset's new rules, and also the full ruleset if it is loaded.
     pub fn loaded(&self) -> impl Iterator<Item = &Arc<Part>> {
         std::iter::once(&self.delta).chain(&self.full)
     }
 
-    /// Returns the compile error of a loaded part, once a scanner has reported one.
+    /// Returns the compile error of the new rules or the full ruleset, once a scanner has reported an error.
     pub fn failure(&self) -> Option<&String> {
         self.loaded().find_map(|part| part.failure.get())
     }
@@ -80,23 +81,24 @@ impl TargetParts {
 struct State {
     passes: Vec<PassState>,
     queue: VecDeque<Work>,
-    /// Oldest first.
+    /// The groups of files that other workers have stolen, oldest first.
     steals: Vec<Steal>,
     in_flight: usize,
     /// Number of member hashes in `result`.
     member_hashes: usize,
     result: TaskResult,
-    /// Taken when the task finishes or is cancelled.
+    /// The sender for the task's result. Becomes `None` when the task finishes or is cancelled.
     done: Option<oneshot::Sender<TaskResult>>,
 }
 
 #[derive(Debug)]
 struct PassState {
-    /// One per part of the program, in the same order.
+    /// The rulesets to run, in the same order as in the compiled program.
     pass_targets: Arc<[PassTarget]>,
     program: Arc<Program>,
     load_crashes: u32,
-    /// Whether the pass's results are still needed. A pass that is needed but has no targets only computes hashes.
+    /// Whether results are still needed for this group of files. If results are needed but there are no rulesets to
+    /// run, the files are only hashed.
     is_needed: bool,
 }
 
@@ -113,7 +115,7 @@ enum Work {
     },
 }
 
-/// Files for one scanner, in one message.
+/// A group of files that is sent to one scanner in a single message.
 #[derive(Debug)]
 pub struct Batch {
     pub task: Arc<Task>,
@@ -136,8 +138,8 @@ impl Task {
         Self::resume(owner, files, parts, passes, TaskResult::new(budget))
     }
 
-    /// Creates a task that adds to the result of an `earlier` task. The earlier task scanned different files for the
-    /// same targets.
+    /// Creates a task that adds to the result of an `earlier` task. The earlier task scanned different files with the
+    /// same rulesets.
     pub fn resume(
         owner: TaskOwner,
         files: SegmentFiles,
@@ -169,8 +171,8 @@ impl Task {
         (task, result)
     }
 
-    /// Takes the next batch of queued files, if any. The batch has at least one file, and gets more files only within
-    /// the limit `weight`.
+    /// Takes the next batch of queued files, if any. `weight` limits the batch's size in bytes to scan, but a batch
+    /// always has at least one file.
     pub(super) fn take_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
         let (pass, files, isolated) = match state.queue.front_mut()? {
@@ -209,7 +211,7 @@ impl Task {
         files.drain(..count).collect()
     }
 
-    /// Requeues files that were not started, or whose results were lost with their scanner.
+    /// Requeues files that were not started, or whose results were lost when a scanner died.
     pub(super) fn requeue(&self, pass: usize, files: Vec<FileOrdinal>) {
         let mut state = self.lock();
         state.in_flight -= files.len();
@@ -241,7 +243,7 @@ impl Task {
         self.finish_if_done(&mut state);
     }
 
-    /// Fails the targets whose rules do not compile, and continues with the others.
+    /// Marks the rulesets that do not compile as failed, and continues scanning with the other rulesets.
     pub(super) fn rules_failed(&self, batch: Batch, failures: &[CompileFailure]) {
         let Batch { task: _, pass, pass_targets, program, files, isolated: _ } = batch;
         let mut state = self.lock();
@@ -319,7 +321,8 @@ impl Task {
 }
 
 impl State {
-    /// Queues work at the front, unless all targets of its pass have failed or the task has failed or ended.
+    /// Adds files to the front of the queue. Does nothing if all rulesets for those files have failed, or if the task
+    /// has failed or ended.
     fn push_front(&mut self, work: Work) {
         let (Work::Files { pass, .. } | Work::Isolated { pass, .. }) = &work;
         let wanted = self.passes[*pass].is_needed && self.result.transient_failure.is_none() && self.done.is_some();
@@ -328,7 +331,7 @@ impl State {
         }
     }
 
-    /// Requeues files so that each target of the pass scans them separately.
+    /// Requeues files to be scanned with one ruleset at a time, instead of with all rulesets of `pass` together.
     fn split(&mut self, pass: usize, files: Vec<FileOrdinal>, parts: &[TargetParts]) {
         let pass_targets = Arc::clone(&self.passes[pass].pass_targets);
         for pass_target in pass_targets.iter().copied() {

@@ -17,19 +17,20 @@ use crate::{
 
 const TOO_MANY_FINDINGS: &str =
     "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
-/// Number of member hashes after which a task starts no more files. Their lookups take about 40 MB.
+/// Limit on the archive member hashes that a task collects. At the limit, the task starts no more files. Looking up
+/// this many hashes in datasets takes about 40 MB.
 const ENOUGH_MEMBER_HASHES: usize = 100_000;
 
-/// The result of a task.
+/// The result of scanning a segment's files in the scanner pool.
 ///
-/// A task that hashes members may end before all its files have a result.
+/// A task that hashes archive members stops at a limit on the number of hashes, so some files may have no result.
 #[derive(Debug, Default)]
 pub struct TaskResult {
     pub results: Vec<FileResult>,
-    /// Failed targets, such as those whose rules do not compile, with the reason.
+    /// The reason why each failed ruleset failed, such as a compile error. Keyed by the ruleset's index in the job.
     pub failed: BTreeMap<usize, String>,
-    /// The targets that failed only because their findings and those of other targets together exceeded the budget.
-    /// They should be retried.
+    /// The rulesets that failed only because the combined findings of all rulesets exceeded the memory budget. These
+    /// rulesets should be retried.
     pub over_budget: BTreeSet<usize>,
     /// A transient failure, which invalidates the whole result.
     pub transient_failure: Option<String>,
@@ -57,11 +58,11 @@ impl TaskResult {
     }
 }
 
-/// The result of one file in one pass.
+/// The result of scanning one file once, with one or more rulesets.
 #[derive(Debug)]
 pub struct FileResult {
     pub file: FileOrdinal,
-    /// The targets that the result applies to. A hit's `part` is an index into this list.
+    /// The rulesets that the file was scanned with. A hit's `part` is an index into this list.
     pub pass_targets: Arc<[PassTarget]>,
     pub outcome: FileOutcome,
 }
@@ -107,7 +108,8 @@ impl From<&FileOutcome> for Outcome {
 }
 
 impl Task {
-    /// Keeps the encoded signature of a file that is in flight, if it is valid and was requested.
+    /// Stores the content index signature that a scanner built for a file. Ignores the signature if it is invalid or
+    /// was not requested.
     pub(in crate::pool) fn record_signature(&self, file: FileOrdinal, encoded: &[u8]) {
         let decode = |percent| Signature::decode(encoded, self.files.size(file), percent);
         if let Some(signature) = self.files.index_percent.and_then(decode) {
@@ -146,8 +148,9 @@ impl State {
         }
     }
 
-    /// Counts a file's member hashes, and stops handing out files once there are enough. Returns `false` if the hashes
-    /// do not fit, which can happen to files that were already in flight.
+    /// Adds a file's archive member hashes to the task's count. Once the count reaches its limit, the task starts no
+    /// more files. Returns `false` if these hashes do not fit, which can happen for a file that was already being
+    /// scanned.
     fn admit_member_hashes(&mut self, count: usize) -> bool {
         let fits = self.member_hashes + count <= MAX_MEMBER_HASHES;
         if fits {

@@ -1,7 +1,8 @@
-//! Tracks files that other workers have stolen from a task.
+//! Tracks the files that other workers have taken from a task by work stealing.
 //!
-//! Stolen files stay in the task, behind all its other files. A stolen file gets the thief's result, unless an idle
-//! local scanner takes the file back first. A task therefore never waits for a thief, and no file gets two results.
+//! Stolen files stay queued in the task, behind all other files. A stolen file gets the other worker's result, unless
+//! an idle local scanner takes the file back first. A task therefore never waits for another worker, and no file gets
+//! two results.
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -19,37 +20,38 @@ use crate::pool::ScannedArchive;
 pub(super) struct Steal {
     id: u64,
     pub(super) pass: usize,
-    /// The pass's targets at the time of the steal. A hit's `part` is an index into this list.
+    /// The rulesets to run on the files, as of the time when the files were stolen. A hit's `part` is an index into
+    /// this list.
     pass_targets: Arc<[PassTarget]>,
     /// Files that have no result and have not been started locally. Never empty.
     pub(super) files: VecDeque<FileOrdinal>,
-    /// Whether the thief responded without results for these files.
+    /// Whether the worker that stole these files responded without results for them.
     is_returned: bool,
 }
 
-/// Files for a thief, and the program to scan them with.
+/// Files offered to another worker for work stealing, and the rules to scan them with.
 #[derive(Debug)]
 pub struct StealOffer {
     pub task: Arc<Task>,
-    /// The steal's ID, which the thief returns with its results.
+    /// The ID of this offer. The other worker returns the ID with its results.
     pub steal_id: u64,
     pub program: Arc<Program>,
     pub files: Vec<FileOrdinal>,
 }
 
-/// A thief's result for a file on which every rule completed.
+/// Another worker's result for a stolen file. Every rule ran to completion on the file.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct StolenFileResult {
     pub file: FileOrdinal,
     pub sha256: Option<Digest>,
-    /// Each hit refers to its part by its index in [`StealOffer::program`].
+    /// The rule hits. Each hit's `part` is the index of its ruleset in [`StealOffer::program`].
     pub hits: Vec<Hit>,
     /// `None` unless the file was opened as an archive.
     pub archive: Option<ArchiveReport>,
 }
 
 impl Task {
-    /// Returns the weight of the files that are neither started nor stolen, in scanned bytes.
+    /// Returns the amount of work that is neither started nor stolen, in bytes to scan.
     pub(in crate::pool) fn spare_weight(&self) -> u64 {
         let state = self.lock();
         let files = state.queue.iter().filter_map(|queued| match queued {
@@ -59,8 +61,8 @@ impl Task {
         files.flatten().map(|file| self.files.weight(*file)).fold(0, u64::saturating_add)
     }
 
-    /// Offers files from the back of the queue to a thief. Takes files until their total weight reaches `weight` or
-    /// their pass has no more files there.
+    /// Offers files from the back of the queue to another worker. Takes files until they total `weight` bytes to scan.
+    /// Stops early at a file that needs a different set of rules.
     pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
         let mut state = self.lock();
         let Work::Files { pass, files: queued } = state.queue.back_mut()? else { return None };
@@ -84,8 +86,8 @@ impl Task {
         Some(offer)
     }
 
-    /// Accepts a thief's results for the files that have not been reclaimed, and returns the number of accepted
-    /// results.
+    /// Accepts another worker's results for stolen files, and returns the number accepted. Ignores results for files
+    /// that a local scanner has taken back.
     pub(in crate::pool) fn complete_steal(&self, steal_id: u64, results: Vec<StolenFileResult>) -> usize {
         let mut state = self.lock();
         let Some(index) = state.steals.iter().position(|offer| offer.id == steal_id) else { return 0 };
@@ -107,8 +109,8 @@ impl Task {
         count
     }
 
-    /// Takes stolen files back for a local scanner. Prefers files returned without a result, then the oldest steal,
-    /// whose thief is the most likely to have failed.
+    /// Takes stolen files back for a local scanner. Prefers files that another worker returned without a result.
+    /// Otherwise takes the files that were stolen first, because their worker is the most likely to have failed.
     pub(in crate::pool) fn reclaim_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
         let index = state.steals.iter().position(|steal| steal.is_returned).unwrap_or(0);

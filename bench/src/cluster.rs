@@ -92,7 +92,7 @@ pub(crate) struct CpuByRole {
     pub(crate) orchestrator: Cpu,
     pub(crate) supervisor: Cpu,
     pub(crate) scanners: Cpu,
-    /// `dragnet rules push` and `dragnet hunt watch`.
+    /// CPU time of `dragnet rules push` and `dragnet hunt watch`.
     pub(crate) commands: Cpu,
 }
 
@@ -133,8 +133,8 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Adds one corpus per directory. The listing interval is long enough that each is listed only once.
-    /// Archives are not opened, because the peers do not open them.
+    /// Adds one corpus per directory. The listing interval is long enough that each corpus is listed only once.
+    /// Archives are not unpacked, because the tools that Dragnet is compared with do not unpack archives.
     pub(crate) fn add_corpora(&self, name: &str, dirs: &[PathBuf]) -> Result<Corpora> {
         let mut names = Vec::new();
         for (number, dir) in dirs.iter().enumerate() {
@@ -212,7 +212,7 @@ impl Cluster {
         peak_memory(self.worker.id())
     }
 
-    /// Retires a ruleset, so that it does not compete with the next one for the worker.
+    /// Retires a ruleset, so that its jobs do not compete with the next ruleset's jobs for the worker.
     pub(crate) fn retire(&self, ruleset: &str) -> Result<()> {
         self.dragnet(&["rules", "retire", ruleset]).map(drop)
     }
@@ -320,7 +320,7 @@ impl CpuByRole {
     }
 }
 
-/// A child process and its log file. It is terminated on drop.
+/// A child process and its log file. The process is terminated on drop.
 pub(crate) struct ChildProcess {
     child: Child,
     log: PathBuf,

@@ -37,7 +37,7 @@ pub(crate) struct Args {
     files: Vec<u32>,
 }
 
-/// Medians of several hunts, each with a new ruleset.
+/// Median measurements over several hunts. Each hunt uses a new ruleset.
 struct Hunts {
     milliseconds: f64,
     cpu_seconds: f64,

@@ -123,7 +123,8 @@ fn measure_idle(cluster: &Cluster, seconds: u32) -> Result<f64> {
     Ok((used()? - before).seconds() / f64::from(seconds) * 100.0)
 }
 
-/// Adds files all over the key space, and returns their latencies in milliseconds, sorted.
+/// Adds files at paths spread across the corpus. Returns the time from each new file to its alert, in milliseconds,
+/// sorted.
 fn measure_latencies(cluster: &Cluster, dir: &Path, files: u32, samples: u32, receiver: &Receiver) -> Result<Vec<f64>> {
     println!("adding {samples} files, one at a time");
     let mut written = Vec::new();

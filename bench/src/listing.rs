@@ -1,4 +1,5 @@
-//! Measures the listing of a large directory: its time against `find`, the worker's memory, and the idle cost.
+//! Benchmarks the listing of a large directory: the duration compared with `find`, the worker's memory, and idle CPU
+//! use.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -51,7 +52,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Adds the rows for one size, and returns the worker's peak memory in MiB.
+/// Measures a corpus of `files` files and appends the results to `rows`. Returns the worker's peak memory in MiB.
 fn measure(args: &Args, files: u32, rows: &mut Vec<Row>) -> Result<f64> {
     println!("creating and listing {files} files");
     let dir = tempfile::tempdir().context("failed to create a temporary directory")?;
@@ -91,7 +92,8 @@ fn measure(args: &Args, files: u32, rows: &mut Vec<Row>) -> Result<f64> {
     Ok(peak)
 }
 
-/// Runs `find` with the fields that a listing reads. It uses one thread, so its time is also its CPU time.
+/// Runs `find` to read the same file attributes as a corpus listing. `find` is single-threaded, so its elapsed time
+/// also serves as its CPU time.
 fn find(root: &Path) -> Result<()> {
     let mut command = Command::new("find");
     command.arg(root).args(["-type", "f", "-printf", "%i %s %T@ %C@ %P\n"]).stdout(Stdio::null());

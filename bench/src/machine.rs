@@ -60,8 +60,8 @@ pub(crate) fn pinned_to<T>(cores: &CpuSet, work: impl FnOnce() -> T) -> Result<T
     Ok(result)
 }
 
-/// Runs `work` while `processes` have real-time priority, so that other programs cannot delay them. Returns `None` if
-/// that is not permitted.
+/// Runs `work` while `processes` have real-time priority, so that other programs cannot delay those processes. Returns
+/// `None` if setting real-time priority is not permitted.
 pub(crate) fn with_realtime_priority<T>(processes: &[u32], work: impl FnOnce() -> T) -> Result<Option<T>> {
     let set = |policy: &str, priority: &str| {
         processes.iter().try_fold(true, |permitted, process| {

@@ -70,14 +70,14 @@ impl Sum for Cpu {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Process {
     parent: u32,
-    /// CPU time of all its threads.
+    /// CPU time of all threads of the process.
     pub(crate) own: Cpu,
-    /// CPU time of its children that have exited.
+    /// CPU time of the process's exited children.
     pub(crate) exited_children: Cpu,
 }
 
-/// Returns the total CPU time of this process's exited children. Sample it before and after a child to measure that
-/// child.
+/// Returns the total CPU time of this process's exited children. To measure one child, call this function before and
+/// after running the child.
 pub(crate) fn exited_children() -> Result<Cpu> {
     let stat = fs::read_to_string("/proc/self/stat").context("failed to read /proc/self/stat")?;
     Ok(parse(&stat).context("failed to parse /proc/self/stat")?.exited_children)

@@ -15,7 +15,7 @@ pub(crate) struct Row {
     /// Dragnet's result, or `None` if the measurement was skipped. In that case, the `what` field gives the reason.
     pub(crate) ours: Option<f64>,
     pub(crate) peer: Option<f64>,
-    /// Dragnet's advantage over the peer. Above 1 always means that Dragnet is better.
+    /// Dragnet's advantage over the baseline program, as a factor. A value above 1 always means that Dragnet is better.
     pub(crate) ratio: Option<f64>,
     /// The target as text, such as `ratio >= 3`.
     pub(crate) target: Option<String>,
@@ -39,7 +39,7 @@ impl Row {
         Self { what: label, unit, ours: Some(ours), peer: Some(peer), ratio: Some(ratio), target: None, met: None }
     }
 
-    /// Creates a row without a peer.
+    /// Creates a report row for a measurement that has no baseline to compare with.
     pub(crate) fn standalone(label: &str, unit: &str, ours: f64) -> Self {
         Self { unit: unit.to_owned(), ours: Some(ours), ..Self::skipped(label) }
     }
@@ -50,7 +50,7 @@ impl Row {
         Self { what: reason.to_owned(), unit, ours: None, peer: None, ratio: None, target: None, met: None }
     }
 
-    /// Creates a row whose target is that both values are equal.
+    /// Creates a report row that meets its target only if `ours` equals `peer`.
     pub(crate) fn expect_equal(label: &str, unit: &str, ours: u64, peer: u64) -> Self {
         #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^53")]
         let (ours_shown, peer_shown) = (ours as f64, peer as f64);

@@ -23,7 +23,7 @@ use crate::report::{Better, Report, Row};
 
 const TARGET_LATENCY_MS: f64 = 1000.0;
 const TARGET_FINDINGS_PER_SECOND: f64 = 5000.0;
-/// The largest backlog may take 10% more memory than the smallest.
+/// Target for the ratio of memory use: the largest alert backlog may take 10% more memory than the smallest.
 const TARGET_MEMORY_RATIO: f64 = 1.0 / 1.1;
 /// The formats and batch sizes whose throughput is measured.
 const DELIVERIES: [(&str, u32); 5] = [("json", 100), ("ocsf", 100), ("ecs", 100), ("splunk-hec", 100), ("json", 1)];
@@ -83,7 +83,7 @@ pub(crate) fn run(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Starts a cluster, and hunts until `findings` alerts are pending at the destination `down`.
+/// Starts a cluster, and runs a hunt until `findings` alerts are pending for the alert destination named `down`.
 fn start_with_backlog(receiver: &Receiver, rules: &Path, dirs: &[PathBuf], findings: u32) -> Result<Cluster> {
     println!("hunting for {findings} findings while the receiver is unavailable");
     let cluster = Cluster::start(machine::cores()?, &[])?;
@@ -99,7 +99,7 @@ fn memory(cluster: &Cluster) -> Result<[(&'static str, f64); 2]> {
     Ok([("peak", peak_memory(pid)?), ("anonymous", anonymous_memory(pid)?)])
 }
 
-/// Measures the time from each finding's log entry to its arrival at the receiver.
+/// Measures the time from each finding's Raft log entry until the finding's alert arrives at the receiver.
 fn measure_latency(receiver: &Receiver, samples: u32) -> Result<Row> {
     println!("adding {samples} files, one at a time");
     let dir = tempfile::tempdir().context("failed to create a temporary directory")?;

@@ -25,8 +25,8 @@ use crate::{
 };
 
 const JOBS_PER_SECOND: u32 = 200;
-/// Number of files per segment, kept small so that copying is quick. This does not shrink the tenant's replicated
-/// state, whose size depends only on the number of segments.
+/// Number of files per segment, kept small so that copying is quick. The tenant's replicated state is still full-sized,
+/// because the size of that state depends only on the number of segments.
 const FILES_PER_SEGMENT: u32 = 16;
 /// Time for which jobs run before each move.
 const RUN_UP: Duration = Duration::from_millis(500);
@@ -65,7 +65,7 @@ pub(super) async fn measure(site: &Site, args: &Args) -> Result<Vec<Row>> {
     ])
 }
 
-/// Returns the duration of each move's write fence, in milliseconds.
+/// Moves the tenant `moves` times. Returns how long each move blocked writes (the write fence), in milliseconds.
 async fn move_repeatedly(site: &Site, moves: u32) -> Result<Vec<f64>> {
     let mut fences = Vec::new();
     for (number, target) in (0..moves).zip(site.cells.iter().cycle().skip(1)) {

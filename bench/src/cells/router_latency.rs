@@ -15,7 +15,7 @@ use super::{
 };
 use crate::report::{Row, median};
 
-/// Calls on each connection before the measurement.
+/// Number of warm-up calls on each connection before the measurement.
 const WARM_UP_CALLS: usize = 20;
 
 pub(super) async fn measure(site: &Site, args: &Args) -> Result<Vec<Row>> {

@@ -55,7 +55,8 @@ impl Cell {
 }
 
 impl Drop for Cell {
-    /// Kills the members. In a graceful shutdown, they would wait to hand over leadership.
+    /// Kills the cell's orchestrators. A graceful shutdown would be slower, because they would wait to hand over
+    /// leadership.
     fn drop(&mut self) {
         for address in self.members.addresses.clone() {
             _ = self.members.kill(&address); // it may have exited

@@ -1,4 +1,5 @@
-//! Creates a tenant whose files do not exist, but whose manifests, hashes and findings are stored like real ones.
+//! Creates a synthetic tenant. The tenant's files do not exist, but their manifests, hashes and findings are stored as
+//! usual.
 
 use std::{fs, path::Path, time::Duration};
 

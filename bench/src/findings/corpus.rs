@@ -42,8 +42,8 @@ fn rule(number: u32) -> String {
     )
 }
 
-/// Returns the string of 12 hex digits that a rule searches for. Markers have no common prefix, because that would make
-/// the rules slow.
+/// Returns a rule's marker: the string of 12 hex digits that the rule searches for. Markers have no common prefix,
+/// because a common prefix would make the rules slow.
 fn marker(rule: u32) -> String {
     types::Digest::of(&rule.to_le_bytes()).short()
 }

@@ -106,7 +106,7 @@ fn measure_query(query: &Query, server: &Server, database: &Database, requests: 
         .with_ours_below(TARGET_MS))
 }
 
-/// Times `dragnet findings --rule` with its index, against the same command without it.
+/// Times `dragnet findings --rule` with and without the findings index.
 fn measure_command(cluster: &str, cache: &Path) -> Result<Vec<Row>> {
     let run = |rule: &str, flags: &[&str]| {
         let mut command = Command::new(binary_dir()?.join("dragnet"));

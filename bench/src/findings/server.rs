@@ -55,7 +55,8 @@ impl Server {
         Ok(Self { cookie: cookie.context("the login set no cookie")?.to_owned(), ..server })
     }
 
-    /// Requests the first page until nothing is pending, as the UI does. Returns the number of findings.
+    /// Polls the first page of findings, as the UI does, until the server's index is complete. Returns the number of
+    /// findings.
     pub(super) fn wait_for_index(&self) -> Result<u64> {
         let deadline = Instant::now() + TIMEOUT;
         loop {

@@ -1,4 +1,4 @@
-//! The peer: a SQLite database with an index for each filter and facet.
+//! The baseline for the findings benchmark: a SQLite database with an index for each filter and facet.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! Times hunts with one rule on a bucket, with and without the index. The cluster's storage is in the bucket too.
+//! Times single-rule hunts over an S3 bucket, with and without the content index. The cluster also stores its own data
+//! in the bucket.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ const FIRST_RULE: &str = r#"rule first { strings: $a = "Free Software Foundation
 
 /// The measurements of one cluster, in seconds.
 struct Hunts {
-    /// The first scan, which hashes the files and builds the index.
+    /// Duration of the first scan, which hashes the files and builds the content index.
     first: f64,
     times: Vec<f64>,
     matched: u64,

@@ -43,7 +43,7 @@ pub(super) fn measure(files: &[Sample], units: &Arc<Units>) -> Result<Vec<Row>> 
     Ok(rows)
 }
 
-/// Splits the files as a listing would.
+/// Splits the files into segments, as a corpus listing would.
 fn segments(mut files: &[Sample]) -> Vec<&[Sample]> {
     let mut segments = Vec::new();
     while !files.is_empty() {

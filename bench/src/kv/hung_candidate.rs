@@ -1,4 +1,6 @@
-//! Benchmarks the worker's dataset lookups while the dark read candidate (the second server) is not responding.
+//! Benchmarks the worker's dataset lookups when dark reads go to a hung server.
+//!
+//! A dark read repeats a lookup on a second server (the candidate), only to compare the replies.
 
 #![expect(clippy::disallowed_types, reason = "benchmarks measure real time")]
 
@@ -20,7 +22,7 @@ use crate::machine::{client_cores, pinned_to};
 use crate::report::Row;
 
 const DATASET: &str = "facts";
-/// Time after which the two clients alternate.
+/// Time for which one client sends lookups before the other client takes its turn.
 const TURN: Duration = Duration::from_millis(50);
 
 impl Bench<'_> {
@@ -57,7 +59,8 @@ impl Bench<'_> {
     }
 }
 
-/// A closed loop of lookups that alternates between a client without the candidate and one with it.
+/// A closed loop of dataset lookups that alternates between two clients. Only one client repeats its lookups on the
+/// hung candidate server.
 struct Lookups {
     current: SocketAddr,
     candidate: SocketAddr,
@@ -71,10 +74,10 @@ struct Lookups {
 }
 
 impl Lookups {
-    /// Returns the p99 in microseconds without and with the candidate.
+    /// Returns the p99 lookup latency in microseconds, first without and then with the hung candidate server.
     ///
-    /// All samples are pooled, because the client passes through phases that a median of rounds would hide: its queue
-    /// fills, requests time out, and the circuit breaker opens.
+    /// The client passes through phases: its queue fills, requests time out, and the circuit breaker opens. A median
+    /// over rounds would hide these phases, so all samples are pooled.
     async fn p99s(self) -> Result<[f64; 2]> {
         let Self { current, candidate, file, keys: key_count, batch, time } = self;
         let name: Name = DATASET.parse()?;

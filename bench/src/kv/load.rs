@@ -63,7 +63,7 @@ pub(crate) struct Outcome {
     pub(crate) seconds: f64,
     /// Number of error replies, unexpected hits and unexpected misses.
     pub(crate) failed: u64,
-    /// The completion time, relative to the start, and the latency of each batch, in completion order.
+    /// The latency and completion time of each batch, in completion order. Times are relative to the start of the run.
     pub(crate) completions: Vec<Completion>,
 }
 
@@ -71,7 +71,8 @@ pub(crate) struct Outcome {
 pub(crate) struct Completion {
     pub(crate) at_us: u32,
     pub(crate) latency_us: u32,
-    /// The version marker of the batch's last hit, or 0 if it had no hits.
+    /// First byte of the last value returned for the batch, which identifies the dataset version. 0 if no key was
+    /// found.
     pub(crate) version: u8,
 }
 
@@ -220,7 +221,8 @@ struct Client {
     stream: TcpStream,
     sent: VecDeque<Batch>,
     received: Vec<u8>,
-    /// Number of replies received for the oldest batch. `version` is the marker of its last hit.
+    /// Number of replies received for the oldest in-flight batch. The `version` field identifies the dataset version of
+    /// the last value in those replies.
     replies: usize,
     version: u8,
 }

@@ -15,7 +15,7 @@ use testkit::Rng;
 use super::SEED;
 use super::data::{KEY_BYTES, VALUE_BYTES, Version, write_key, write_value};
 
-/// Rows per file, which gives about 64 MB, the size that Spark's rebalancing aims for.
+/// Number of rows per Parquet file. This gives files of about 64 MB, which is the target size of Spark's rebalancing.
 const FILE_ROWS: usize = 300_000;
 
 /// Writes `keys` rows to the new directory `dir`, and returns the paths of the Parquet files.

@@ -57,7 +57,8 @@ impl Server {
         Self::start(command, address, &dir.join("kv-server.log"))
     }
 
-    /// Starts `dragnet shadow` for the dataset `facts`, with the percentages in `file`.
+    /// Starts `dragnet shadow` for the dataset `facts`. `file` configures the percentages of requests that go to
+    /// `candidate`.
     pub(crate) fn shadow(dragnet: &Path, current: SocketAddr, candidate: SocketAddr, file: &Path) -> Result<Self> {
         let address = free_address()?;
         let mut command = Command::new(dragnet);
@@ -97,7 +98,8 @@ impl Server {
         }
     }
 
-    /// Starts an empty Redis and waits only until it listens, since it has no key to probe.
+    /// Starts an empty Redis and waits until its port is open. The usual readiness check reads a key, and this server
+    /// has no keys.
     pub(crate) fn empty_redis(dir: &Path) -> Result<Self> {
         let address = free_address()?;
         let mut command = redis(address, dir);

@@ -25,7 +25,7 @@ use crate::report::{Better, Row, median};
 
 /// Timeout for writing or loading a snapshot of all keys.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(600);
-/// Maximum number of startup measurements. Each takes Redis 15 s, and they vary little.
+/// Maximum number of startup measurements. Redis takes 15 s for each start, and the times vary little.
 const MAX_STARTS: u32 = 3;
 /// Timeout for fetching, verifying and serving a new version under load.
 const SWITCH_TIMEOUT: Duration = Duration::from_secs(600);

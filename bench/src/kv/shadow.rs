@@ -23,7 +23,8 @@ struct Round {
 }
 
 impl Bench<'_> {
-    /// Sends requests alternately to Redis and through a proxy, and reports the median of the rounds' differences.
+    /// Measures latency in alternating rounds, directly to Redis and through the shadow proxy. Reports the median
+    /// difference.
     pub(super) fn shadow(&self) -> Result<Vec<Row>> {
         let (current, candidate) = (self.small_redis("current")?, self.small_redis("candidate")?);
         let file = self.dir.join("shadow.yaml");

@@ -1,7 +1,7 @@
 //! Benchmarks the operator, installed with helm on a local 3-node cluster.
 //!
-//! There is no peer, because no other operator does comparable work. Times are measured as a kubectl user would see
-//! them.
+//! There is no baseline program, because no other operator does comparable work. Times are measured as a kubectl user
+//! would see them.
 
 mod metrics;
 
@@ -25,12 +25,12 @@ use crate::report::{Report, Row};
 const NAME: &str = "dragnet-bench";
 const NAMESPACE: &str = "bench";
 const MANY_NAMESPACE: &str = "bench-many";
-/// Timeout for each step, far above what any takes.
+/// Timeout for each benchmark step. It is far longer than any step normally takes.
 const TIMEOUT: Duration = Duration::from_secs(300);
 /// Duration over which idle API requests are counted.
 const IDLE: Duration = Duration::from_secs(60);
-/// Time to wait after a sweep until the reported scan rate no longer includes it. This is the 1-minute window over
-/// which the workers' rate is averaged, plus the longest status poll interval.
+/// Time to wait after a sweep for the reported scan rate to fall to 0. The workers' rate is averaged over 1 minute, so
+/// the wait is 1 minute plus the longest interval between status polls.
 const STATUS_SETTLE_TIME: Duration = Duration::from_secs(80);
 
 #[derive(Debug, clap::Args)]

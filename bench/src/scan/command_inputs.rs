@@ -19,11 +19,12 @@ const SMALL_FOLDER_FILES: usize = 10;
 const PROGRAM_DIR: &str = "/usr/bin";
 const LIBRARY_DIRS: [&str; 2] = ["/usr/lib", "/usr/local/lib"];
 
-/// Size limits with the default `--sample`. They scale with that option.
+/// Maximum total size of an input at the default `--sample`. The limits scale in proportion to `--sample`.
 const MAX_PROGRAM_BYTES: u64 = 1_000_000_000;
 const MAX_LIBRARY_BYTES: u64 = 1_000_000_000;
 const MAX_PE_BYTES: u64 = 400_000_000;
-/// Files larger than 1/`MAX_FILE_DIVISOR` of the limit are skipped, because each file is scanned on one core.
+/// Limits a single file to 1/`MAX_FILE_DIVISOR` of the input's size limit. Larger files are skipped, because the scan
+/// of one file cannot be spread over several cores.
 const MAX_FILE_DIVISOR: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -53,7 +53,7 @@ fn select(source: &Path, to: &Path) -> Result<(usize, usize)> {
     Ok((kept, files.len()))
 }
 
-/// Returns the names of a file's rules, or `None` if it does not compile alone.
+/// Returns the names of a file's rules, or `None` if the file does not compile on its own.
 fn rule_names(file: &Path) -> Option<BTreeSet<String>> {
     let mut compiler = Compiler::new().ok()?;
     compiler.disable_include_directive();
@@ -61,7 +61,8 @@ fn rule_names(file: &Path) -> Option<BTreeSet<String>> {
     Some(rules.get_rules().iter().map(|rule| rule.identifier.to_owned()).collect())
 }
 
-/// Returns whether a line starts a global rule. A false positive only omits the file.
+/// Returns whether any line of `text` appears to start a global rule. A false positive is harmless: the rule file is
+/// only left out of the benchmark.
 fn has_global_rule(text: &str) -> bool {
     text.lines().any(|line| line.split_whitespace().find(|word| *word != "private") == Some("global"))
 }

@@ -23,14 +23,16 @@ use crate::report::{Better, Report, Row, median};
 pub(super) const GENERATED: u32 = 10_000;
 const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
 
-/// The peers scan 1 in this many files.
+/// The baseline programs scan a subset of the sample: 1 in every `SUBSET_DIVISOR` files.
 const SUBSET_DIVISOR: usize = 8;
-/// Like `SUBSET_DIVISOR`, for PE files. The peers scan those quickly, so startup time would dominate a smaller subset.
+/// Like `SUBSET_DIVISOR`, for PE files. The baseline programs scan PE files quickly, so with a smaller subset, startup
+/// would dominate their measured time.
 const PE_SUBSET_DIVISOR: usize = 2;
-/// Number of times that a peer scans its subset per round, if a single pass takes less time than the peer's startup.
+/// Number of times that a baseline program scans its files in each round. Applies only if a single scan takes less time
+/// than the program's startup.
 const REPEATS: u8 = 8;
-/// Time budget per program, after which it runs no more rounds. Slow programs need few rounds, because long
-/// measurements vary little.
+/// Time budget per program. A program that has used up its budget runs no more rounds. Slow programs need few rounds,
+/// because long measurements vary little.
 pub(super) const TIME_BUDGET_SECONDS: f64 = 5.0;
 
 /// Target speedup over `yara` with the example rules.

@@ -234,11 +234,11 @@ impl Bench {
         Ok(vec![row.with_ratio_at_least(3.0)])
     }
 
-    /// Compares the rescan after a one-rule change with the first scan, which a non-incremental tool would have to
-    /// repeat.
+    /// Compares the incremental rescan after a one-rule change with the first full scan. A non-incremental tool would
+    /// have to repeat the full scan.
     ///
-    /// The ruleset has 1,000 rules: those in `examples`, if given, and generated ones for the rest. One generated rule
-    /// changes.
+    /// The ruleset consists of the rules in `examples`, if given, padded to 1,000 with generated rules. One generated
+    /// rule changes.
     fn changed_rule(&self, label: &str, files: &[PathBuf], examples: Option<&Path>) -> Result<Row> {
         let kind = if examples.is_some() { "mixed" } else { "generated" };
         let rules = self.dir.path().join(kind);

@@ -1,4 +1,5 @@
-//! Runs the peers, which evaluate every rule on every file. Each compiles the rules once and then scans lists of files.
+//! Runs the baseline programs (peers), which evaluate every rule on every file. Each peer compiles the rules once and
+//! then scans lists of files.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -12,8 +13,10 @@ use yara::Compiler;
 use crate::measure::timed;
 use crate::peer::{EXTERNALS, FILE_TIMEOUT_S};
 
-/// Directory for rule files that use external variables. Their findings are not compared, because Dragnet sets the
-/// variables per scanned file, whereas the peers use one value for all files.
+/// Directory for rule files that use external variables.
+///
+/// Findings of these rules are not compared between programs. Dragnet sets the variables for each scanned file, but the
+/// other programs use one value for all files.
 pub(super) const WITH_VARIABLES: &str = "with-variables";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -20,13 +20,13 @@ use super::{Benchmark, as_f64, mixture};
 use crate::report::{Better, Report, Row};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
-/// Number of files that one side scans before the other takes over.
+/// Number of files per batch. Dragnet's engine and libyara take turns, one batch at a time.
 const BATCH: usize = 100;
 /// Maximum file size. A larger file would dominate its round.
 const MAX_BYTES: u64 = 64 << 20;
 const SMALL_FILE_BYTES: usize = 4 << 10;
 const GENERATED: u32 = 10_000;
-/// Number of rules to list as the most expensive in libyara.
+/// Number of rules in the printed list of the rules that took the most time in libyara.
 const TOP_RULES: usize = 8;
 
 /// A category of files to measure.

@@ -76,7 +76,8 @@ impl Ruleset {
         fs::write(&file, rule).with_context(|| format!("failed to write {}", file.display()))
     }
 
-    /// Returns the files that `dragnet` rejects or, if there are none, the number of rules.
+    /// Runs `dragnet rules check`. Returns the rejected rule files and the number of rules. The number is valid only if
+    /// no file was rejected.
     fn check(&self) -> Result<(Vec<PathBuf>, u64)> {
         let mut command = Command::new(cluster::binary_dir()?.join("dragnet"));
         let output =
@@ -97,7 +98,8 @@ impl Ruleset {
     }
 }
 
-/// Removes the files that `compile` rejects until it succeeds, and returns its final count.
+/// Calls `compile` repeatedly and deletes the rejected rule files, until no file is rejected. Returns the count from
+/// the last call.
 fn until_all_compile(files: &mut Vec<PathBuf>, compile: impl Fn() -> Result<(Vec<PathBuf>, u64)>) -> Result<u64> {
     loop {
         let (invalid, count) = compile()?;
@@ -112,8 +114,8 @@ fn until_all_compile(files: &mut Vec<PathBuf>, compile: impl Fn() -> Result<(Vec
     }
 }
 
-/// Returns whether an unquoted word is the name of an external variable. A false positive only excludes the file from
-/// the comparison of findings.
+/// Returns whether rule source appears to use an external variable, by searching its unquoted words. A false positive
+/// only excludes the rule file from the comparison of findings.
 fn uses_variables(text: &str) -> bool {
     let names: Vec<&str> = EXTERNALS.iter().filter_map(|external| Some(external.split_once('=')?.0)).collect();
     text.lines().any(|line| {

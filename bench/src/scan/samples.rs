@@ -12,7 +12,8 @@ use crate::generate;
 const SMALL_FILES: u64 = 20_000;
 const SMALL_FILE_BYTES: usize = 4 << 10;
 const SEED: u64 = 20_240_301;
-/// Files larger than 1/`MAX_FILE_DIVISOR` of a sample are skipped, because they would dominate it.
+/// Limits a single file to 1/`MAX_FILE_DIVISOR` of the sample's size. Larger files would dominate the sample, and are
+/// skipped.
 const MAX_FILE_DIVISOR: u64 = 32;
 const SUBSET_DIR: &str = "part";
 const REST_DIR: &str = "rest";
@@ -22,7 +23,8 @@ pub(super) struct Sample {
     pub(super) label: &'static str,
     pub(super) dir: PathBuf,
     pub(super) all: Amount,
-    /// A subdirectory with a subset of the files, for peers that would take minutes to scan all of them.
+    /// A subdirectory with a subset of the sample. The baseline programs scan only this subset, because the whole
+    /// sample would take minutes.
     pub(super) subset: PathBuf,
     pub(super) subset_amount: Amount,
     /// A file that lists the subset's paths, one per line.
@@ -38,8 +40,8 @@ pub(super) struct Amount {
 }
 
 impl Sample {
-    /// Copies up to `bytes` of files from `from`, chosen by a hash of their paths. One in `divisor` files goes into the
-    /// subset.
+    /// Creates a sample by copying up to `bytes` bytes of files from `from`. Files are chosen by a hash of their paths.
+    /// One in `divisor` files goes into the subset that the baseline programs scan.
     pub(super) fn collect(
         label: &'static str,
         target: f64,

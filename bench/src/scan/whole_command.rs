@@ -25,7 +25,8 @@ use crate::{cluster, machine};
 const MAX_SCAN_SLOWDOWN: f64 = 1.2;
 /// Maximum number of differing findings that are printed for each program and input.
 const MAX_DIFFERENCES_SHOWN: usize = 10;
-/// Rules that match many ordinary files. Malware rules match none, which would leave no findings to compare.
+/// Control rules that match many ordinary files. Malware rules match no ordinary files, so without the control rules
+/// there would be no findings to compare.
 const CONTROL_RULES: &str = r#"
 rule control_text { strings: $a = "opyright" condition: $a }
 rule control_size { condition: filesize > 0 and filesize % 16 == 0 }
@@ -162,7 +163,7 @@ impl WholeCommand {
         Ok((seconds, findings))
     }
 
-    /// Returns the command for `side`, and empties its cache if it must start without one.
+    /// Returns the command for `side`. If `side` measures a cold start, also empties the command's cache directory.
     pub(super) fn command(&self, side: Side, input: &Path) -> Result<Command> {
         let threads = self.cores.to_string();
         let mut command;
@@ -208,8 +209,8 @@ pub(super) fn run_timed(command: &mut Command) -> Result<(f64, String)> {
     Ok((time.as_secs_f64(), String::from_utf8_lossy(&output.stdout).into_owned()))
 }
 
-/// Returns the rows for one input: `dragnet yara` against the faster peer, `dragnet scan` against `dragnet yara`, and
-/// the findings against each peer.
+/// Returns the report rows for one input. The rows compare the time of `dragnet yara` with the faster baseline program,
+/// the time of `dragnet scan` with `dragnet yara`, and Dragnet's findings with those of each baseline program.
 fn compare(input: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
     let (peers, ours): (Vec<_>, Vec<_>) = results.iter().partition(|it| matches!(it.side, Side::Yara | Side::Yr));
     let seconds = |side| median(&results.iter().find(|it| it.side == side).expect("every side has run").seconds);
@@ -242,7 +243,7 @@ fn target(kind: InputKind, cache: Cache) -> f64 {
     if cache == Cache::Empty { empty } else { warm }
 }
 
-/// Checks that every round of Dragnet reported the same pairs as `peer`, and prints the first differences.
+/// Checks that Dragnet reported the same (rule, file) pairs as `peer` in every round. Prints the first differences.
 pub(super) fn compare_findings(label: &str, ours: &[&Rounds], peer: &Rounds) -> Row {
     let expected = &peer.findings[0];
     let mut all = ours.iter().flat_map(|rounds| rounds.findings.iter().map(|found| (rounds.side, found)));
@@ -266,8 +267,8 @@ pub(super) fn parse_lines(printed: &str, input: &Path) -> Findings {
     pairs.map(|(rule, path)| (rule.to_owned(), path.to_owned())).collect()
 }
 
-/// Parses the output of `dragnet scan --json`. The field at the JSON pointer `file` identifies a file, and lines
-/// without it are skipped.
+/// Parses the output of `dragnet scan --json`. `file` is a JSON pointer to the field that identifies the scanned file.
+/// Lines without that field are skipped.
 pub(super) fn parse_json(printed: &str, file: &str) -> Result<Findings> {
     let mut findings = Findings::new();
     for line in printed.lines() {

@@ -23,9 +23,9 @@ use crate::report::Row;
 const TENANTS: u32 = 50;
 const WORKERS: u32 = 100;
 const MEASURED: Duration = Duration::from_secs(20);
-/// Demand of a heavy tenant: 3 times an equal share of the fleet.
+/// Scanner time that a heavy tenant's jobs need: 3 times an equal share of all workers' capacity.
 const HEAVY_DEMAND: Duration = Duration::from_secs(120);
-/// Demand of a light tenant. Every fifth tenant is light.
+/// Scanner time that a light tenant's jobs need. Every fifth tenant is light.
 const LIGHT_DEMAND: Duration = Duration::from_secs(10);
 
 struct Tenant {
@@ -34,7 +34,7 @@ struct Tenant {
     remaining: u32,
     demand: Duration,
     used: Duration,
-    /// The end time of its latest job, which may be in the future.
+    /// The end time of the tenant's latest job. This time may be in the future.
     served_until: Instant,
     longest_wait: Duration,
 }

@@ -85,7 +85,8 @@ struct Measurement {
     megabytes: f64,
     rate_few: f64,
     rate_many: f64,
-    /// The first rate that caused loss with few rules, or `None` if the sender could not reach one.
+    /// The first send rate at which datagrams were lost, using the small set of filter rules. `None` if the sender
+    /// could not send fast enough to cause loss.
     first_lossy_rate: Option<f64>,
     /// Median latency added by the forwarder, in microseconds.
     p50: f64,
@@ -94,7 +95,8 @@ struct Measurement {
 
 struct Round {
     measurements: [Measurement; 3],
-    /// Number of datagrams that statsd-filter lost when run at the lowest rate that caused loss in the Node.js filter.
+    /// Number of datagrams that statsd-filter lost at the Node.js filter's limit. That limit is the lowest send rate at
+    /// which the Node.js filter lost datagrams.
     lost_at_node_limit: f64,
 }
 

@@ -24,7 +24,7 @@ const LARGE_MEMBERS: usize = (2 << 30) / MEMBER_BYTES;
 /// small on disk.
 const REPEATS: usize = 16;
 const TAR_BLOCK_BYTES: usize = 512;
-/// Maximum memory for the large archive, as a multiple of that for the small one.
+/// Maximum ratio of the scanner's memory use on the large archive to its memory use on the small archive.
 const MAX_GROWTH: f64 = 1.1;
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(10);
 /// The rule to scan with. There is only one, because the memory of a large ruleset would hide any growth caused by the

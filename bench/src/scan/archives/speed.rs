@@ -72,7 +72,7 @@ fn is_archive(path: &Path, suffixes: &[&str]) -> bool {
         && run_timed(Command::new("bsdtar").arg("-tf").arg(path)).is_ok()
 }
 
-/// The peer, which extracts all archives and then scans the files.
+/// The baseline for the archive benchmark, which extracts all archives and then scans the extracted files.
 struct Extractor<'a> {
     commands: &'a WholeCommand,
     input: &'a Path,
@@ -81,7 +81,8 @@ struct Extractor<'a> {
 }
 
 impl Extractor<'_> {
-    /// Returns the time in seconds and the (rule, hash) pairs. Adds the hash of every extracted file to `extracted`.
+    /// Extracts and scans the archives once. Returns the time in seconds, and the findings as (rule, file hash) pairs.
+    /// Adds the hash of every extracted file to `extracted`.
     fn run_once(&self, extracted: &mut BTreeSet<String>) -> Result<(f64, Findings)> {
         let temporary = tempfile::tempdir_in(self.tmpfs);
         let temporary = temporary.with_context(|| format!("failed to use {}; see --tmpfs", self.tmpfs.display()))?;

@@ -1,7 +1,8 @@
-//! Counts a destination's pending alerts by reading ahead of its cursor.
+//! Counts a destination's pending alerts by reading the outbox entries that have not been delivered yet.
 //!
-//! The replicated state does not record how many findings of an outbox entry are new and pass the filter. The counter
-//! reads each entry once and keeps only a sum, so its memory use does not depend on the backlog.
+//! Only new findings that pass the destination's filter become alerts. The replicated state does not record their
+//! number, so the findings must be read. The counter reads each entry once and keeps only a sum, so its memory use does
+//! not depend on the backlog.
 
 use std::time::Duration;
 
@@ -14,14 +15,14 @@ use crate::{
     shared::{Context, Observed, Shared},
 };
 
-/// Delay before the counter reads new outbox entries. The counter skips the entries that the sender handles during the
-/// delay, which avoids reading them twice.
+/// Delay before the counting task reads new outbox entries. Entries that are delivered during the delay need no
+/// counting, so only the delivery task reads them.
 const START_DELAY: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 const CONCURRENT_READS: usize = 4;
 
-/// The total number of a destination's alerts before the outbox position `next`. It includes both handled and pending
-/// alerts, so a delivery does not change it.
+/// The total number of a destination's alerts before the outbox position `next`. The total includes both handled and
+/// pending alerts, so it stays the same when an alert is delivered.
 #[derive(Clone)]
 pub(crate) struct Count {
     due: u64,
@@ -38,8 +39,8 @@ impl Count {
         Self { due: handled(destination), next: *cursor, filter, unscanned, overflowed: *overflowed }
     }
 
-    /// Returns whether the count is still usable. It becomes stale when the cursor passes `next`, when the settings
-    /// that select alerts change, or when the outbox overflows.
+    /// Returns whether this alert count is still usable. The count becomes stale if delivery advances past the outbox
+    /// position `next`, the destination's filter settings change, or the outbox overflows.
     pub(crate) fn is_valid_for(&self, destination: &Destination) -> bool {
         let Destination { spec, cursor, overflowed, .. } = destination;
         *cursor <= self.next
@@ -55,7 +56,8 @@ fn handled(destination: &Destination) -> u64 {
     destination.delivered.saturating_add(destination.held_back).saturating_add(destination.failed)
 }
 
-/// Keeps the count up to date, even while the destination is paused or not approved. Never returns.
+/// Keeps a destination's count of pending alerts up to date, even while the destination is paused or not approved.
+/// Never returns.
 pub(crate) async fn run(context: &Context, shared: &Shared) {
     let mut signal = shared.signal.subscribe();
     loop {
@@ -74,7 +76,7 @@ pub(crate) async fn run(context: &Context, shared: &Shared) {
     }
 }
 
-/// Counts the next entries. Returns false if there are none.
+/// Counts the alerts in the next outbox entries. Returns false if no entries are left to count.
 async fn count_more(context: &Context, shared: &Shared) -> Result<bool, ReadError> {
     let Observed { count: known, recounts, .. } = shared.observed().clone();
     let next = context.host.read(|state| {

@@ -25,7 +25,8 @@ const MAX_INLINE_ALERTS: usize = 8;
 pub(crate) struct Attempt {
     pub(crate) reply: Reply,
     pub(crate) http_status: Option<u16>,
-    /// Describes a failure. It never quotes the response, which may repeat the secret URL.
+    /// A description of the failure. The receiver's response is never quoted, because it may contain the destination's
+    /// secret URL.
     pub(crate) message: String,
     pub(crate) retry_after: Option<Duration>,
 }
@@ -112,8 +113,8 @@ impl Attempt {
     }
 }
 
-/// Returns this machine's wall-clock time. Receivers compare a request's timestamp with their own clocks, so it must
-/// not use the cluster's time, which may run ahead.
+/// Returns this machine's wall-clock time, for request timestamps. Receivers compare these timestamps with their own
+/// clocks. The cluster's time is unsuitable because it may run ahead.
 fn wall_time() -> Timestamp {
     Timestamp(service::clock::unix_millis())
 }

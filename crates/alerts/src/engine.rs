@@ -1,4 +1,5 @@
-//! Runs a task for each destination while this member leads, and answers status and test requests.
+//! Runs a delivery task for each alert destination while this orchestrator is the leader. Also handles requests for a
+//! destination's status and for test alerts.
 
 use std::{
     collections::BTreeMap,
@@ -50,9 +51,9 @@ struct Task {
 pub struct TestOutcome {
     /// The alert's ID.
     pub id: String,
-    /// `None` if the receiver did not respond.
+    /// The HTTP status of the response, or `None` if the receiver did not respond.
     pub http_status: Option<u16>,
-    /// `None` if the receiver accepted the alert.
+    /// The reason why the test failed, or `None` if the receiver accepted the alert.
     pub error: Option<String>,
     pub elapsed: Duration,
 }
@@ -96,7 +97,8 @@ impl Engine {
         }
     }
 
-    /// Returns a destination's status, or `None` if it does not exist. Only the leader counts pending alerts.
+    /// Returns a destination's status, or `None` if the destination does not exist. Only the leader counts pending
+    /// alerts.
     pub fn status(&self, key: &DestinationKey) -> Option<Status> {
         let observed = self.shared(key).map(|shared| (shared.generation, shared.observed().clone()));
         self.context.host.read(|state| {
@@ -106,7 +108,8 @@ impl Engine {
         })
     }
 
-    /// Sends one test alert, without retries. The destination may be paused. The receipt does not count the alert.
+    /// Sends one test alert, without retries. Works even if the destination is paused. The alert is not included in the
+    /// destination's delivery counts.
     pub async fn test(&self, key: &DestinationKey) -> Result<TestOutcome, TestError> {
         let _permit = self.tests.try_acquire().map_err(|_| TestError::Busy)?;
         let spec = self.context.host.read(|state| {
@@ -126,7 +129,7 @@ impl Engine {
         Ok(TestOutcome { id, http_status: attempt.http_status, error, elapsed: started.elapsed() })
     }
 
-    /// Starts, wakes and stops tasks to match the state.
+    /// Starts, wakes and stops delivery tasks to match the destinations in the replicated state.
     fn reconcile(&self, tasks: &mut JoinSet<()>) {
         let wanted = if self.context.host.is_leader() { self.context.host.read(signals) } else { BTreeMap::new() };
         let mut running = self.running();
@@ -164,7 +167,8 @@ impl Engine {
     }
 }
 
-/// Returns the generation and the signal of each destination whose tenant this cell serves.
+/// Returns each destination's generation number and the values that its tasks watch for new work. Omits the
+/// destinations of tenants that this cell does not serve.
 fn signals(state: &State) -> BTreeMap<DestinationKey, (u64, Signal)> {
     let served = state.destinations().filter(|(key, _)| state.check_write(&key.tenant).is_ok());
     let signals = served.filter_map(|(key, destination)| {

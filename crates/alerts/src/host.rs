@@ -5,9 +5,10 @@ use scheduling::{Progress, State};
 use tokio::sync::watch;
 use types::Timestamp;
 
-/// A member of a cluster, as the [`Engine`](crate::Engine) uses it.
+/// The interface through which the alert [`Engine`](crate::Engine) accesses the cluster member that it runs on.
 pub trait Host: Send + Sync {
-    /// Calls `read` once with the applied state. No entry can be applied in the meantime.
+    /// Calls `read` once with this member's copy of the replicated state. No Raft log entry can be applied during the
+    /// call.
     fn with_state(&self, read: &mut dyn FnMut(&State));
 
     /// Returns a receiver that is notified when the state changes.
@@ -19,10 +20,11 @@ pub trait Host: Send + Sync {
     /// Returns whether this member considers itself the leader.
     fn is_leader(&self) -> bool;
 
-    /// Waits until this member's state includes every committed entry, and returns whether it is still the leader.
+    /// Waits until this member has applied every committed log entry. Returns whether this member is still the leader.
     fn confirm_leadership(&self) -> BoxFuture<'_, bool>;
 
-    /// Commits and applies progress. After an error, it may or may not have been committed.
+    /// Commits a destination's delivery progress to the Raft log and applies it. After an error, the progress may or
+    /// may not have been committed.
     fn commit(&self, progress: Progress) -> BoxFuture<'_, Result<(), String>>;
 }
 

@@ -1,7 +1,8 @@
-//! Decides when to report held-back alerts, by a cap notice or a retrohunt summary.
+//! Decides when to notify a destination about alerts that were held back. A cap notice reports the alerts over a rule's
+//! hourly cap. A retrohunt summary reports retroactive findings.
 //!
-//! A capped rule gets at most two notices for an hour: one soon after it reaches the cap, and one for the rest when the
-//! hour ends.
+//! A rule gets at most two cap notices for each hour. The first is sent soon after the rule reaches the cap. The second
+//! is sent when the hour ends, and covers the remaining alerts.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use types::{CorpusId, CorpusKey, Name, RulesetKey, Tenant, Timestamp};
 
 use crate::policy::{Policy, has_ended};
 
-/// Maximum delay of a rule's first cap notice in an hour. The notice is sent earlier if the rule's hunts catch up.
+/// Maximum delay before the first notice that a rule has exceeded its hourly alert cap. The notice is sent earlier if
+/// the rule's hunts catch up.
 const FIRST_NOTICE_MS: u64 = 60 * 1000;
 const SUMMARY_INTERVAL_MS: u64 = 15 * 60 * 1000;
 
@@ -19,16 +21,16 @@ const SUMMARY_INTERVAL_MS: u64 = 15 * 60 * 1000;
 pub(crate) enum Activity {
     Running,
     CaughtUp,
-    /// Paused, retired or deleted.
+    /// The hunt is paused, retired or deleted.
     Stopped,
 }
 
 /// A destination's progress through the outbox.
 #[derive(Clone, Copy)]
 pub(crate) struct Horizon {
-    /// The time of the oldest unhandled result, or the current time if there is none.
+    /// The time of the oldest unhandled scan result in the outbox, or the current time if all results are handled.
     pub(crate) at: Timestamp,
-    /// Whether every result is handled.
+    /// Whether the destination has handled every scan result in the outbox.
     pub(crate) is_drained: bool,
 }
 
@@ -66,7 +68,7 @@ pub(crate) fn due(
     caps.map(|(rule, window)| Notice::cap(rule, window, policy, horizon.at)).chain(summaries).collect()
 }
 
-/// Returns whether the tallies hold alerts that no notice has reported.
+/// Returns whether any held-back alerts have yet to be reported in a notice.
 pub(crate) fn is_any_waiting(tallies: &Tallies) -> bool {
     !tallies.hunts.is_empty() || tallies.windows.values().any(|window| window.held_back > 0)
 }

@@ -17,7 +17,7 @@ pub(crate) enum Verdict {
     HoldBack,
 }
 
-/// The settings that hold alerts back.
+/// A destination's settings for holding back alerts instead of sending them individually.
 #[derive(Clone, Copy)]
 pub(crate) struct Policy {
     /// Maximum number of findings per rule and hour, or 0 for no limit.
@@ -31,16 +31,20 @@ impl Policy {
         Self { cap: spec.max_per_rule_per_hour, summarizes: spec.format == AlertFormat::Slack }
     }
 
-    /// Decides whether to send or hold back an alert, and records it in the tallies. The caller skips false positives.
+    /// Decides whether to send or hold back an alert, and updates the counters in `tallies`. The caller must skip
+    /// findings that are triaged as false positives.
     ///
-    /// If the tallies have no room for the alert's hunt or rule, the alert is sent, because no notice could report it.
+    /// `tallies` tracks a limited number of hunts and rules. If there is no room for this alert's hunt or rule, the
+    /// alert is sent. Otherwise it would be held back without ever being reported.
     pub(crate) fn decide(self, tallies: &mut Tallies, candidate: &Candidate) -> Verdict {
         let is_summarized = self.summarizes && is_retroactive(candidate) && summarize(tallies, candidate);
         if is_summarized || self.is_over_cap(tallies, candidate) { Verdict::HoldBack } else { Verdict::Send }
     }
 
-    /// Returns whether a cap notice must be sent before this alert. That is the case if the alert starts a new hour for
-    /// its rule, and the previous hour has held-back alerts that are not reported yet.
+    /// Returns whether a notice about the rule's hourly cap must be sent before this alert.
+    ///
+    /// A notice is needed if the alert starts a new hour for its rule and the previous hour has unreported held-back
+    /// alerts.
     pub(crate) fn needs_notice_before(self, tallies: &Tallies, candidate: &Candidate) -> bool {
         let window = self.capped_rule(candidate).and_then(|rule| tallies.windows.get(&rule));
         window.is_some_and(|window| window.held_back > 0 && has_ended(window, candidate.alert.at))
@@ -75,7 +79,7 @@ pub(crate) fn has_ended(window: &CapWindow, at: Timestamp) -> bool {
     at >= window.started_at.plus_ms(HOUR_MS)
 }
 
-/// Adds an alert to the summary of its hunt. Returns false if there is no room.
+/// Counts an alert in the retrohunt summary of its hunt. Returns false if `tallies` has no room for the hunt.
 fn summarize(tallies: &mut Tallies, candidate: &Candidate) -> bool {
     if tallies.hunts.len() >= Tallies::MAX_HUNTS && !tallies.hunts.contains_key(&*candidate.hunt) {
         return false;
@@ -107,7 +111,7 @@ fn is_retroactive(candidate: &Candidate) -> bool {
     )
 }
 
-/// Returns the rule of a finding, shortened to the length that tallies allow.
+/// Returns a finding's rule name, truncated to the maximum length that `Tallies` can store.
 fn rule_of(candidate: &Candidate) -> Option<&str> {
     let Subject::Finding { finding, .. } = &candidate.alert.subject else { return None };
     Some(&finding.rule[..finding.rule.floor_char_boundary(Tallies::MAX_NAME_BYTES)])

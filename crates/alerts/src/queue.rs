@@ -1,11 +1,13 @@
-//! The alerts that a sender holds in memory: those at its cursor, and a bounded number after them.
+//! A bounded in-memory queue of the next alerts to deliver to one destination.
 
 use scheduling::Cursor;
 
 use crate::reader::Item;
 
-/// Maximum number of items in a round: enough for 4 requests of the largest batch size. The queue is refilled only
-/// while it is below this size, so it exceeds the size by at most the items of one read.
+/// Maximum number of alerts in one delivery round: enough for 4 requests of the largest batch size.
+///
+/// The queue is refilled only while it is below this size. The queue can therefore exceed the size by at most one read
+/// from the outbox.
 pub(crate) const WINDOW: usize = 4_000;
 
 #[derive(Default)]
@@ -16,7 +18,7 @@ pub(crate) struct Queue {
 }
 
 impl Queue {
-    /// Drops the items before the destination's cursor.
+    /// Drops the queued alerts before `cursor`, which is the destination's committed position in the outbox.
     pub(crate) fn advance_to(&mut self, cursor: Cursor) {
         self.items.drain(..self.items.partition_point(|item| item.position < cursor));
         if self.items.is_empty() {
@@ -39,13 +41,13 @@ impl Queue {
         self.items.len() >= WINDOW
     }
 
-    /// Returns the items for the next round.
+    /// Returns the queued alerts for the next delivery round.
     pub(crate) fn window(&self) -> &[Item] {
         &self.items[..self.items.len().min(WINDOW)]
     }
 
-    /// Returns the cursor position after the first `handled` items. The position also skips any filtered-out alerts
-    /// that directly follow those items.
+    /// Returns the outbox position after the first `handled` queued alerts. The position also skips any filtered-out
+    /// alerts that follow directly.
     pub(crate) fn position_after(&self, handled: usize) -> Cursor {
         self.items.get(handled).map_or(self.end, |item| item.position)
     }

@@ -1,4 +1,5 @@
-//! The data that the engine shares with the sender and the counter of a destination.
+//! State that the alert engine shares with each destination's two tasks. The sender task delivers alerts, and the
+//! counter task counts pending alerts.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -12,7 +13,8 @@ use crate::{Failure, Host, counter::Count, reader::Reader};
 /// The services that all destinations use.
 pub(crate) struct Context {
     pub(crate) host: Arc<dyn Host>,
-    /// Counters have their own reader, so that counting a backlog does not delay deliveries.
+    /// Reads outbox entries for delivery. Pending alerts are counted with a separate reader, so that counting a backlog
+    /// does not delay deliveries.
     pub(crate) sender_reader: Reader,
     pub(crate) counter_reader: Reader,
     pub(crate) keyring: Keyring,
@@ -20,12 +22,14 @@ pub(crate) struct Context {
     pub(crate) web_url: Option<String>,
 }
 
-/// The state that a destination's sender and counter share. It belongs to one generation of the destination, and exists
-/// while this member is the leader and serves the tenant.
+/// State shared by the tasks that deliver and count one destination's alerts.
+///
+/// Each generation of a destination has its own instance. The instance exists only while this orchestrator is the
+/// leader and serves the destination's tenant.
 pub(crate) struct Shared {
     pub(crate) key: DestinationKey,
     pub(crate) generation: u64,
-    /// Wakes the sender and the counter.
+    /// Wakes the tasks that deliver and count the destination's alerts.
     pub(crate) signal: watch::Sender<Signal>,
     observed: Mutex<Observed>,
 }
@@ -37,7 +41,7 @@ pub(crate) struct Signal {
     pub(crate) end: Cursor,
     /// Whether the destination is approved and not paused.
     pub(crate) is_active: bool,
-    /// The number of tests that the receiver has accepted. Each one ends the current backoff.
+    /// The number of test alerts that the receiver has accepted. Each accepted test ends the current retry backoff.
     pub(crate) passed_tests: u64,
 }
 
@@ -60,14 +64,15 @@ impl Shared {
         self.observed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the destination and its outbox, unless it was deleted or this cell does not serve its tenant.
+    /// Returns the destination and its outbox. Returns `None` if the destination was deleted or this cell does not
+    /// serve the tenant.
     pub(crate) fn find<'a>(&self, state: &'a State) -> Option<(&'a Destination, &'a Outbox)> {
         state.check_write(&self.key.tenant).ok()?;
         let destination = state.destination(&self.key).filter(|found| found.generation == self.generation)?;
         Some((destination, state.outbox(&self.key.tenant)?))
     }
 
-    /// Makes the counter start again from the cursor.
+    /// Discards the count of pending alerts. Counting restarts at the destination's committed position in the outbox.
     pub(crate) fn recount(&self) {
         let mut observed = self.observed();
         (observed.count, observed.recounts) = (None, observed.recounts + 1);

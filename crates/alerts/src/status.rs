@@ -1,11 +1,11 @@
-//! The receipt and the delivery status of a destination.
+//! The alert counts and delivery status of a destination.
 
 use scheduling::{Destination, Outbox};
 use types::Timestamp;
 
 use crate::shared::Observed;
 
-/// A destination's receipt and status. The counts are taken at one instant.
+/// A destination's alert counts and delivery status. All counts are taken at the same instant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     pub delivered: u64,
@@ -14,22 +14,22 @@ pub struct Status {
     pub failed: u64,
     /// Outbox entries that the leader has not read yet. Their alerts are not included in `pending`.
     pub uncounted_entries: u64,
-    /// The time of the oldest result that is not fully handled.
+    /// The time of the oldest scan result whose alerts are not all handled.
     pub oldest_pending: Option<Timestamp>,
     /// The time at which an alert was last delivered.
     pub last_success: Option<Timestamp>,
-    /// Set if the last attempt failed.
+    /// Details of the ongoing failure, if the last delivery attempt failed.
     pub failure: Option<Failure>,
     /// The reason for the most recent permanent failure of an alert. It is reset when the leader changes.
     pub last_loss: Option<String>,
 }
 
-/// Consecutive attempts that failed.
+/// A series of consecutive failed delivery attempts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The last error. It contains no secrets.
     pub message: String,
-    /// The time of the first attempt.
+    /// The time of the first failed attempt in the series.
     pub since: Timestamp,
     pub attempts: u32,
     pub retry_at: Timestamp,

@@ -1,8 +1,9 @@
-//! Groups alerts into requests, and remembers each alert's outcome until the cursor has passed it.
+//! Groups alerts into requests and tracks each alert's outcome. An outcome is kept until the destination's committed
+//! position in the outbox (its cursor) moves past the alert.
 //!
 //! Requests are sent in waves, which are small groups of concurrent requests. A rejected batch is halved until the
 //! offending alert is isolated. That alert is marked as failed only if the receiver has accepted a different alert
-//! since the first rejection. No alerts are therefore lost if a misconfigured receiver rejects everything.
+//! since the first rejection. A misconfigured receiver that rejects everything therefore causes no loss of alerts.
 
 #[cfg(test)]
 mod tests;
@@ -12,10 +13,10 @@ use std::collections::BTreeMap;
 use formats::AlertId;
 use scheduling::Cursor;
 
-/// The number of times that an alert must be rejected on its own before it fails.
+/// Number of times that an alert must be rejected in a single-alert request before the alert is marked as failed.
 const REJECTIONS_TO_FAIL: u32 = 3;
 
-/// Identifies an alert or a notice to send.
+/// Identifies a message to send: either an alert from the outbox, or a notice about held-back alerts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum Key {
     Notice(AlertId),
@@ -57,11 +58,12 @@ pub(crate) struct Ledger {
     limits: Limits,
     /// The current batch size, which shrinks on rejections and grows back.
     batch_size: usize,
-    /// `wave` is the number of the latest wave, counting from 1. `accepting_wave` is the number of the latest wave in
-    /// which a request was accepted.
+    /// Sequence number of the latest wave (group of concurrent requests), counting from 1. `accepting_wave` is the
+    /// latest wave in which the receiver accepted a request.
     wave: u64,
     accepting_wave: u64,
-    /// Whether every request of the last wave was accepted. While this is false, requests are sent one at a time.
+    /// Whether the receiver accepted all of the last group of concurrent requests. While this is false, requests are
+    /// sent one at a time.
     is_healthy: bool,
 }
 
@@ -83,7 +85,8 @@ impl Ledger {
         *self = Self { outcomes: std::mem::take(&mut self.outcomes), ..Self::new(limits) };
     }
 
-    /// Forgets the alerts before `cursor`, and the notices other than `notices`.
+    /// Drops the recorded outcomes and rejections that are no longer needed. Keeps only the records for `notices` and
+    /// for alerts at or after the outbox position `cursor`.
     pub(crate) fn advance_to(&mut self, cursor: Cursor, notices: &[Key]) {
         let is_needed = |key: &Key| *key >= Key::Alert(cursor) || notices.contains(key);
         self.outcomes.retain(|key, _| is_needed(key));
@@ -98,10 +101,10 @@ impl Ledger {
         !self.rejections.is_empty()
     }
 
-    /// Returns the next requests, as indices into `keys`.
+    /// Returns the next group of concurrent requests. Each request is a list of indices into `keys`.
     ///
-    /// The result is empty if every remaining key was rejected individually and the receiver has accepted nothing
-    /// since. Such keys cannot be marked as failed yet.
+    /// The result is empty if every remaining alert was rejected individually and the receiver has accepted nothing
+    /// since. The receiver may then be misconfigured, so these alerts cannot be marked as failed yet.
     pub(crate) fn next_wave(&self, keys: &[Key]) -> Vec<Vec<usize>> {
         let can_fail = |key: &Key| self.rejected_alone(key).is_some_and(|it| it.first_wave < self.accepting_wave);
         if self.has_rejections()
@@ -116,15 +119,16 @@ impl Ledger {
         open.chunks(self.batch_size).map(<[usize]>::to_vec).collect()
     }
 
-    /// Returns the index of the rejected key that was tried least recently. The caller resends it to find out whether
-    /// the receiver has been fixed.
+    /// Returns the index in `keys` of the least recently tried rejected alert. The caller resends that alert to check
+    /// whether the receiver has been fixed.
     pub(crate) fn next_probe(&self, keys: &[Key]) -> Option<usize> {
         let waves =
             keys.iter().enumerate().filter_map(|(index, key)| Some((self.rejected_alone(key)?.last_wave, index)));
         waves.min().map(|(_, index)| index)
     }
 
-    /// Records the responses to a wave. Returns the keys that have failed as a result.
+    /// Records the responses to a group of concurrent requests. Returns the keys of the alerts that are newly marked as
+    /// failed.
     pub(crate) fn record(&mut self, wave: &[(Vec<Key>, Reply)]) -> Vec<Key> {
         self.wave += 1;
         let mut failed = Vec::new();
@@ -143,7 +147,7 @@ impl Ledger {
         failed
     }
 
-    /// Records a rejection, and returns whether it makes the key fail.
+    /// Records that the receiver rejected an alert. Returns whether the alert has now failed permanently.
     fn reject(&mut self, key: Key, is_alone: bool) -> bool {
         let new = Rejections { first_wave: self.wave, last_wave: self.wave, alone: 0 };
         let rejections = self.rejections.entry(key).or_insert(new);

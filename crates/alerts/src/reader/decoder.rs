@@ -1,7 +1,7 @@
-//! A thread that decodes objects, one at a time.
+//! A dedicated thread that decodes stored objects, one at a time.
 //!
-//! The findings of a segment can take tens of MiB, and the allocator keeps freed memory for the thread that allocated
-//! it. On a pool of threads, memory would therefore grow with the number of objects read.
+//! The findings of a segment can take tens of MiB, and the allocator retains freed memory separately for each thread.
+//! With a thread pool, memory use would grow as more threads decoded objects.
 
 use std::{
     io,
@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// A handle to the thread, which starts on first use and ends when the handle is dropped.
+/// A handle to the decoding thread. The thread starts on first use and ends when the handle is dropped.
 ///
 /// The caller must bound the number of concurrent calls.
 #[derive(Default)]

@@ -1,8 +1,10 @@
-//! Turns the contents of an outbox entry into numbered alerts.
+//! Converts an outbox entry into alerts, and gives each alert an offset within the entry.
 //!
-//! A finding's offset is its index when all findings of the stored object are sorted by ID. Offsets of unscanned files
-//! start after the highest possible offset of a finding. Offsets therefore stay the same if the filter changes or
-//! another object is lost. Stored cursors contain offsets, so this numbering must never change.
+//! A finding's offset is its index among all findings of the stored object, sorted by ID. Offsets of unscanned files
+//! start after the highest possible offset of a finding. Offsets therefore stay the same if the destination's filter
+//! changes or another object is lost.
+//!
+//! Destinations persist these offsets as part of their delivery position, so the numbering must never change.
 
 use std::{collections::HashSet, os::unix::ffi::OsStringExt as _, sync::Arc};
 
@@ -28,11 +30,11 @@ pub(crate) enum Content {
     },
 }
 
-/// An alert that will be sent unless the policy holds it back.
+/// An alert that is ready to send. It may still be held back by the hourly cap or replaced by a retrohunt summary.
 pub(crate) struct Candidate {
     pub(crate) alert: Arc<Alert>,
     pub(crate) hunt: Arc<HuntKey>,
-    /// `None` for an unscanned file.
+    /// The ID of the alert's finding, or `None` if the alert is about an unscanned file.
     pub(crate) finding: Option<FindingId>,
 }
 
@@ -41,7 +43,7 @@ impl Item {
         Self { position, content: Content::Lost { alerts, key: key.to_owned() } }
     }
 
-    /// Returns the number of alerts that the item adds to the receipt.
+    /// Returns the number of alerts that this item represents in the destination's delivery counts.
     pub(crate) fn alerts(&self) -> u64 {
         match self.content {
             Content::Alert(_) => 1,
@@ -50,7 +52,8 @@ impl Item {
     }
 }
 
-/// Returns the findings at or after the position `from`. Omits those that are in `known` or fail the filter.
+/// Returns the alerts for an entry's findings, starting at the outbox position `from`. Omits findings that are in
+/// `known` or do not match `filter`.
 pub(super) fn of_findings(
     entry: &OutboxEntry,
     findings: Vec<Finding>,
@@ -80,7 +83,8 @@ pub(super) fn of_findings(
         .collect()
 }
 
-/// Returns the unscanned files at or after the position `from`. `manifest` is `None` if the object at `key` is lost.
+/// Returns the alerts for an entry's unscanned files, starting at the outbox position `from`. `key` is the object key
+/// of the segment's manifest, and `manifest` is `None` if that object is lost.
 pub(super) fn of_unscanned(entry: &OutboxEntry, manifest: Option<&Manifest>, key: &str, from: Cursor) -> Vec<Item> {
     let (hunt, discovery) = (hunt_of(entry), discovery_of(entry));
     let root = root_path(&entry.corpus_url);
@@ -117,7 +121,7 @@ fn discovery_of(entry: &OutboxEntry) -> Discovery {
     if entry.live { Discovery::Live } else { Discovery::Retroactive }
 }
 
-/// Returns the prefix that workers give to the paths of a corpus's files: its directory or URL, and a slash.
+/// Returns the path prefix that workers use for a corpus's files: the corpus's directory or URL, followed by a slash.
 fn root_path(corpus_url: &str) -> Vec<u8> {
     let local = Url::parse(corpus_url).ok().filter(|url| url.scheme() == "file");
     let directory = local.and_then(|url| url.to_file_path().ok());

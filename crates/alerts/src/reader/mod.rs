@@ -49,7 +49,7 @@ impl Reader {
         Self { store, entries: Semaphore::new(MAX_CONCURRENT_ENTRIES), decoder: Decoder::default() }
     }
 
-    /// Calls `each` with the items of every planned entry, in order.
+    /// Reads the outbox entries in `plan`, and calls `each` with the alerts of each entry, in order.
     pub(crate) async fn read(
         &self,
         plan: ReadPlan,

@@ -1,8 +1,8 @@
-//! Plans one round of delivery, and turns its outcomes into progress.
+//! Plans one round of alert delivery, and computes the progress to commit afterwards.
 //!
-//! The policy runs twice. Before sending, it runs over the whole window to choose what to send. Afterwards, it runs
-//! over only the completed items to compute the tallies to store. The stored tallies therefore never include an alert
-//! at or after the cursor.
+//! The policy for holding back alerts runs twice. Before sending, the policy runs over all alerts of the round to
+//! choose which to send. After sending, it runs over only the completed alerts to compute the counters (`Tallies`) to
+//! store. The stored counters therefore include only alerts before the destination's committed position in the outbox.
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +24,8 @@ pub(crate) struct Round {
     policy: Policy,
     tallies: Tallies,
     notices: Vec<(Key, Notice)>,
-    /// Whether each item is a false positive. The length of this list is the number of items that the round covers.
+    /// For each queued alert, whether its finding is triaged as a false positive. The length of this list is the number
+    /// of alerts in the round.
     false_positives: Vec<bool>,
 }
 
@@ -34,15 +35,16 @@ pub(crate) struct Outgoing {
     pub(crate) alerts: Vec<Arc<Alert>>,
 }
 
-/// The result of a round. It covers the items at the start of the window, up to the first that must still be sent.
+/// The result of a delivery round. Covers the completed alerts at the front of the queue, and stops at the first alert
+/// that still has to be sent.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settled {
-    /// The number of items covered.
+    /// The number of completed items at the front of the queue.
     pub(crate) items: usize,
     pub(crate) delivered: u64,
     pub(crate) held_back: u64,
     pub(crate) failed: u64,
-    /// The new tallies, if they have changed.
+    /// The updated counters for hourly caps and retrohunt summaries, or `None` if they are unchanged.
     pub(crate) tallies: Option<Tallies>,
 }
 
@@ -64,8 +66,8 @@ impl Round {
         self.notices.iter().map(|(key, _)| *key).collect()
     }
 
-    /// Shortens the round if one of its items must be preceded by a cap notice. The round then ends before that item,
-    /// and the next round sends the notice.
+    /// Ends the round before the first alert that must be preceded by a notice about its rule's hourly cap. The next
+    /// round sends the notice.
     pub(crate) fn end_before_next_notice(&mut self, window: &[Item]) {
         let mut tallies = self.tallies.clone();
         let must_wait = |(index, item): (usize, &Item)| {

@@ -22,16 +22,16 @@ use crate::{
 
 const CONCURRENT_READS: usize = 8;
 const CONCURRENT_REQUESTS: usize = 4;
-/// The pause after the sender has caught up. Under a steady stream of results, it limits each destination to 50 commits
-/// per second.
+/// The pause after all pending alerts have been handled. Under a steady stream of scan results, the pause limits each
+/// destination to 50 Raft commits per second.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(20);
-/// The interval between checks for conditions that the signal does not cover, such as a hunt catching up.
+/// Polling interval for changes that do not wake the sender, such as a hunt catching up.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The step after a round.
+/// The sender's next action after a delivery round.
 enum Next {
     Continue,
-    /// Wait for new entries or settings.
+    /// Wait until the outbox has new entries or the destination's settings change.
     Idle,
     /// Like `Idle`, for at most [`POLL_INTERVAL`].
     Poll,
@@ -43,7 +43,7 @@ pub(crate) struct Sender<'a> {
     shared: &'a Shared,
     /// The destination's revision and settings when the other fields were last reset.
     settings: Option<(u64, DestinationSpec)>,
-    /// Opened when there is something to send.
+    /// The client for the destination's receiver. It is created only when there is something to send.
     endpoint: Option<Arc<Endpoint>>,
     queue: Queue,
     ledger: Ledger,
@@ -98,7 +98,7 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Updates the sender to match the destination's current settings and cursor.
+    /// Updates the sender to match the destination's current settings and its committed position in the outbox.
     fn adopt(&mut self, destination: &Destination) {
         let Destination { spec, revision, cursor, .. } = destination;
         if self.settings.as_ref().is_none_or(|(known, _)| known != revision) {
@@ -118,7 +118,7 @@ impl<'a> Sender<'a> {
         self.queue.advance_to(*cursor);
     }
 
-    /// Reads the next entries into the queue, unless it is full.
+    /// Reads the next outbox entries into the queue, unless the queue is full.
     async fn fill(&mut self, spec: &DestinationSpec) -> Result<(), ReadError> {
         let plan = self.context.host.read(|state| {
             let (_, outbox) = self.shared.find(state).filter(|_| !self.queue.is_full())?;
@@ -131,7 +131,8 @@ impl<'a> Sender<'a> {
         Ok(())
     }
 
-    /// Takes a round's inputs from the state. Triage is read in every round, so it also applies to pending alerts.
+    /// Reads the inputs of a delivery round from the replicated state. Triage decisions are reread in every round, so a
+    /// new decision also affects alerts that are already queued.
     fn plan(&self, state: &State, destination: &Destination, now: Timestamp) -> Round {
         let (tenant, policy) = (&self.shared.key.tenant, Policy::of(&destination.spec));
         let first = state.outbox(tenant).and_then(|outbox| outbox.get(self.queue.position_after(0).sequence));

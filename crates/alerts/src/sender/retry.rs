@@ -10,16 +10,17 @@ use tokio::time::{sleep, timeout};
 use super::Sender;
 use crate::{Failure, backoff, endpoint::Attempt, ledger::Reply, queue::Queue, shared::Signal};
 
-/// Longest retry delay during which the queue is kept. For longer delays it is freed, so that a destination that is
-/// down holds no findings in memory.
+/// Longest retry delay during which queued alerts stay in memory. For longer delays the queue is freed, so that an
+/// unavailable destination holds no findings in memory.
 const MAX_DELAY_WITH_QUEUE: Duration = Duration::from_secs(5);
 /// Minimum delay before sending new alerts to a receiver that has just rejected earlier alerts.
 const REJECTION_DELAY: Duration = Duration::from_secs(1);
 
 impl Sender<'_> {
-    /// Waits until the next attempt is due. `seen` is the signal's value at the start of the round.
+    /// Waits until the next delivery attempt is due. `seen` is the destination's watched state at the start of the
+    /// round, and is used to detect changes.
     ///
-    /// The wait ends early if the destination changes. It also ends after a successful test alert, unless the receiver
+    /// The wait ends early if the destination changes. A successful test alert also ends the wait, unless the receiver
     /// sent `Retry-After`.
     pub(super) async fn back_off(&mut self, attempt: Attempt, seen: Signal) {
         let delay = self.record_failure(&attempt);
@@ -50,7 +51,7 @@ impl Sender<'_> {
         let _ = timeout(delay, interrupted).await;
     }
 
-    /// Restarts the backoff, because a receiver that accepts some requests is not down.
+    /// Resets the backoff after an accepted request, which shows that the receiver is up.
     pub(super) fn note_acceptance(&self) {
         let now = self.context.host.now();
         if let Some(failure) = &mut self.shared.observed().failure {
@@ -58,7 +59,8 @@ impl Sender<'_> {
         }
     }
 
-    /// Updates the status, and returns the delay. Logs only the first of a series of equal errors.
+    /// Records a failed attempt in the destination's status, and returns the retry delay. Logs only the first of a
+    /// series of equal errors.
     fn record_failure(&self, attempt: &Attempt) -> Duration {
         let now = self.context.host.now();
         let last = self.shared.observed().failure.clone();

@@ -13,15 +13,18 @@ use crate::{
     round::Outgoing,
 };
 
-/// Time after which a round stops sending and commits. It limits the duplicates that are sent after a leader change.
+/// Time after which a delivery round stops sending and commits its progress. A new leader resends uncommitted alerts,
+/// so this time limits the number of duplicates.
 const ROUND_TIME: Duration = Duration::from_secs(1);
-/// Maximum number of consecutive rejected waves before backing off. Isolating one alert in the largest batch takes 11
-/// waves.
+/// Maximum number of consecutive rejected waves (groups of concurrent requests) before backing off. Rejected batches
+/// are halved, and isolating one bad alert in the largest batch takes 11 waves.
 const MAX_REJECTED_WAVES: u32 = 16;
 
 impl Sender<'_> {
-    /// Sends waves until every alert has an outcome, the round's time is up or the destination changes. Returns the
-    /// failed attempt as an error if the caller should back off.
+    /// Sends a round's alerts in groups of concurrent requests. Stops when every alert has an outcome, `ROUND_TIME` has
+    /// passed or the destination changes.
+    ///
+    /// Returns the failed attempt as an error if the caller should back off.
     pub(super) async fn send(&mut self, destination: &Destination, outgoing: Outgoing) -> Result<(), Attempt> {
         let (mut keys, mut alerts) = (&outgoing.keys[..], &outgoing.alerts[..]);
         let (deadline, mut rejected_waves, mut rejection) = (Instant::now() + ROUND_TIME, 0, None);
@@ -71,7 +74,8 @@ impl Sender<'_> {
         Ok(Arc::clone(self.endpoint.insert(opened.map_err(Attempt::unavailable)?)))
     }
 
-    /// Records the responses to a wave. Returns whether any alert got an outcome.
+    /// Records the responses to a group of concurrent requests. Returns whether any alert was delivered or marked as
+    /// failed.
     fn record(
         &mut self,
         keys: &[Key],

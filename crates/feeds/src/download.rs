@@ -53,8 +53,8 @@ pub(crate) async fn fetch(url: &str, request: &Request<'_>) -> Result<Fetched, F
 #[derive(PartialEq, Eq, Debug)]
 struct Hop {
     url: Url,
-    /// Whether this request and all before it go to the approved origin. Only such a request has credentials, trusts
-    /// the feed's CA and may reach an internal address.
+    /// Whether this request and all earlier requests in the redirect chain go to the feed's approved origin. Only then
+    /// does the request send credentials, trust the feed's CA and allow internal addresses.
     is_approved: bool,
 }
 
@@ -126,7 +126,7 @@ async fn read_body(mut response: Response, limit: usize) -> Result<Vec<u8>, Fetc
     Ok(body)
 }
 
-/// Returns the name of a downloaded rule file, which determines its namespace.
+/// Returns the file name for a downloaded rule file. The name determines the YARA namespace of the file's rules.
 fn file_name(url: &Url) -> String {
     let name = url.path().rsplit('/').find(|name| !name.is_empty()).unwrap_or_default();
     let name = percent_encoding::percent_decode_str(name).decode_utf8_lossy();

@@ -1,4 +1,4 @@
-//! Fetches the newest revision of a source, unless the caller already knows it.
+//! Fetches the newest revision of a feed's source. Omits the content if the caller already has that revision.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,9 +13,9 @@ use crate::{FetchError, download, git};
 pub struct Limits {
     /// Time for all requests and git commands together.
     pub time: Duration,
-    /// Size of a rule file or a ZIP archive. It must fit into one message to a worker.
+    /// Maximum size of a downloaded rule file or ZIP archive. The download must fit into one message to a worker.
     pub download_bytes: usize,
-    /// Compressed size of all files of a commit. They are stored in the temporary directory.
+    /// Maximum compressed size of all files of a git commit. The files are stored in the temporary directory.
     pub pack_bytes: u64,
 }
 
@@ -58,7 +58,7 @@ pub struct Fetched {
 pub enum Content {
     /// The revision is one of [`Request::known`].
     Known,
-    /// Rule files and the other files that they may include, by relative path.
+    /// The rule files, and other files that `include` directives may refer to. Both are keyed by relative path.
     Files { rules: BTreeMap<String, Vec<u8>>, includes: BTreeMap<String, Vec<u8>> },
     /// A ZIP archive.
     Zip(Vec<u8>),
@@ -66,7 +66,7 @@ pub enum Content {
     Unusable(String),
 }
 
-/// Fetches a source. Dropping the future ends its processes and deletes its temporary files.
+/// Fetches a feed's source. Dropping the future kills any git processes and deletes the temporary files.
 pub async fn fetch(request: Request<'_>) -> Result<Fetched, FetchError> {
     let fetched = async {
         match request.source {

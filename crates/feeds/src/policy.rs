@@ -1,12 +1,12 @@
-//! Decides when to poll, and whether to hold an update. The functions are pure.
+//! Decides when to poll a feed, and whether to hold a rule update until a user accepts it. The functions are pure.
 
 use std::collections::BTreeSet;
 
 use types::{Digest, RulesetArtifact};
 
-/// Delay after the first failure.
+/// Retry delay after the first failed poll.
 const RETRY_DELAY_MS: u64 = 5_000;
-/// Maximum number of rules to list in the message that explains why an update is held.
+/// Maximum number of rules named in the explanation for a held feed update.
 const LISTED_RULES: usize = 5;
 /// The shortest abbreviation of a revision, as in git.
 const MIN_PREFIX_CHARS: usize = 7;
@@ -24,17 +24,18 @@ pub fn names_revision(text: &str, revision: &str) -> bool {
     text.len() >= MIN_PREFIX_CHARS && revision.get(..text.len()).is_some_and(|start| start.eq_ignore_ascii_case(text))
 }
 
-/// Returns the reason to hold an update that changes the number of rules from `before` to `after`.
+/// Checks whether an update removes more than `max_loss_percent` of the rules. If so, returns the reason for holding
+/// the update. `before` and `after` are the numbers of rules.
 pub fn excessive_loss(before: usize, after: usize, max_loss_percent: u32) -> Option<String> {
     let lost = before.saturating_sub(after) as u64;
     (lost * 100 > before as u64 * u64::from(max_loss_percent))
         .then(|| format!("the number of rules would drop from {before} to {after}, by more than {max_loss_percent}%"))
 }
 
-/// The rules that an update adds or changes.
+/// The rules that a feed update adds or changes.
 ///
-/// Only matches of these rules in the known-good corpus cause the update to be held. Otherwise, a match that a user has
-/// already accepted would block every later update.
+/// The update is held for review if one of these rules matches the known-good corpus. Unchanged rules are ignored,
+/// because an already accepted match would otherwise block every later update.
 pub struct ChangedRules(BTreeSet<(String, String)>);
 
 /// A rule that matched files of the known-good corpus.
@@ -46,7 +47,7 @@ pub struct RuleMatches {
 }
 
 impl ChangedRules {
-    /// Compares an update with the units of the current version.
+    /// Finds the new and changed rules in `update`. `current` holds the unit digests of the ruleset's current version.
     pub fn new(update: &RulesetArtifact, current: &[Digest]) -> Self {
         let current: BTreeSet<_> = current.iter().collect();
         let mut changed = BTreeSet::new();
@@ -61,7 +62,8 @@ impl ChangedRules {
         self.0.is_empty()
     }
 
-    /// Returns the reason to hold the update, given all of its matches in the known-good corpus.
+    /// Returns the reason for holding a feed update if any new or changed rule matched the known-good corpus. `matches`
+    /// covers all rules of the update.
     pub fn false_positives(&self, corpus: &str, mut matches: Vec<RuleMatches>) -> Option<String> {
         matches.retain(|it| self.0.contains(&(it.namespace.clone(), it.rule.clone())));
         matches.sort_by_key(|it| std::cmp::Reverse(it.findings));

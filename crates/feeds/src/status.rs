@@ -23,7 +23,7 @@ pub struct PollStatus {
     /// The time at which the last poll ended.
     pub last_poll_at: Option<Timestamp>,
     pub last_success_at: Option<Timestamp>,
-    /// `None` before the first poll, which is due at once.
+    /// The time at which the next poll is due. `None` before the first poll, which is due immediately.
     pub next_poll_at: Option<Timestamp>,
     /// The reason why the last poll failed.
     pub error: Option<String>,

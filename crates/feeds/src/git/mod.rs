@@ -108,7 +108,8 @@ impl<'r> Repository<'r> {
         Ok(Content::Files { rules, includes })
     }
 
-    /// Adds the contents of `blobs` to `files`. Returns the base names of the files that they include.
+    /// Adds the contents of `blobs` to `files`. Returns the base names of the files named in the blobs' `include`
+    /// directives.
     async fn read_blobs(&self, blobs: Vec<Blob>, files: &mut Files) -> Result<BTreeSet<String>, FetchError> {
         let ids: String = blobs.iter().flat_map(|blob| [blob.id.as_str(), "\n"]).collect();
         let batch = self.run("cat-file", &["--batch", "--buffer"], ids.as_bytes()).await?;

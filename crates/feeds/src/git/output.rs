@@ -18,7 +18,7 @@ pub(super) struct Blob {
     pub(super) bytes: usize,
 }
 
-/// Returns the full names that a user's branch or tag can stand for.
+/// Returns the full git reference names that a user-supplied branch or tag name can refer to.
 pub(super) fn full_names(reference: &str) -> Vec<String> {
     match reference {
         "" | "HEAD" => vec!["HEAD".to_owned()],
@@ -65,7 +65,8 @@ pub(super) fn blobs(output: &[u8]) -> Vec<Blob> {
     output.split(|byte| *byte == 0).filter_map(parse).collect()
 }
 
-/// Splits the output of `git cat-file --batch` into the contents of `blobs`. Returns `None` if it does not match them.
+/// Splits the output of `git cat-file --batch` into the contents of `blobs`. Returns `None` if the output does not
+/// match `blobs`.
 pub(super) fn contents(mut output: &[u8], blobs: &[Blob]) -> Option<Vec<Vec<u8>>> {
     let next = |Blob { path: _, id, bytes }: &Blob| {
         let rest = output.strip_prefix(format!("{id} blob {bytes}\n").as_bytes())?;

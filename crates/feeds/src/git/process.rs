@@ -21,7 +21,8 @@ use crate::FetchError;
 
 /// Limit on the private memory of each git process.
 const MEMORY_LIMIT_BYTES: u64 = 512 << 20;
-/// Maximum size of a command's output. It fits the largest ruleset, or the names of about 200,000 files.
+/// Maximum size of a git command's output. This is enough for the largest ruleset, or for the names of about 200,000
+/// files.
 pub(super) const MAX_OUTPUT_BYTES: usize = 32 << 20;
 const MAX_STDERR_BYTES: u64 = 64 << 10;
 const REPOSITORY: &str = "repository";
@@ -71,7 +72,8 @@ impl Git {
         self.config.push((key, value.into()));
     }
 
-    /// Runs a command and returns its output. The resource limits are in effect before it receives `input`.
+    /// Runs a git command and returns its output. The resource limits take effect before `input` is written to the
+    /// command.
     pub(super) async fn run(&self, args: &[&str], input: &[u8]) -> Result<Result<Vec<u8>, Failure>, FetchError> {
         let mut child = self.command(args).spawn().map_err(|error| match error.kind() {
             ErrorKind::NotFound => FetchError::GitMissing("it is not installed".to_owned()),
@@ -144,7 +146,7 @@ async fn read_errors(mut stderr: impl AsyncRead + Unpin) -> io::Result<String> {
 struct ProcessGroup(Option<Pid>);
 
 impl ProcessGroup {
-    /// Sets resource limits on the git process. Helpers that it starts afterwards inherit them.
+    /// Sets resource limits on the git process. Helper processes that git starts afterwards inherit the limits.
     fn limit(&self, max_file_bytes: u64) -> rustix::io::Result<()> {
         let Some(leader) = self.0 else { return Ok(()) };
         let limits = [(Resource::Core, 0), (Resource::Fsize, max_file_bytes), (Resource::Data, MEMORY_LIMIT_BYTES)];

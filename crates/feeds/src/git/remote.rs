@@ -1,4 +1,4 @@
-//! Configures git for one server, and explains its errors.
+//! Configures git for one server, and converts git's errors into messages for users.
 
 use std::{env, net::SocketAddr};
 
@@ -14,7 +14,8 @@ const MIN_VERSION: (u32, u32) = (2, 37);
 const TOKEN_USERNAME: &str = "x-access-token";
 const MAX_MESSAGE_CHARS: usize = 400;
 
-/// Restricts git to the checked addresses of the URL's host, and gives it the credentials and the CAs.
+/// Configures git with the feed's credentials and CAs, and pins the URL's host to IP addresses that passed the outbound
+/// address check.
 pub(super) async fn configure(git: &mut Git, url: &Url, request: &Request<'_>) -> Result<(), FetchError> {
     let addresses = outbound::resolve(url, Reach::Internal).await?;
     if url.domain().is_some() {
@@ -83,7 +84,7 @@ pub(super) fn explain(command: &'static str, failure: Failure, credentials: Opti
     }
     let own = stderr.lines().filter_map(|line| line.strip_prefix("fatal: ").or_else(|| line.strip_prefix("error: ")));
     let message: String = own.map(str::trim).collect::<Vec<_>>().join("; ").chars().take(MAX_MESSAGE_CHARS).collect();
-    FetchError::Git { command, message: if message.is_empty() { "it gave no reason".to_owned() } else { message } }
+    FetchError::Git { command, message: if message.is_empty() { "git gave no reason".to_owned() } else { message } }
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Selects the files of a commit that `dragnet rules push PATH` would read in a checkout.
+//! Selects the rule files in a git commit. The selection matches what `dragnet rules push PATH` would read in a
+//! checkout.
 
 use std::collections::BTreeSet;
 
@@ -8,17 +9,18 @@ use super::output::Blob;
 
 const MAX_FILES: usize = 20_000;
 
-/// The files below a feed's path, with paths relative to it.
+/// The files below a feed's configured directory. File paths are relative to that directory.
 pub(super) struct Selection {
     pub(super) rules: Vec<Blob>,
-    /// The other files that have not been selected as includes.
+    /// The remaining files, which are not rule files and have not been selected for an `include` directive.
     others: Vec<Blob>,
     files: usize,
     bytes: usize,
 }
 
 impl Selection {
-    /// Selects the rule files in the directory `path`, or the file `path`. An error is the reason for a rejection.
+    /// Selects the rule files at `path`, which is a directory or a single file. The error is a message that explains
+    /// why the commit is rejected.
     pub(super) fn new(blobs: Vec<Blob>, path: &str) -> Result<Self, String> {
         let path = path.trim_matches('/');
         let is_file = blobs.iter().any(|blob| blob.path == path);
@@ -45,7 +47,7 @@ impl Selection {
         Ok(Self { rules, ..selection })
     }
 
-    /// Returns the files that have one of these base names and were not returned before.
+    /// Selects files for `include` directives by their base names. Each file is returned at most once across calls.
     ///
     /// Matching by base name may select files that no rule file includes. The rule loader resolves the actual paths.
     pub(super) fn take_includes(&mut self, names: &BTreeSet<String>) -> Result<Vec<Blob>, String> {
@@ -59,13 +61,15 @@ impl Selection {
         self.bytes = blobs.iter().map(|blob| blob.bytes).fold(self.bytes, usize::saturating_add);
         if self.files > MAX_FILES || self.bytes > MAX_RULESET_BYTES {
             let mib = MAX_RULESET_BYTES >> 20;
-            return Err(format!("the rules exceed the limit of {MAX_FILES} files or {mib} MiB; follow a subdirectory"));
+            return Err(format!(
+                "the rules exceed the limit of {MAX_FILES} files or {mib} MiB; set the feed's path to a subdirectory"
+            ));
         }
         Ok(())
     }
 }
 
-/// Returns the base names of the files that the given files include.
+/// Returns the base names of the files named by `include` directives in `contents`.
 pub(super) fn included_names(contents: &[Vec<u8>]) -> BTreeSet<String> {
     let names = contents.iter().flat_map(|content| rules::include_names(&String::from_utf8_lossy(content)));
     names.map(|name| base_name(&name).to_owned()).collect()

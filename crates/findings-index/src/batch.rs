@@ -12,7 +12,7 @@ use crate::{
     run::{Key, Record},
 };
 
-/// Number of rows at which a batch should be written. They take about 10 MB.
+/// Number of rows at which a batch should be written to disk. A batch of this size takes about 10 MB.
 const FULL_ROWS: usize = 32_768;
 /// The last millisecond that RFC 3339 can represent in every time zone. Later times come from a broken clock.
 const MAX_TIME_MS: u64 = 253_402_207_200_000;

@@ -1,7 +1,7 @@
-//! Chooses runs to merge, and merges them.
+//! Merges small runs (immutable index files) into larger runs.
 //!
-//! Small runs are grouped into tiers by the base-4 logarithm of their size, and 4 runs of a tier are merged. A row is
-//! thus rewritten at most 7 times as the index grows, and at most 21 runs are small.
+//! Small runs are grouped into tiers by the base-4 logarithm of their size, and 4 runs of a tier are merged at a time.
+//! A row is thus rewritten at most 7 times as the index grows, and there are at most 21 small runs.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use crate::{
 };
 
 const RUNS_PER_MERGE: usize = 4;
-/// A run with at least this many rows is large, and is not merged with other runs.
+/// Row count at which a run (index file) counts as large. Large runs are not merged with other runs.
 const LARGE_ROWS: u64 = 16_384;
 
-/// Returns the next set of runs to rewrite as a single run. The set is empty if no compaction is needed.
+/// Returns the next set of runs (index files) to merge into one. The set is empty if no compaction is needed.
 pub(crate) fn plan(snapshot: &Snapshot) -> Vec<&LiveRun> {
     let mut tiers: BTreeMap<u32, Vec<&LiveRun>> = BTreeMap::new();
     for live in &snapshot.runs {

@@ -13,7 +13,8 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub enum Error {
     #[error("failed to update the findings index at {}", .path.display())]
     Io { path: PathBuf, source: io::Error },
-    /// A file is corrupt or cannot be read. The next snapshot omits it and counts its findings as pending.
+    /// An index file is corrupt or unreadable. The next snapshot of the index omits the file and counts the file's
+    /// findings as not yet indexed.
     #[error("the findings index file {} is damaged", .path.display())]
     Damaged { path: PathBuf },
 }

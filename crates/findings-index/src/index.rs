@@ -1,5 +1,7 @@
-//! One tenant's findings index: its run files, and the leader's list of findings objects, which determines the rows
-//! that are visible.
+//! One tenant's findings index.
+//!
+//! The index consists of immutable files (runs) and the leader's list of findings objects. The list determines which
+//! rows are visible to queries.
 
 use std::{
     collections::HashSet,
@@ -33,7 +35,7 @@ pub struct Index {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Oldest first. Each is in a file that is named after its sequence number.
+    /// The open index files (runs), oldest first. Each file is named after its sequence number.
     runs: Vec<Arc<Run>>,
     next_run: u64,
     rules: Dictionary,
@@ -44,8 +46,8 @@ struct State {
 }
 
 impl Index {
-    /// Opens a tenant's index with the leader's current listing. Deletes files that are damaged, unfinished or of
-    /// another format.
+    /// Opens a tenant's index. `listing` is the leader's current list of findings objects. Deletes index files that are
+    /// damaged, unfinished or in another format version.
     pub fn open(directory: Arc<Directory>, tenant: Tenant, listing: Vec<v1::FindingsObject>) -> Result<Self> {
         let path = directory.tenant_path(&tenant);
         let files = match fs::read_dir(&path) {
@@ -78,12 +80,13 @@ impl Index {
         state.listing = listing;
     }
 
-    /// Records that an object is missing or corrupt. Its findings count as unreadable until it is added.
+    /// Records that a findings object is missing or corrupt. Its findings count as unreadable until the object is added
+    /// to the index.
     pub fn mark_unreadable(&self, object: &v1::FindingsObject) {
         self.change().unreadable.insert(ObjectKey::of(object));
     }
 
-    /// Writes a batch as a new run.
+    /// Writes a batch of findings to a new index file (run).
     pub fn add(&self, batch: Batch) -> Result<()> {
         if batch.is_empty() {
             return Ok(());
@@ -99,7 +102,7 @@ impl Index {
         Ok(())
     }
 
-    /// Merges small runs, and reclaims the space of objects that are no longer listed.
+    /// Merges small index files, and removes the rows of findings objects that the leader no longer lists.
     pub fn compact(&self) -> Result<()> {
         loop {
             let snapshot = self.snapshot();

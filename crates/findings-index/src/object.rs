@@ -6,13 +6,14 @@ use protocol::v1;
 use serde::{Deserialize, Serialize};
 use types::Digest;
 
-/// Identifies the content of a findings object among all clusters and tenants.
+/// Identifies the content of a findings object uniquely across clusters and tenants.
 ///
-/// Names, ordinals and leases repeat between clusters, so the key also covers the storage's URL and the digests of the
-/// segment's manifest and of the rules.
+/// Different clusters can use the same names, segment ordinals and lease IDs. The key therefore also covers the storage
+/// URL, the digest of the segment's manifest and the digest of the rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(crate) struct ObjectKey {
-    /// Identifies the ruleset and the segment. An object that replaces another has the same slot.
+    /// Identifies the ruleset and the segment. This value stays the same when a newer findings object replaces an older
+    /// object.
     pub(crate) slot: Digest,
     /// Identifies the ruleset version and the scan.
     pub(crate) attempt: Digest,
@@ -33,7 +34,7 @@ impl ObjectKey {
     }
 }
 
-/// An object in the leader's latest listing.
+/// An entry in the leader's latest list of findings objects.
 #[derive(Debug)]
 pub(crate) struct Listed {
     pub(crate) key: ObjectKey,

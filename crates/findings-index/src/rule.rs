@@ -1,4 +1,4 @@
-//! The attributes that all findings of a rule share, and a dictionary that numbers them.
+//! The attributes that all findings of a rule share, and a dictionary that assigns a number to each rule.
 
 use std::sync::Arc;
 
@@ -9,7 +9,8 @@ use crate::HashMap;
 
 const MAX_SEVERITY_CHARS: usize = 40;
 
-/// A rule as its findings describe it. Two versions of a rule are distinct if their severities or tags differ.
+/// A rule's attributes, taken from its findings. Two versions of a rule count as distinct rules if their severities or
+/// tags differ.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rule {
     pub ruleset: String,

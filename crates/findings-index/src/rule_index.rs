@@ -20,19 +20,20 @@ use crate::{Error, HashMap, Result, directory::create_private, object::ObjectKey
 
 /// The first bytes of the file, before its checksum. Change the digits whenever the format changes.
 const MAGIC: &[u8; 8] = b"DGRIDX01";
-/// Age at which the file of another cluster or tenant is deleted.
+/// Age at which an index file for another cluster or tenant is deleted from the shared directory.
 const MAX_AGE: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// An index that lets a search by rule skip the objects in which that rule has no findings.
+/// Records which rules have findings in each findings object, so that a search by rule can skip the other objects.
 ///
-/// It is filled from the objects that searches read anyway, so it costs no extra reads. The index file is replaced
-/// atomically. If several processes save it at once, the last write wins, and a later search rereads the objects whose
-/// entries were lost.
+/// The index is filled from the objects that searches read anyway, so it costs no extra reads. The index file is
+/// replaced atomically. If several processes save at once, the last write wins. A later search then rereads the objects
+/// whose entries were lost.
 #[derive(Debug)]
 pub struct RuleIndex {
     dir: PathBuf,
     path: PathBuf,
-    /// The known objects by slot, so that a new object replaces its predecessor.
+    /// The indexed findings objects, keyed by a digest of the ruleset and segment. A new object for the same ruleset
+    /// and segment therefore replaces the old object.
     objects: HashMap<Digest, Object>,
     has_changed: bool,
 }
@@ -53,8 +54,8 @@ struct Stored {
 }
 
 impl RuleIndex {
-    /// Opens the index in `dir` for a tenant of the cluster at `addresses`. It is empty if its file is missing, damaged
-    /// or of another format.
+    /// Opens the index in `dir` for a tenant of the cluster at `addresses`. Returns an empty index if the index file is
+    /// missing, damaged or in another format version.
     pub fn open(dir: &Path, addresses: &[String], tenant: &Tenant) -> Self {
         let tenant = tenant.to_string();
         let addresses = addresses.iter().collect::<BTreeSet<_>>();
@@ -63,15 +64,15 @@ impl RuleIndex {
         Self { dir: dir.to_owned(), objects: load(&path).unwrap_or_default(), path, has_changed: false }
     }
 
-    /// Removes the objects that no search has encountered since the index was opened. Call it after a complete search
-    /// of all rulesets and corpora.
+    /// Removes the findings objects that no search has encountered since the index was opened. Call this method only
+    /// after a complete search of all rulesets and corpora.
     pub fn remove_unlisted(&mut self) {
         let known = self.objects.len();
         self.objects.retain(|_, object| object.is_listed);
         self.has_changed |= self.objects.len() != known;
     }
 
-    /// Writes the index if it has changed, and deletes other files in its directory that are more than 30 days old.
+    /// Writes the index if it has changed. Also deletes files older than 30 days from the index's directory.
     pub fn save(&self) -> Result<()> {
         if !self.has_changed {
             return Ok(());

@@ -1,4 +1,4 @@
-//! A consistent view of an index, which matches the objects in its runs with the leader's listing.
+//! A consistent view of a findings index. A snapshot joins the index files with the leader's list of findings objects.
 
 use std::{collections::HashSet, sync::Arc};
 
@@ -27,15 +27,15 @@ pub struct Snapshot {
     unreadable: Vec<Arc<v1::FindingsObject>>,
 }
 
-/// A run, together with each of its objects' entries in the leader's listing. Queries ignore the rows of an object that
-/// has no entry.
+/// An index file (run), joined with the leader's list of findings objects. Queries ignore the rows of objects that have
+/// no entry in that list.
 #[derive(Debug)]
 pub(crate) struct LiveRun {
     pub(crate) run: Arc<Run>,
     pub(crate) sources: Vec<Option<Source>>,
 }
 
-/// The listing's entry for an object in a run.
+/// The leader's list entry for one indexed findings object.
 #[derive(Clone, Debug)]
 pub(crate) struct Source {
     pub(crate) object: Arc<v1::FindingsObject>,
@@ -51,11 +51,11 @@ impl Source {
     }
 }
 
-/// Accounts for every finding in the leader's listing.
+/// The progress of indexing. Every finding that the leader lists is counted as indexed, pending or unreadable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
     pub indexed: u64,
-    /// Number of findings in objects that have not been added yet.
+    /// Number of findings in objects that have not been indexed yet.
     pub pending: u64,
     /// Number of findings in objects that are missing or corrupt.
     pub unreadable: u64,
@@ -83,7 +83,8 @@ impl Entry {
         key_name(self.object.corpus.as_ref())
     }
 
-    /// Picks the finding that this entry refers to out of `findings`, the decoded content of its object.
+    /// Returns the complete finding for this index entry. `findings` must be the decoded content of the entry's
+    /// findings object.
     pub fn select(&self, findings: Vec<Finding>) -> Option<Finding> {
         let mut matching = findings.into_iter().filter(|finding| finding.path == self.path && finding.id() == self.id);
         matching.nth(self.occurrence as usize)
@@ -134,7 +135,7 @@ impl Snapshot {
         self.coverage
     }
 
-    /// Returns the listed objects that have yet to be added.
+    /// Returns the findings objects that the leader lists but that are not indexed yet.
     pub fn pending(&self) -> &[Arc<v1::FindingsObject>] {
         &self.pending
     }

@@ -14,26 +14,28 @@ use findings::FindingId;
 
 use crate::{HashMap, run::Key};
 
-/// Maximum size of the table of recent changes. Exceeding it starts a new epoch.
+/// Maximum size of the table of recent triage changes. Exceeding this size invalidates all cached triage states.
 const MAX_RECENT: usize = 4096;
 
-/// The next epoch number. It is global so that a column cached for one `Triage` never looks valid to another.
+/// The next epoch number, which versions the cached triage states. The counter is global, so that one `Triage` never
+/// mistakes another instance's cached states for its own.
 static NEXT_EPOCH: AtomicU64 = AtomicU64::new(1);
 
 /// The latest decision about each triaged finding, kept in memory.
 #[derive(Clone, Debug, Default)]
 pub struct Triage {
-    /// The latest decision for each finding. Its state is also stored inline, so that a scan need not dereference the
-    /// `Arc`.
+    /// The latest decision for each finding. The triage state is duplicated outside the `Arc`, so that queries need not
+    /// follow the pointer.
     decisions: HashMap<FindingId, (TriageState, Arc<Decision>)>,
-    /// The current epoch, which determines whether a cached column is valid. It is 0 until the first changes are
-    /// applied.
+    /// The version of the triage state cache. A cached `StateColumn` is valid only if it has this epoch. The epoch is 0
+    /// until the first changes are applied.
     epoch: u64,
-    /// The states that were set during the epoch.
+    /// The triage states that were set since `epoch` last changed. They override the cached states.
     recent: HashMap<FindingId, TriageState>,
 }
 
-/// The cached states of a partition's rows, with their epoch. It takes 1 byte per row.
+/// The cached triage states of a partition's rows, with the cache version (epoch) at which they were computed. Takes 1
+/// byte per row.
 #[derive(Debug, Default)]
 pub(crate) struct StateColumn(Mutex<(u64, Arc<[TriageState]>)>);
 
@@ -73,8 +75,8 @@ impl Triage {
         self.decisions.get(id).map_or(TriageState::New, |(state, _)| *state)
     }
 
-    /// Returns the cached states of the rows in `keys`, and rebuilds the cache if it is from another epoch. Pass each
-    /// state to [`Triage::current_state`] to apply recent changes.
+    /// Returns the cached triage states of the rows in `keys`. Rebuilds `cache` first if it has been invalidated. Pass
+    /// each state to [`Triage::current_state`] to apply recent changes.
     pub(crate) fn column(&self, cache: &StateColumn, keys: &[[u8; Key::BYTES]]) -> Arc<[TriageState]> {
         let mut cached = cache.0.lock().unwrap_or_else(PoisonError::into_inner);
         if cached.0 != self.epoch {

@@ -1,4 +1,4 @@
-//! The order of findings.
+//! The sort order of findings, and the pagination cursor that marks a position in that order.
 
 use std::{fmt, str::FromStr};
 

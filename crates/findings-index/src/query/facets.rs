@@ -26,7 +26,7 @@ pub struct Facets {
     pub rulesets: Counts,
     pub corpora: Counts,
     pub states: StateCounts,
-    /// The times of the findings that match the whole filter.
+    /// A histogram of the first-seen times of the findings that match the whole filter.
     pub times: Histogram,
 }
 

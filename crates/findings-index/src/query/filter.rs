@@ -10,8 +10,8 @@ use types::{Digest, Timestamp};
 use super::Hit;
 use crate::{Rule, Snapshot, run::partition_of};
 
-/// Selects findings. A finding must match every field. A list field matches if any of its values matches, or if it is
-/// empty.
+/// A filter for findings. A finding must satisfy every field. A list field is satisfied if the list is empty or any
+/// value in the list matches.
 #[derive(Clone, Debug, Default)]
 pub struct Filter {
     pub rules: Vec<Glob>,
@@ -49,7 +49,8 @@ pub struct HashPrefix {
 pub struct InvalidHashPrefix;
 
 impl HashPrefix {
-    /// Returns the only partition that can have stored files with this prefix.
+    /// Returns the index partition for stored files whose hashes start with this prefix. All such files are in the same
+    /// partition.
     pub(super) fn partition(&self) -> usize {
         partition_of(&self.first)
     }

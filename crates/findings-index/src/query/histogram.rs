@@ -1,4 +1,4 @@
-//! A histogram of times that widens its buckets as the range grows.
+//! A histogram of timestamps. The buckets widen as the time range grows.
 
 use std::{ops::RangeInclusive, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Queries of a [`Snapshot`](crate::Snapshot). Each is one scan, which takes O(findings).
+//! Queries over a [`Snapshot`](crate::Snapshot). Each query makes one pass over the index, in O(findings) time.
 
 mod cursor;
 mod facets;

@@ -52,10 +52,11 @@ impl Snapshot {
     }
 }
 
-/// Keeps the greatest items below a cursor, in amortized O(1) per item.
+/// Builds one page of results by keeping the `limit` greatest items that sort below the pagination cursor. Takes
+/// amortized O(1) time per item.
 pub(super) struct PageBuilder<T> {
     ceiling: Option<Cursor>,
-    /// The position of the greatest item dropped so far. Items at or below it cannot be on the page.
+    /// The sort position of the greatest item dropped so far. Items at or below this position cannot be on the page.
     floor: Option<Cursor>,
     limit: usize,
     items: Vec<(Cursor, T)>,

@@ -1,4 +1,4 @@
-//! Scans the columns of all runs, and applies the conditions on time, hash, path and ID.
+//! Scans the columns of all index files, and applies a filter's conditions on time, hash, path and ID.
 
 use std::ops::Range;
 
@@ -17,17 +17,17 @@ use crate::{
 #[derive(Clone, Copy, Debug)]
 pub struct Hit {
     pub(crate) cursor: Cursor,
-    /// Index into the snapshot's runs.
+    /// Position of the finding's index file in the snapshot's `runs`.
     pub(crate) run: usize,
     pub(crate) row: usize,
-    /// Index into the run's objects.
+    /// Position of the findings object in the index file's `objects`.
     pub(crate) object: usize,
     /// Index into the snapshot's rules.
     pub(crate) rule: usize,
     /// Index into the snapshot's corpora.
     pub(crate) corpus: usize,
     pub(crate) file: u32,
-    /// Valid only if the scan was given the triage decisions.
+    /// The finding's triage state. Valid only if the `Scan` was given the triage decisions.
     pub(super) state: TriageState,
 }
 
@@ -68,17 +68,17 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Makes the scan pass the hash of each stored file to its visitor.
+    /// Makes the scan also pass each row's stored-file hash to the `visit` callback.
     pub(super) fn with_hashes(self) -> Self {
         Self { reads_hashes: true, ..self }
     }
 
-    /// Makes the scan set the state of each hit.
+    /// Makes the scan fill in the triage state of each matching row.
     pub(super) fn with_states(self, triage: &'a Triage) -> Self {
         Self { triage: Some(triage).filter(|triage| !triage.is_empty()), ..self }
     }
 
-    /// Makes the scan set the state of each hit if the filter depends on it.
+    /// Makes the scan fill in the triage state of each matching row, but only if the filter selects by triage state.
     pub(super) fn with_filtered_states(self, triage: &'a Triage) -> Self {
         if self.filter.states.is_empty() { self } else { self.with_states(triage) }
     }

@@ -23,20 +23,21 @@ use types::{Digest, Member};
 pub(crate) use self::{read::Run, write::write};
 use crate::{Rule, object::ObjectKey};
 
-/// The last bytes of a run. Change the digits whenever the format or the meaning of a field changes.
+/// The magic number at the end of a run (index file). Change the digits whenever the file format or the meaning of a
+/// field changes.
 const MAGIC: &[u8; 8] = b"DGFIDX02";
 /// Size of the trailer: the footer's [`Section`] and [`MAGIC`].
 const TRAILER_BYTES: usize = Section::BYTES + MAGIC.len();
 pub(crate) const PARTITIONS: usize = 64;
-/// Size of an entry in the column of file hashes: a hash and its number of rows.
+/// Size of an entry in the column of file hashes. An entry holds a hash and the number of rows with that hash.
 const FILE_BYTES: usize = 32 + 4;
 
-/// Returns the partition that has the findings of the stored file with `hash`. Only the first byte matters.
+/// Returns the index partition for the findings of a stored file. Uses only the first byte of the file's `hash`.
 pub(crate) fn partition_of(hash: &[u8; 32]) -> usize {
     usize::from(hash[0]) % PARTITIONS
 }
 
-/// Decodes a column of file hashes into the hash of each row.
+/// Expands a run-length encoded column of file hashes into one hash per row.
 #[inline]
 pub(crate) fn decode_file_hashes(column: &[u8]) -> impl Iterator<Item = &[u8; 32]> {
     column.as_chunks::<FILE_BYTES>().0.iter().flat_map(|entry| {
@@ -56,7 +57,7 @@ pub(crate) struct Key {
     /// Index into the run's rules.
     pub(crate) rule: usize,
     pub(crate) file: u32,
-    /// Number of earlier findings in the object that have the same ID.
+    /// Number of earlier findings with the same ID in the same findings object.
     pub(crate) occurrence: u32,
 }
 
@@ -93,7 +94,7 @@ pub(crate) struct Record {
     pub(crate) member: Option<Member>,
 }
 
-/// A range of a run's bytes, with its checksum.
+/// A byte range in an index file, with the checksum of those bytes.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Section {
     offset: u64,
@@ -119,10 +120,10 @@ impl Section {
 pub(crate) struct Partition {
     pub(crate) first_row: usize,
     pub(crate) keys: Section,
-    /// Run-length encoded: each hash is followed by its number of rows in 4 bytes.
+    /// The hashes of the stored files, run-length encoded. Each hash is followed by a 4-byte row count.
     pub(crate) file_hashes: Section,
-    /// The hash of each row's archive member, or of its stored file if the row has no member. Empty if no row has a
-    /// member.
+    /// One hash per row: the archive member's hash if the finding is in a member, and otherwise the stored file's hash.
+    /// The column is empty if no row has a member.
     pub(crate) member_hashes: Section,
     /// Full paths in ASCII lowercase, each preceded by its length in 4 bytes.
     pub(crate) paths: Section,
@@ -130,11 +131,11 @@ pub(crate) struct Partition {
 
 #[derive(Debug, Serialize, Deserialize)]
 struct Footer {
-    /// The objects, each with its number of rows.
+    /// The findings objects that this index file covers, each with its number of rows.
     objects: Vec<(ObjectKey, u64)>,
     rules: Vec<Arc<Rule>>,
     partitions: Vec<Partition>,
-    /// Offset of the table that has the [`Section`] of each row's record.
+    /// File offset of the record table. For each row, the table holds the [`Section`] that locates the row's `Record`.
     record_table: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Reads a run and verifies its checksums.
+//! Reads a run (an immutable index file) and verifies its checksums.
 
 use std::{
     fs::File,
@@ -13,13 +13,13 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Footer, MAGIC, PARTITIONS, Partition, Record, Section, TRAILER_BYTES};
 use crate::{Error, Result, object::ObjectKey, rule::Dictionary, triage::StateColumn};
 
-/// An open run. It remains readable after its file is deleted.
+/// An open run (an immutable index file). It remains readable after the file is deleted.
 #[derive(Debug)]
 pub(crate) struct Run {
     pub(crate) path: PathBuf,
-    /// The objects, each with its number of rows.
+    /// The findings objects that this index file covers, each with its number of rows.
     pub(crate) objects: Vec<(ObjectKey, u64)>,
-    /// The number that each of the run's rules has in the index's dictionary.
+    /// Maps this file's rule numbers to the rule numbers in the index-wide dictionary.
     pub(crate) rules: Vec<usize>,
     pub(crate) partitions: Vec<Partition>,
     /// The cached triage states of the rows, with one column per partition.
@@ -30,7 +30,8 @@ pub(crate) struct Run {
 }
 
 impl Run {
-    /// Opens a run and adds its rules to `dictionary`. Returns `None` if it is damaged or has another format.
+    /// Opens an index file and adds its rules to `dictionary`. Returns `None` if the file is damaged or in another
+    /// format version.
     pub(crate) fn open(path: PathBuf, dictionary: &mut Dictionary) -> Option<Self> {
         let file = File::open(&path).ok()?;
         let file = CheckedFile { len: file.metadata().ok()?.len(), file };
@@ -45,7 +46,7 @@ impl Run {
         Some(Self { path, objects, rules, partitions, states, record_table, file, is_damaged: AtomicBool::new(false) })
     }
 
-    /// Reads a section, using `buffer` as its storage.
+    /// Reads a byte range of the index file into `buffer`, and returns the bytes.
     pub(crate) fn read<'a>(&self, section: Section, buffer: &'a mut Vec<u8>) -> Result<&'a [u8]> {
         self.file.section(section, buffer).ok_or_else(|| self.mark_damaged())
     }
@@ -55,7 +56,7 @@ impl Run {
         entry.and_then(|entry| self.file.value(Section::decode(&entry))).ok_or_else(|| self.mark_damaged())
     }
 
-    /// Marks the run for removal, and returns the error to report.
+    /// Marks this index file as damaged so that it will be removed. Returns the error to report.
     #[cold]
     pub(crate) fn mark_damaged(&self) -> Error {
         self.is_damaged.store(true, Ordering::Relaxed);

@@ -1,4 +1,4 @@
-//! Writes a run.
+//! Writes a run (an immutable index file).
 
 use std::{
     cmp::Reverse,
@@ -13,7 +13,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::{Footer, Key, MAGIC, PARTITIONS, Partition, Record, Section, partition_of};
 use crate::Batch;
 
-/// Writes a batch to a temporary file in `dir`, which only this user can read.
+/// Writes a batch of findings to a temporary file in `dir`. Only the current user can read the file.
 pub(crate) fn write(batch: Batch, dir: &Path) -> io::Result<NamedTempFile> {
     let Batch { objects, rules, mut rows } = batch;
     rows.sort_by_cached_key(|(key, record)| {

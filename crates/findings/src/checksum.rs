@@ -35,7 +35,7 @@ pub(crate) fn verify(file: &[u8]) -> Result<(), &'static str> {
     if digest(pages, footer).as_bytes() == expected { Ok(()) } else { Err("checksum mismatch") }
 }
 
-/// Returns whether an encoded object matches its checksum. This is much cheaper than decoding it.
+/// Returns whether an encoded findings object matches its checksum. The check is much cheaper than decoding the object.
 pub fn is_intact(file: &[u8]) -> bool {
     verify(file).is_ok()
 }

@@ -234,11 +234,11 @@ struct Columns<'a> {
     matches: &'a ListArray,
     matches_truncated: &'a BooleanArray,
     found_in: &'a UInt32Array,
-    /// `None` for files that were written before this column was added.
+    /// The enrichment column, or `None` for Parquet files that were written before the column was added.
     enrichment: Option<&'a ListArray>,
-    /// `None` for files from release 61ba717 and earlier.
+    /// The `first_found` column, or `None` for Parquet files written by release 61ba717 and earlier.
     first_found: Option<&'a TimestampMillisecondArray>,
-    /// `None` for files from releases that did not unpack archives.
+    /// The archive member columns, or `None` for Parquet files written by releases that did not unpack archives.
     member: Option<MemberColumns<'a>>,
 }
 

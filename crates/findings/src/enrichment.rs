@@ -9,8 +9,8 @@ pub struct Enrichment {
     /// The dataset version that was queried, or empty if unknown.
     pub version: String,
     pub result: LookupResult,
-    /// The source that answered during a dark-read migration: `current` or `candidate`. Empty if the dataset had no
-    /// candidate source.
+    /// The source that answered while the dataset was being migrated: `current` for the existing source, or `candidate`
+    /// for its replacement. Empty if the dataset had only one source.
     pub source: String,
 }
 
@@ -37,7 +37,8 @@ impl LookupResult {
 }
 
 impl Enrichment {
-    /// Returns whether the dataset's candidate source answered.
+    /// Returns whether the result came from the candidate source, which is the source that the dataset is being
+    /// migrated to.
     pub fn is_from_candidate(&self) -> bool {
         self.source == "candidate"
     }
@@ -54,8 +55,8 @@ impl Enrichment {
         }
     }
 
-    /// Returns a short summary for display: the package and version if the value has them, and otherwise the value
-    /// itself. Returns a placeholder if there is no value.
+    /// Returns a short summary of the looked-up value for display. If the value names a package and version, the
+    /// summary shows only those fields. Otherwise it shows the value itself, or a placeholder if there is no value.
     ///
     /// The text is untrusted and is not escaped.
     pub fn summary(&self) -> String {

@@ -6,7 +6,7 @@ use types::{Digest, Member, Timestamp};
 
 use crate::Enrichment;
 
-/// One rule that matched one stored file, or one member of it.
+/// A record that one rule matched one stored file, or one archive member inside a stored file.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Finding {
     pub tenant: String,
@@ -34,19 +34,24 @@ pub struct Finding {
     /// The rule's metadata as a JSON array of `[name, value]` pairs in source order, as `yr` prints it. Names may
     /// repeat.
     pub metadata: String,
-    /// Digest of the rule's unit. A finding remains valid while its unit is unchanged.
+    /// Digest of the rule's unit, which is the rule plus everything that its result depends on. A finding remains valid
+    /// while this digest is unchanged.
     pub unit: Digest,
     pub engine: String,
     pub engine_version: String,
     pub matches: Vec<Match>,
     /// Whether some matches were dropped. If a segment's findings are very large, tags and metadata may be dropped too.
     pub matches_truncated: bool,
-    /// The ruleset version whose scan produced the finding. For a reused finding, it is less than the `version` field.
+    /// The ruleset version whose scan produced the finding. This is less than `version` if the finding was reused from
+    /// an earlier version without rescanning.
     pub found_in: u32,
-    /// The time at which a rule of this name first matched this content at this path in the corpus, according to the
-    /// worker's clock. `None` if the finding was created or last rewritten by a release that does not record the time.
+    /// The time at which this finding was first seen, according to the worker's clock. Findings count as the same if
+    /// their rule name, file content, corpus and path are equal.
+    ///
+    /// `None` if the finding was created or last rewritten by a release that does not record the time.
     pub first_found: Option<Timestamp>,
-    /// Lookup results from the corpus's datasets at the time of the match, in the order that the corpus lists them.
+    /// The results of looking up the file in the corpus's datasets at the time of the match. The order follows the
+    /// corpus's list of datasets.
     ///
     /// Empty if the corpus has no datasets or the finding predates enrichment.
     pub enrichment: Vec<Enrichment>,
@@ -78,7 +83,7 @@ pub fn now() -> Timestamp {
 /// One hit of one pattern.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Match {
-    /// Identifier with its `$`.
+    /// The pattern's identifier, including the leading `$`.
     pub pattern: String,
     /// Offset in the file or unpacked member, in bytes.
     pub offset: u64,
@@ -86,7 +91,7 @@ pub struct Match {
     pub length: u64,
     /// The matched bytes, possibly truncated.
     pub data: Vec<u8>,
-    /// The key of a pattern with the `xor` modifier, which is 0 for a plaintext match. `None` for other patterns and in
-    /// older findings.
+    /// The XOR key with which an `xor` pattern matched. The key is 0 for a plaintext match. `None` for other patterns
+    /// and in older findings.
     pub xor_key: Option<u8>,
 }

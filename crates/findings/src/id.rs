@@ -7,9 +7,9 @@ use types::Digest;
 
 use crate::Finding;
 
-/// Identifies a finding across ruleset versions, rescans and moves. Displayed and serialized as 32 hex digits.
+/// Identifies a finding across ruleset versions, rescans and tenant moves. Displayed and serialized as 32 hex digits.
 ///
-/// Triage decisions are stored under this ID, so the way in which it is computed must never change.
+/// Triage decisions are stored under this ID, so the computation of the ID must never change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FindingId([u8; 16]);
 

@@ -1,7 +1,7 @@
 //! Converts a finding's archive member to and from Arrow columns.
 //!
-//! All three columns are null for a finding in the stored file itself. They are absent in files from earlier releases,
-//! whose readers ignore them.
+//! All three member columns are null if the stored file itself matched. Earlier releases do not write these columns,
+//! and ignore them when reading.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ pub(crate) struct MemberColumns<'a> {
 }
 
 impl<'a> MemberColumns<'a> {
-    /// Returns `None` if a column is missing or has the wrong type.
+    /// Extracts the archive member columns from `batch`. Returns `None` if a column is missing or has the wrong type.
     pub(crate) fn from_batch(batch: &'a RecordBatch) -> Option<Self> {
         Some(Self {
             path: batch.column_by_name(PATH)?.as_any().downcast_ref()?,

@@ -52,7 +52,7 @@ struct Rule<'a, T> {
     ruleset: &'a str,
     version: u32,
     found_in: u32,
-    /// RFC 3339 in UTC, with milliseconds.
+    /// The time at which the finding was first seen, as RFC 3339 in UTC with milliseconds.
     first_found: Option<String>,
     first_found_ms: Option<u64>,
     severity: Option<String>,
@@ -68,7 +68,7 @@ struct Rule<'a, T> {
 }
 
 /// The lookup result from one dataset. `reason` is set if the dataset was unavailable. `source` is set if the dataset
-/// had a candidate source for dark reads.
+/// was being migrated between two sources, and names the source that answered.
 #[derive(Serialize)]
 struct EnrichmentJson<'a> {
     dataset: &'a str,

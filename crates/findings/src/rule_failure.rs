@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use types::Digest;
 
-/// A rule that has no result for a file, because the engine failed on it. Other rules' results are unaffected.
+/// A record that the engine failed to evaluate one rule on one file. Other rules' results are unaffected.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub struct RuleFailureRecord {
     /// Ordinal of the file in its segment.

@@ -1,7 +1,7 @@
-//! Decodes only the findings of some rules.
+//! Decodes only the findings of selected rules.
 //!
-//! A first pass reads the rule, version and segment columns. The second pass decodes the other columns of the selected
-//! rows, which for a rare rule is a small part of the work.
+//! The first pass selects rows by reading the rule, version and segment columns. The second pass decodes the other
+//! columns for only those rows. For a rule with few findings, this skips most of the decoding.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -22,8 +22,8 @@ pub struct Selection {
     pub rules: BTreeSet<String>,
 }
 
-/// Decodes the findings for whose rule name `wanted` returns true. Ignores rows that do not belong to the given ruleset
-/// version and segment.
+/// Decodes the findings of selected rules. A rule is selected if `wanted` returns true for its name. Ignores rows that
+/// do not belong to the given ruleset version and segment.
 ///
 /// Fails in the same cases as [`decode`](crate::decode), except that skipped rows are not validated.
 pub fn decode_rules(

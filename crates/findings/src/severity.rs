@@ -22,7 +22,7 @@ const NAMES: [&str; 11] = [
     "weight",
 ];
 
-/// Returns the severity as the rule states it, which can be any text. Names are compared without regard to case.
+/// Returns the severity from the rule's metadata, which can be any text. Metadata names are matched case-insensitively.
 pub fn severity(finding: &Finding) -> Option<String> {
     let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).ok()?;
     let text = |value: &Value| match value {

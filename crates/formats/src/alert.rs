@@ -81,15 +81,15 @@ pub struct RetrohuntSummary {
     pub rules: Vec<(String, u64)>,
     /// Number of files that could not be scanned since the previous summary.
     pub unscanned: u64,
-    /// The time of the first result that the summary covers.
+    /// The time of the first scan result that the summary covers.
     pub since: Timestamp,
     /// Whether the hunt has caught up.
     pub is_complete: bool,
 }
 
-/// Identifies an alert across retries, leader changes and moves. Displayed as 32 hex digits.
+/// Identifies an alert across retries, leader changes and tenant moves. Displayed as 32 hex digits.
 ///
-/// Receivers deduplicate by this ID, so the way in which it is computed must never change.
+/// Receivers deduplicate by this ID, so the computation of the ID must never change.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct AlertId(FindingId);
 
@@ -137,7 +137,7 @@ impl Alert {
 }
 
 impl Subject {
-    /// Returns the name of the variant, as the formats show it.
+    /// Returns the name of this kind of alert, as shown in the output formats.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Finding { .. } => "finding",

@@ -51,14 +51,15 @@ pub(crate) fn of(event: &Event<'_>) -> Map<String, Value> {
     data
 }
 
-/// Returns the fields of an event, except those in `mapped`, which the output format represents in its own schema.
+/// Returns an event's fields, except the fields named in `mapped`. The caller renders the `mapped` fields in the output
+/// format's own schema.
 pub(crate) fn except(event: &Event<'_>, mapped: &[&str]) -> Map<String, Value> {
     let mut data = of(event);
     data.retain(|name, _| !mapped.contains(&name.as_str()));
     data
 }
 
-/// Returns the rules with the most findings, most first.
+/// Returns the rules with the most findings, in descending order of their counts.
 pub(crate) fn top_rules(hunt: &RetrohuntSummary) -> Vec<&(String, u64)> {
     let mut rules: Vec<_> = hunt.rules.iter().collect();
     rules.sort_by_key(|&(rule, findings)| (Reverse(*findings), rule));
@@ -66,7 +67,7 @@ pub(crate) fn top_rules(hunt: &RetrohuntSummary) -> Vec<&(String, u64)> {
     rules
 }
 
-/// Returns the rule's tags, up to the event's limit.
+/// Returns the rule's tags, truncated to the maximum number of tags for this event.
 pub(crate) fn tags(event: &Event<'_>, finding: &Finding) -> Vec<Value> {
     finding.tags.iter().take(event.limits.entries).map(|tag| tag.as_str().into()).collect()
 }
@@ -162,7 +163,7 @@ fn shorten_value(value: &Value, max_chars: usize) -> Option<String> {
     }
 }
 
-/// Returns the bytes of a path in hex if it is not valid UTF-8.
+/// Returns a path's bytes in hex, or `None` if the path is valid UTF-8.
 fn path_hex(path: &[u8]) -> Option<String> {
     str::from_utf8(path).is_err().then(|| {
         path.iter().fold(String::new(), |mut hex, byte| {

@@ -11,7 +11,8 @@ use crate::{
 };
 
 const SCHEMA_VERSION: &str = "9.4.0";
-/// The fields of Dragnet's JSON that have an ECS field. The others go into `dragnet`.
+/// The fields of Dragnet's JSON format that have an ECS equivalent. All other fields go into the custom `dragnet`
+/// object.
 const MAPPED: [&str; 7] = ["id", "title", "url", "tags", "path", "sha256", "size"];
 
 pub(crate) fn document(event: &Event<'_>) -> Value {
@@ -88,8 +89,10 @@ fn related(finding: &Finding) -> Value {
     json!({"hash": hashes})
 }
 
-/// Returns the fields under `dragnet`. Values of metadata and datasets become strings, because Elasticsearch rejects a
-/// document in which a field has another type than in earlier documents.
+/// Returns the fields of the custom `dragnet` object.
+///
+/// Metadata and dataset values are converted to strings. Elasticsearch would reject a document if a field's type
+/// differed from earlier documents.
 fn custom_fields(event: &Event<'_>) -> Map<String, Value> {
     let mut fields = data::except(event, &MAPPED);
     for list in ["meta", "enrichment"] {
@@ -101,7 +104,7 @@ fn custom_fields(event: &Event<'_>) -> Map<String, Value> {
     fields
 }
 
-/// Returns a score from 0 to 100. ECS leaves the scale to the source.
+/// Converts a severity to a score from 0 to 100. ECS lets each event source choose its own scale.
 const fn severity(severity: Severity) -> u32 {
     match severity {
         Severity::Informational => 0,

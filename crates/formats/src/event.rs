@@ -1,4 +1,5 @@
-//! A common representation of alerts and of the findings in reports. Every output format is rendered from it.
+//! Defines `Event`, which represents either an alert or a finding in a report. Every output format is rendered from an
+//! `Event`.
 
 use findings::Finding;
 use serde_json::Value;
@@ -18,7 +19,7 @@ pub(crate) struct Event<'a> {
     /// See [`Subject::kind`].
     pub(crate) kind: &'static str,
     pub(crate) at: Timestamp,
-    /// Empty for a local scan.
+    /// The tenant's name. Empty for a local scan.
     pub(crate) tenant: &'a str,
     pub(crate) body: Body<'a>,
     pub(crate) url: Option<String>,
@@ -40,7 +41,7 @@ pub(crate) enum Body<'a> {
     Test { destination: &'a str },
 }
 
-/// Limits on the parts of a finding that rules and datasets can make arbitrarily large.
+/// Size limits for a rendered finding. Without limits, rules and datasets could make a finding arbitrarily large.
 #[derive(Clone, Copy)]
 pub(crate) struct Limits {
     pub(crate) matches: usize,
@@ -51,7 +52,8 @@ pub(crate) struct Limits {
 }
 
 impl Limits {
-    /// Keeps a typical alert well below the 20 kB that Standard Webhooks recommends.
+    /// The size limits for alerts. They keep a typical alert well below the 20 kB maximum that Standard Webhooks
+    /// recommends.
     const ALERT: Self = Self { matches: 20, entries: 32, value_chars: 1024 };
     const NONE: Self = Self { matches: usize::MAX, entries: usize::MAX, value_chars: usize::MAX };
 }
@@ -125,7 +127,8 @@ impl<'a> Event<'a> {
         }
     }
 
-    /// Returns the first metadata value of this name that is a non-empty string, shortened to the limit.
+    /// Returns the first non-empty string value of the rule's metadata entry `name`, truncated to the event's length
+    /// limit.
     pub(crate) fn meta(&self, name: &str) -> Option<String> {
         let values = self.metadata.iter().filter(|(candidate, _)| candidate.eq_ignore_ascii_case(name));
         let text = values.filter_map(|(_, value)| value.as_str()).find(|text| !text.trim().is_empty())?;
@@ -133,7 +136,7 @@ impl<'a> Event<'a> {
     }
 }
 
-/// Returns a name for a rule that is unique in its tenant.
+/// Returns an identifier for the finding's rule. The identifier is unique within the tenant.
 pub(crate) fn rule_id(finding: &Finding) -> String {
     format!("{}/{}/{}", finding.ruleset, finding.namespace, finding.rule)
 }

@@ -12,7 +12,7 @@ use crate::{
 
 const SCHEMA_VERSION: &str = "1.8.0";
 const CLASS_UID: u32 = 2004;
-/// The fields of Dragnet's JSON that have an OCSF attribute. The others go into `unmapped`.
+/// The fields of Dragnet's JSON format that have an OCSF equivalent. All other fields go into OCSF's `unmapped` object.
 const MAPPED: [&str; 9] = ["id", "title", "url", "tenant", "severity", "path", "sha256", "size", "first_found"];
 
 pub(crate) fn detection_finding(event: &Event<'_>) -> Value {
@@ -82,7 +82,7 @@ fn analytic(event: &Event<'_>, finding: &Finding) -> Value {
     ])
 }
 
-/// Returns the stored file, followed by the archive member if one matched.
+/// Returns the OCSF `evidences` of a finding: the stored file, followed by the matching archive member if there is one.
 fn evidences(finding: &Finding) -> Vec<Value> {
     let stored = evidence("file", &text::path(&finding.path), finding.size, Some(finding.sha256));
     let member = (finding.member.as_ref())

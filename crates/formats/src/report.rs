@@ -22,7 +22,7 @@ pub enum ReportFormat {
 pub struct ReportOptions {
     /// Whether to include matched bytes. Pattern names and offsets are always included.
     pub include_matches: bool,
-    /// The current time. Formats that require a timestamp use it for findings that were stored without one.
+    /// The current time. If the format requires a timestamp and a finding has none, this time is used instead.
     pub now: Timestamp,
 }
 
@@ -45,7 +45,7 @@ impl Report {
         self.format == ReportFormat::Sarif
     }
 
-    /// Returns the text for a finding, preceded by the header if it is the first.
+    /// Returns the text for a finding. The first call also includes the report's header.
     pub fn finding(&mut self, finding: &Finding, decision: Option<Decision<'_>>) -> String {
         let event = Event::of_finding(finding, decision, self.options);
         let header = self.header();
@@ -65,8 +65,8 @@ impl Report {
         }
     }
 
-    /// Returns the rest of the file. `is_successful` is false if the command was interrupted or failed. SARIF stores
-    /// `receipt` as a property of the run.
+    /// Returns the text that ends the report. `is_successful` is false if the command was interrupted or failed. In
+    /// SARIF, `receipt` becomes a property of the `run` object.
     pub fn finish(mut self, is_successful: bool, receipt: Option<Value>) -> String {
         let header = self.header();
         match self.format {

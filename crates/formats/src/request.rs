@@ -15,8 +15,8 @@ pub struct RequestOptions<'a> {
     pub web_url: Option<&'a str>,
     /// Whether to include matched bytes. Pattern names and offsets are always included.
     pub include_matches: bool,
-    /// Whether the destination's batch size exceeds 1. A single alert is then also sent as a batch, so that the
-    /// receiver sees only one shape.
+    /// Whether the destination's batch size exceeds 1. If so, even a single alert is sent as a batch, so that all
+    /// requests have the same structure.
     pub is_batched: bool,
 }
 
@@ -86,7 +86,8 @@ fn payload(event: &Event<'_>) -> Value {
     payload
 }
 
-/// Renders an event for Splunk's `/services/collector/event`. The token's settings choose the index.
+/// Renders an event for Splunk's `/services/collector/event`. The Splunk index is not specified, so the settings of the
+/// HEC token determine it.
 fn splunk_event(event: &Event<'_>) -> Value {
     let mut envelope = json!({
         "time": event.at.0 as f64 / 1000.0,

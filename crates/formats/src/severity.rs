@@ -1,11 +1,12 @@
-//! Maps the severity that a rule states to one of five levels.
+//! Maps the severity in a rule's metadata to one of five levels.
 
 use findings::Finding;
 use types::Severity;
 
-/// Returns the level of a finding, or `None` if its rule states no severity or an unknown one.
+/// Returns a finding's severity level, or `None` if the rule's severity is missing or not recognized.
 ///
-/// Numbers are scores from 0 to 100, with the same thresholds as in the web UI: 40 is medium, 70 high and 90 critical.
+/// A numeric severity is a score from 0 to 100. The thresholds match the web UI: 40 is medium, 70 is high and 90 is
+/// critical.
 pub fn severity(finding: &Finding) -> Option<Severity> {
     let text = findings::severity(finding)?.trim().to_ascii_lowercase();
     Some(match text.as_str() {

@@ -1,6 +1,6 @@
 //! Renders events as a Block Kit message for a Slack incoming webhook.
 //!
-//! Untrusted text appears only in `plain_text` objects, so it cannot format, link or mention.
+//! Untrusted text appears only in `plain_text` objects, so it cannot inject formatting, links or mentions.
 
 use findings::Finding;
 use serde_json::{Value, json};
@@ -29,8 +29,8 @@ pub(crate) fn message(events: &[Event<'_>]) -> Value {
     })
 }
 
-/// Returns the text that Slack shows in notifications. It contains no file paths, because Slack turns text that looks
-/// like a URL into a link.
+/// Returns the text that Slack shows in notifications. File paths are omitted, because Slack would turn a URL-like path
+/// into a link.
 fn notification(events: &[Event<'_>]) -> String {
     let [event] = events else { return format!("{} from Dragnet", plural(events.len() as u64, "alert")) };
     match event.body {
@@ -80,7 +80,8 @@ fn summary_lines(hunt: &RetrohuntSummary) -> Vec<String> {
     lines
 }
 
-/// Returns the small print under a section: severity, discovery, ID and link.
+/// Returns the Slack context block under an alert. The block shows the severity, whether the alert is live or
+/// retroactive, the tenant, the ID and a link.
 fn context(event: &Event<'_>) -> Value {
     let severity = event.severity.filter(|_| matches!(event.body, Body::Finding(_)));
     let facts: Vec<_> = (severity.map(|severity| format!("severity {severity}")).into_iter())

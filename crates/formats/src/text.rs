@@ -24,7 +24,8 @@ pub(crate) fn file_name(path: &str) -> &str {
     path.rsplit('/').find(|name| !name.is_empty()).unwrap_or(path)
 }
 
-/// Escapes line breaks and the characters that can hide or reorder text as `\xNN`. Backslashes are unchanged.
+/// Replaces unsafe characters with `\xNN` escapes. These are line breaks, and characters that can hide or reorder text.
+/// Backslashes are unchanged.
 pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(corpus::is_deceptive) {
         return text.into();
@@ -33,7 +34,8 @@ pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     parts.join("\\").into()
 }
 
-/// Shortens text to at most `max_chars` characters by replacing its middle with `…`, so that a path keeps its name.
+/// Shortens text to at most `max_chars` characters by replacing the middle with `…`. Cutting the middle preserves the
+/// file name at the end of a path.
 pub(crate) fn shorten(text: &str, max_chars: usize) -> Cow<'_, str> {
     let chars = text.chars().count();
     if chars <= max_chars {

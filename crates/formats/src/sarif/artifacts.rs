@@ -1,4 +1,4 @@
-//! Collects the archives and members that results refer to, as nested SARIF artifacts.
+//! Collects the archives and archive members that have findings, as nested SARIF artifacts.
 
 use std::collections::HashMap;
 
@@ -14,7 +14,8 @@ const MAX_ARTIFACTS: usize = 100_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Artifacts {
-    /// The index of each artifact, by a hash of its JSON text. The schema requires artifacts to be unique.
+    /// The array index of each artifact, keyed by a hash of the artifact's JSON text. Used for deduplication, because
+    /// the SARIF schema requires unique artifacts.
     indexes: HashMap<Digest, usize>,
     entries: Vec<String>,
 }

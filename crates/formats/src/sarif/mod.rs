@@ -22,20 +22,22 @@ use crate::{
 const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os/schemas/sarif-schema-2.1.0.json";
 /// Maximum number of notifications. At about 400 bytes each, they take 40 MB.
 const MAX_NOTIFICATIONS: usize = 100_000;
-/// Maximum number of matches that a result has locations for.
+/// Maximum number of pattern matches to list as locations in one SARIF result.
 const MAX_MATCHES: usize = 100;
-/// The fields of Dragnet's JSON that are not repeated in the properties of a result.
+/// The fields of Dragnet's JSON format to omit from a SARIF result's `properties`, because they appear elsewhere in the
+/// log.
 const MAPPED: [&str; 7] = ["id", "title", "rule", "tags", "meta", "path", "matches"];
 
 /// A reason why a report's findings may be incomplete, such as a file that was not scanned.
 #[derive(Clone, Copy, Debug)]
 pub struct Problem<'a> {
-    /// A stable name for programs, such as `timed_out`.
+    /// A stable, machine-readable name for the kind of problem, such as `timed_out`.
     pub kind: &'a str,
     /// The path or URL of the file, if the problem concerns one.
     pub path: Option<&'a [u8]>,
     pub message: &'a str,
-    /// True if a rule has no result for a file. False for entries that are skipped by design, such as symbolic links.
+    /// Whether the problem is an error, meaning that a rule has no result for a file. False for entries that are
+    /// skipped by design, such as symbolic links.
     pub is_error: bool,
 }
 
@@ -168,7 +170,8 @@ fn location(artifact: Value, found: Option<&Match>, include_bytes: bool) -> Valu
     ])
 }
 
-/// Returns the suppressions of a result. SARIF requires the property on all results of a run or on none.
+/// Returns the `suppressions` array of a SARIF result. Every result gets the array, because SARIF requires it on either
+/// all results of a run or none.
 fn suppressions(event: &Event<'_>) -> Vec<Value> {
     let decision = event.decision.filter(|decision| decision.state == TriageState::FalsePositive);
     let suppression = |note: &str| {
@@ -177,7 +180,8 @@ fn suppressions(event: &Event<'_>) -> Vec<Value> {
     decision.map(|decision| suppression(decision.note)).into_iter().collect()
 }
 
-/// Returns a message with text that cannot be read as a placeholder (section 3.11.5) or a link (section 3.11.6).
+/// Returns a SARIF message object. Escapes `text` so that it cannot be read as a placeholder (SARIF section 3.11.5) or
+/// a link (section 3.11.6).
 fn message(text: &str) -> Value {
     let mut escaped = String::with_capacity(text.len());
     for c in printable(text).chars() {

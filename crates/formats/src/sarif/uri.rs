@@ -7,8 +7,8 @@ use crate::link::COMPONENT;
 
 const PATH: &AsciiSet = &COMPONENT.remove(b'/');
 
-/// Returns the `artifactLocation` of a stored file. A relative path stays relative, so that a service can find it in
-/// its copy of a repository.
+/// Returns the `artifactLocation` of a stored file. Relative paths stay relative, so that a SARIF consumer can find the
+/// file in its own checkout of the repository.
 pub(super) fn artifact_location(path: &[u8]) -> Value {
     if path.starts_with(b"/") {
         return json!({"uri": format!("file://{}", percent_encode(path, PATH))});
@@ -21,8 +21,10 @@ pub(super) fn artifact_location(path: &[u8]) -> Value {
     json!({"uri": if names.is_empty() { ".".to_owned() } else { names.join("/") }, "uriBaseId": "%SRCROOT%"})
 }
 
-/// Returns the URI of a member within its archive. If the name has an empty, `.` or `..` component, its slashes are
-/// percent-encoded, so that the URI cannot resolve to another location.
+/// Returns the URI of a member within its archive.
+///
+/// If the name has an empty, `.` or `..` component, all slashes are percent-encoded. This stops the URI from resolving
+/// to another location.
 pub(super) fn of_member(name: &str) -> String {
     let is_plain = name.split('/').all(|part| !matches!(part, "" | "." | ".."));
     format!("/{}", percent_encode(name.as_bytes(), if is_plain { PATH } else { COMPONENT }))

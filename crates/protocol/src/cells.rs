@@ -1,4 +1,5 @@
-//! Statuses and metadata with which cells and routers report that a tenant's data is elsewhere.
+//! gRPC statuses and metadata for sites with several cells (clusters). They report that a tenant is in another cell, or
+//! that a response lacks data from some cells.
 
 use tonic::{
     Code, Status,
@@ -7,7 +8,7 @@ use tonic::{
 
 use crate::{MISSING_CELLS_METADATA, MOVED_METADATA, MOVING};
 
-/// The whereabouts of a tenant that a cell does not serve.
+/// The location of a tenant, as reported by a cell that does not serve the tenant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Moved {
     /// The tenant has moved to the cell with this name.
@@ -22,7 +23,8 @@ pub fn moved(tenant: &str, cell: &str) -> Status {
     not_here(message, cell)
 }
 
-/// Returns the gRPC status for a cell that does not currently serve `tenant` and does not know which cell does.
+/// Returns the gRPC status for a tenant whose location is unknown. A cell sends this status if it neither serves
+/// `tenant` nor knows the tenant's current cell.
 pub fn moving(tenant: &str) -> Status {
     let message = format!(
         "tenant {tenant} is being moved, or is not placed on this cell; try again through the site's router, and see \
@@ -46,13 +48,13 @@ pub fn moved_hint(status: &Status) -> Option<Moved> {
     })
 }
 
-/// Returns the names of the cells that are missing from a merged response.
+/// Returns the names of the cells whose data is missing from a router's merged response.
 pub fn missing_cells(metadata: &MetadataMap) -> Vec<String> {
     let names = metadata.get(MISSING_CELLS_METADATA).map(|names| String::from_utf8_lossy(names.as_encoded_bytes()));
     names.unwrap_or_default().split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect()
 }
 
-/// Marks a merged response as lacking the tenants of `cells`. Does nothing if there are none.
+/// Records that a router's merged response lacks the data of `cells`. Does nothing if `cells` is empty.
 pub fn set_missing_cells(metadata: &mut MetadataMap, cells: &[impl AsRef<str>]) {
     if !cells.is_empty() {
         let names = cells.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(",");

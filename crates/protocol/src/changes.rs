@@ -1,22 +1,25 @@
-//! Limits on change hints, and their translation to the keys of a corpus.
+//! Limits on change hints, which are notifications that files may have changed. Also converts hints to file keys
+//! relative to a corpus's root.
 
 use percent_encoding::percent_decode_str;
 
 use crate::v1;
 
-/// Maximum number of keys and objects in one [`v1::Changes`].
+/// Maximum number of changed files in one [`v1::Changes`], counting both `keys` and `objects`.
 pub const MAX_CHANGES: usize = 10_000;
-/// Maximum length of a key in a hint. Equals Linux's `PATH_MAX`.
+/// Maximum length of a file's key in a change notification. Equals Linux's `PATH_MAX`.
 pub const MAX_KEY_BYTES: usize = 4096;
 
 impl v1::Changes {
-    /// Returns the number of keys and objects.
+    /// Returns the number of changed files, counting both `keys` and `objects`.
     pub fn count(&self) -> usize {
         self.keys.len() + self.objects.len()
     }
 
-    /// Converts the hints to keys of the corpus at `url`. Returns the sorted, distinct keys, and the number of hints
-    /// that were ignored because they name no file in the corpus.
+    /// Converts the reported changes to file keys relative to the corpus at `url`.
+    ///
+    /// Returns the sorted, distinct keys and the number of ignored changes. A change is ignored if it cannot refer to a
+    /// file in the corpus.
     pub fn into_keys(self, url: &str) -> (Vec<Vec<u8>>, usize) {
         let (count, location) = (self.count(), bucket_and_prefix(url));
         let objects = self.objects.iter().filter_map(|object| {
@@ -31,7 +34,7 @@ impl v1::Changes {
     }
 }
 
-/// Returns a URL's bucket or container, and the prefix of its objects' names. Returns `None` for a directory.
+/// Splits a corpus URL into its bucket or container and its object name prefix. Returns `None` for a local directory.
 fn bucket_and_prefix(url: &str) -> Option<(&str, Vec<u8>)> {
     let (_, rest) = url.split_once("://").filter(|(scheme, _)| *scheme != "file")?;
     let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));

@@ -17,7 +17,7 @@ use crate::CALLER_METADATA;
 /// Separates a user from the ID of the user's API token in [`CALLER_METADATA`] and in the audit log.
 pub const WITH_TOKEN: &str = " with token ";
 
-/// Returns the value of [`CALLER_METADATA`] for a user who has authenticated with the API token `token_id`, if any.
+/// Formats a user as the value of [`CALLER_METADATA`]. `token_id` is set if the user authenticated with an API token.
 pub fn caller_name(user: &Identity, token_id: Option<&str>) -> String {
     match token_id {
         Some(id) => format!("{user}{WITH_TOKEN}{id}"),
@@ -25,10 +25,10 @@ pub fn caller_name(user: &Identity, token_id: Option<&str>) -> String {
     }
 }
 
-/// A connection to a member or a router, created by a [`Dialer`](crate::dialer::Dialer).
+/// A connection to a cluster member or a router, created by a [`Dialer`](crate::dialer::Dialer).
 ///
-/// If the dialer acts on behalf of a user, the channel adds that user to every request, so that no call site can omit
-/// it.
+/// If the dialer acts on behalf of a user, the channel adds the user's identity to every request. Call sites therefore
+/// cannot forget to add the identity.
 #[derive(Clone, Debug)]
 pub struct Channel {
     inner: transport::Channel,

@@ -1,7 +1,8 @@
 //! A client that discovers the leader and follows redirects.
 //!
-//! The client starts with the addresses of some members and tries the last known leader first. Other nodes redirect it
-//! to the leader. It pauses between rounds of attempts to avoid a retry storm during an election.
+//! The client starts with the addresses of some cluster members and tries the last known leader first. Other members
+//! respond with a redirect to the leader. The client pauses between rounds of attempts to avoid a retry storm during an
+//! election.
 
 use std::{collections::BTreeMap, error::Error as _, future::Future, io, time::Duration};
 
@@ -68,7 +69,8 @@ pub fn leader_hint(status: &Status) -> Option<String> {
     Some(status.metadata().get(LEADER_METADATA)?.to_str().ok()?.to_owned())
 }
 
-/// Returns the cluster ID and node ID from the status of a node that already has a different identity.
+/// Extracts a node's existing cluster ID and node ID from a gRPC error. A node returns this error if a bootstrap
+/// request conflicts with its existing identity.
 pub fn identity_hint(status: &Status) -> Option<(String, u64)> {
     let text = |key: &str| status.metadata().get(key)?.to_str().ok();
     Some((text(CLUSTER_ID_METADATA)?.to_owned(), text(NODE_ID_METADATA)?.parse().ok()?))
@@ -84,9 +86,10 @@ pub fn channel(address: &str) -> Result<Channel, Error> {
 /// Both limits are measured from the first failed attempt. Neither limit interrupts an attempt in progress.
 #[derive(Clone, Copy, Debug)]
 pub struct SearchLimits {
-    /// Limit while no member responds: connections are refused, time out, or fail in the TLS handshake.
+    /// Time limit that applies while no member responds: connections are refused, time out, or fail in the TLS
+    /// handshake.
     pub unreachable: Duration,
-    /// Limit while members respond but none accepts the call, as during an election.
+    /// Time limit that applies while members respond but none accepts the call, as during an election.
     pub leaderless: Duration,
 }
 
@@ -141,8 +144,8 @@ impl LeaderClient {
         Self { dialer, ..self }
     }
 
-    /// Restricts redirects to the initial addresses and `members`. Otherwise a server could redirect the client to
-    /// hosts that only the client can reach.
+    /// Restricts redirects to the initial addresses and `members`. Without this restriction, a server could use
+    /// redirects to make the client contact hosts that the server itself cannot reach.
     pub fn restrict_redirects(self, members: Vec<String>) -> Self {
         Self { members: Some(members), ..self }
     }
@@ -161,10 +164,10 @@ impl LeaderClient {
         &self.addresses
     }
 
-    /// Runs `call` against the leader, retrying until it succeeds, fails permanently or exceeds `deadline`.
+    /// Runs `call` against the leader, retrying until the call succeeds, fails permanently or exceeds `deadline`.
     ///
-    /// `call` must be idempotent: it is retried after a broken connection, even though the leader may have executed it.
-    /// The deadline also interrupts an attempt in progress.
+    /// `call` must be idempotent: it is retried after a broken connection, even though the leader may have executed the
+    /// request. The deadline also interrupts an attempt in progress.
     pub async fn call<T, Fut>(&self, deadline: Duration, call: impl Fn(Channel) -> Fut) -> Result<T, Error>
     where
         Fut: Future<Output = Result<T, Status>>,
@@ -256,8 +259,10 @@ impl LeaderClient {
         Ok(channel)
     }
 
-    /// Records a failed attempt. A redirect sets the known leader; otherwise the known leader is cleared if it is the
-    /// member that failed. Returns true if the known leader changed.
+    /// Updates the cached leader address after a failed call to `address`. Returns true if the cached address changed.
+    ///
+    /// If the response was a redirect, `hint` becomes the cached address. Otherwise, the cached address is cleared if
+    /// it equals `address`.
     async fn record_failure(&self, address: &str, hint: Option<String>) -> bool {
         let mut inner = self.inner.lock().await;
         let before = inner.leader.clone();

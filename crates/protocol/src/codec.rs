@@ -1,5 +1,5 @@
-//! A Protobuf codec with small initial buffers. tonic's default is 16 KiB per stream, and a leader may have 10,000
-//! streams of short messages.
+//! A Protobuf codec that saves memory by starting with small buffers. tonic's default is 16 KiB per stream, and a
+//! leader may have 10,000 streams of short messages.
 
 use std::marker::PhantomData;
 
@@ -7,7 +7,8 @@ use prost::Message;
 use tonic::codec::{BufferSettings, Codec};
 use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
-/// Initial buffer size. Fits a grant or result for a few rulesets, and grows for longer messages.
+/// Initial buffer size. Fits a job assignment or job result that covers a few rulesets. The buffer grows for longer
+/// messages.
 const INITIAL_BUFFER_BYTES: usize = 1 << 10;
 /// Size up to which ready messages are batched before sending. Same as tonic's default.
 const YIELD_THRESHOLD_BYTES: usize = 32 << 10;

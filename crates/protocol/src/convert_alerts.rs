@@ -81,8 +81,9 @@ impl v1::DestinationSettings {
         })
     }
 
-    /// Converts the settings to a spec with the given origin and encrypted secrets. Unset fields get the format's
-    /// defaults. The caller must [validate](DestinationSpec::validate) the result.
+    /// Converts these settings to a `DestinationSpec` with the given URL origin and encrypted secrets. Unset fields get
+    /// the defaults for the destination's alert format. The caller must [validate](DestinationSpec::validate) the
+    /// result.
     pub fn into_spec(self, origin: String, sealed: Sealed) -> Result<DestinationSpec, ConvertError> {
         let format = self.alert_format()?;
         Ok(DestinationSpec {

@@ -13,7 +13,8 @@ impl From<ArchiveLimits> for v1::ArchiveLimits {
     }
 }
 
-/// Replaces each 0 with the default, and rejects a limit above [`ArchiveLimits::MAX`].
+/// Converts archive limits from Protobuf. A limit of 0 selects the default, and a limit above [`ArchiveLimits::MAX`] is
+/// rejected.
 impl TryFrom<v1::ArchiveLimits> for ArchiveLimits {
     type Error = ConvertError;
     fn try_from(limits: v1::ArchiveLimits) -> Result<Self, ConvertError> {
@@ -41,7 +42,7 @@ impl From<Option<ArchiveLimits>> for v1::ArchiveSetting {
 }
 
 impl v1::ArchiveSetting {
-    /// Returns the validated limits, or `None` if archives are not opened.
+    /// Returns the validated limits for unpacking archives, or `None` if unpacking is disabled.
     pub fn to_limits(self) -> Result<Option<ArchiveLimits>, ConvertError> {
         self.enabled.then(|| self.limits.unwrap_or_default().try_into()).transpose()
     }
@@ -82,7 +83,8 @@ pub fn problem_number(problem: ArchiveProblem) -> i32 {
     v1::ArchiveProblem::from(problem).into()
 }
 
-/// Parses an enum field. A problem from a newer release becomes `Unsupported`, so that its archive stays incomplete.
+/// Converts a Protobuf enum value to an `ArchiveProblem`. An unknown value from a newer release becomes `Unsupported`,
+/// so that the archive is still reported as not fully scanned.
 pub fn problem_from_number(number: i32) -> ArchiveProblem {
     let known = ArchiveProblem::ALL.into_iter().find(|problem| problem_number(*problem) == number);
     known.unwrap_or(ArchiveProblem::Unsupported)

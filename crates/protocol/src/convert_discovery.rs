@@ -1,4 +1,4 @@
-//! Conversions for the messages about discovery and a corpus's optional features.
+//! Conversions for the Protobuf messages about file discovery and a corpus's optional features.
 
 use types::{CorpusSpec, Digest, EventSource};
 
@@ -17,7 +17,7 @@ impl From<Option<&EventSource>> for v1::EventSource {
 }
 
 impl v1::EventSource {
-    /// Returns the source, or `None` if events are off.
+    /// Returns the source of the corpus's change events, or `None` if events are disabled.
     pub fn to_source(&self) -> Result<Option<EventSource>, ConvertError> {
         let unknown = |_| ConvertError::Unknown { field: "events.kind", value: self.kind };
         Ok(match v1::EventSourceKind::try_from(self.kind).map_err(unknown)? {
@@ -44,7 +44,7 @@ impl From<&CorpusSpec> for v1::CorpusFeatures {
 }
 
 impl v1::KeyRange {
-    /// Returns the digest of the range's catalog, or `None` if it has none.
+    /// Returns the digest of the key range's catalog (its sorted list of files), or `None` if the range has no catalog.
     pub fn catalog(&self) -> Result<Option<Digest>, ConvertError> {
         (!self.catalog.is_empty()).then(|| digest("range.catalog", &self.catalog)).transpose()
     }

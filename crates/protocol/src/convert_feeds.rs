@@ -56,8 +56,8 @@ impl v1::FeedSettings {
         name.map_err(|source| ConvertError::Name { field: "known_good", source })
     }
 
-    /// Completes the settings with defaults. The result has no credentials, and the caller must
-    /// [validate](FeedSpec::validate) it.
+    /// Converts these settings to a `FeedSpec`, using defaults for unset fields. The spec has no credentials. The
+    /// caller must [validate](FeedSpec::validate) the spec.
     pub fn into_spec(self) -> Result<FeedSpec, ConvertError> {
         Ok(FeedSpec {
             known_good: self.known_good_corpus()?,

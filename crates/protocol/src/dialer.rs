@@ -26,7 +26,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// start.
 const TUNNEL_TIMEOUT_FACTOR: u32 = 3;
 
-/// A tunnel to members whose advertised addresses this machine cannot connect to directly.
+/// A tunnel to cluster members that this machine cannot reach directly at their advertised addresses.
 pub trait Tunnel: fmt::Debug + Send + Sync {
     /// Returns the `HOST:PORT` to dial instead of `address`. If the future is dropped, a later call resumes opening the
     /// tunnel.
@@ -48,14 +48,14 @@ impl Dialer {
         Self { credentials: Some(credentials), ..Self::default() }
     }
 
-    /// Falls back to plaintext if the server does not speak TLS, since some members may not have it enabled yet. Other
-    /// handshake failures are errors.
+    /// Enables a fallback to plaintext for servers that do not speak TLS. Some cluster members may not have TLS enabled
+    /// yet. Other handshake failures are still errors.
     #[must_use]
     pub fn with_plaintext_fallback(self) -> Self {
         Self { plaintext_fallback: true, ..self }
     }
 
-    /// Opens its connections through `tunnel`, if there is one.
+    /// Makes the dialer connect through `tunnel`, if it is `Some`.
     #[must_use]
     pub fn with_tunnel(self, tunnel: Option<Arc<dyn Tunnel>>) -> Self {
         Self { tunnel, ..self }

@@ -1,4 +1,4 @@
-//! Limits and validation of the messages about single files.
+//! Limits and validation for the messages that inspect or download one stored file.
 
 use types::Digest;
 
@@ -6,7 +6,7 @@ use crate::{ConvertError, convert::digest, v1};
 
 /// Maximum number of windows (byte ranges of a file) that one inspection may request.
 pub const MAX_WINDOWS: usize = 64;
-/// Maximum length of a window.
+/// Maximum length of one requested byte range (window) of a file.
 pub const MAX_WINDOW_BYTES: u32 = 1 << 10;
 /// Maximum size of one chunk of a download.
 pub const DOWNLOAD_CHUNK_BYTES: usize = 256 << 10;
@@ -26,12 +26,12 @@ impl v1::FileFinding {
 }
 
 impl v1::Inspection {
-    /// Returns the SHA-256 of the member to inspect, or `None` for the stored file itself.
+    /// Returns the SHA-256 of the archive member to inspect, or `None` to inspect the stored file itself.
     pub fn member(&self) -> Result<Option<Digest>, ConvertError> {
         (!self.member_sha256.is_empty()).then(|| digest("member_sha256", &self.member_sha256)).transpose()
     }
 
-    /// Checks the member's digest and the limits on windows.
+    /// Validates the archive member's digest and the requested byte ranges.
     pub fn validate(&self) -> Result<(), ConvertError> {
         if self.windows.len() > MAX_WINDOWS {
             return Err(ConvertError::TooHigh { field: "windows", max: MAX_WINDOWS as u64 });

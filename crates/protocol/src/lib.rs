@@ -29,8 +29,8 @@ pub const LEADER_METADATA: &str = "dragnet-leader";
 /// Metadata key that marks a status as a failure of one of the leader's dependencies.
 pub const FAILING_METADATA: &str = "dragnet-failing";
 
-/// Value of [`FAILING_METADATA`] for a failure that needs manual intervention. Clients that do not recognise it keep
-/// retrying.
+/// Value of [`FAILING_METADATA`] for a failure that needs manual intervention. Clients that do not recognise this value
+/// keep retrying.
 pub const FAILING_PERSISTENT: &str = "until-mended";
 
 /// Request metadata key for the expected suffix of the server's advertised address. A client of several clusters sets
@@ -40,19 +40,20 @@ pub const ADDRESSEE_METADATA: &str = "dragnet-addressee";
 /// Metadata key for the cluster's trust domain, in a status that requires a client certificate.
 pub const DOMAIN_METADATA: &str = "dragnet-domain";
 
-/// Metadata key for a node's current cluster ID. The node sends it when it rejects a request to take a different
-/// identity.
+/// Metadata key for a node's current cluster ID. A node sets this key when it rejects a bootstrap request that
+/// conflicts with its existing identity.
 pub const CLUSTER_ID_METADATA: &str = "dragnet-cluster-id";
 pub const NODE_ID_METADATA: &str = "dragnet-node-id";
 
-/// Metadata key in the status of a cell that does not serve the tenant. Its value is the name of the cell that the tenant
-/// moved to, or [`MOVING`]. The call had no effect.
+/// Metadata key that a cell sets when it rejects a call for a tenant that it does not serve. The value is the name of
+/// the tenant's new cell, or [`MOVING`]. The rejected call had no effect.
 pub const MOVED_METADATA: &str = "dragnet-moved";
 
 /// Value of [`MOVED_METADATA`] while no cell is known to serve the tenant. The caller should retry.
 pub const MOVING: &str = "-";
 
-/// Request metadata key for the caller on whose behalf a router or a web server makes a call.
+/// Request metadata key for the original caller's identity. A router or web server sets this key when it forwards a
+/// call.
 pub const CALLER_METADATA: &str = "dragnet-caller";
 
 /// Response metadata key for the cells that are missing from a merged response. The value is a comma-separated list of
@@ -62,8 +63,8 @@ pub const MISSING_CELLS_METADATA: &str = "dragnet-missing-cells";
 /// Maximum message size in bytes. Fits a ruleset with sources of the maximum size, plus its units.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
-/// Maximum size of a work-stealing piece or of its results. The leader buffers one such message for each worker that
-/// steals work.
+/// Maximum size of a work-stealing message, which carries either part of a scan job or the results for that part. The
+/// leader buffers one such message for each worker that steals work.
 pub const MAX_PIECE_BYTES: usize = 4 << 20;
 
 /// Generated from `proto/dragnet/v1`.

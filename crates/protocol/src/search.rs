@@ -2,12 +2,13 @@
 
 use crate::v1;
 
-/// Minimum number of bytes in a pattern that are not wildcards. A shorter pattern would match nearly every file.
+/// Minimum number of non-wildcard bytes in a search pattern. A shorter pattern would match nearly every file.
 pub const MIN_PATTERN_BYTES: usize = 2;
 /// Maximum length of a pattern, after decoding.
 pub const MAX_PATTERN_BYTES: usize = 512;
 
-/// An invalid pattern. The messages never quote it, because a user may be searching for a secret.
+/// The error for an invalid search pattern. The messages never quote the pattern, because a user may be searching for a
+/// secret.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PatternError {
     #[error("the pattern needs at least {MIN_PATTERN_BYTES} bytes that are not wildcards")]
@@ -23,8 +24,8 @@ pub enum PatternError {
 }
 
 impl v1::SearchPattern {
-    /// Returns a rule that matches the files that contain the pattern. No character of the query appears in the rule
-    /// unescaped, other than hexadecimal digits and `?`.
+    /// Returns the source of a YARA rule that searches for the pattern. All characters of the query are escaped in the
+    /// rule, except hexadecimal digits and `?`.
     pub fn to_rule(&self) -> Result<String, PatternError> {
         let strings = if self.hex { self.hex_string()? } else { self.text_strings()? };
         Ok(format!("rule search {{ strings: {strings} condition: any of them }}"))

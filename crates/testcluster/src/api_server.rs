@@ -15,7 +15,8 @@ use crate::skip::skip;
 
 /// etcd and kube-apiserver on loopback, without controllers or nodes.
 ///
-/// They stop on drop, and also if the test is killed, because their script exits when its standard input closes.
+/// Both processes stop on drop. They also stop if the test is killed: the script that runs them exits when its standard
+/// input closes.
 #[derive(Debug)]
 pub struct ApiServer {
     script: Child,

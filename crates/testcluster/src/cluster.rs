@@ -19,7 +19,7 @@ use crate::proxy_client::ProxyClient;
 #[derive(Debug)]
 pub struct Cluster {
     checkout: Checkout,
-    /// `None` for an external cluster.
+    /// The locally started cluster, or `None` for an external cluster.
     local: Option<LocalCluster>,
 }
 
@@ -46,7 +46,7 @@ struct LocalCluster {
     family: IpFamily,
     keep: bool,
     proxy: Arc<ProxyClient>,
-    /// Held while the cluster is in use, because only one cluster of each name can exist.
+    /// A file lock that is held while the cluster is in use, because only one cluster of each name can exist.
     _lock: File,
 }
 
@@ -115,7 +115,8 @@ impl Cluster {
         run(command, None)
     }
 
-    /// Returns a command that runs a local program where pod and Service addresses are reachable.
+    /// Returns a command for a local program. The program runs in an environment from which pod and Service addresses
+    /// are reachable.
     #[must_use]
     pub fn command(&self, program: &Path) -> Command {
         command_from_argv(&[self.command_prefix(), vec![program.as_os_str().to_owned()]].concat())

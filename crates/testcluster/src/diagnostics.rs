@@ -6,12 +6,12 @@ use serde_json::Value;
 
 use crate::Kubectl;
 
-/// Limit on each container's current and previous log.
+/// The kubectl flag that limits the number of lines collected from each container log.
 const LOG_TAIL: &str = "--tail=150";
 
 impl Kubectl {
-    /// Returns a report of Dragnet resources, pods, Events and logs. Errors become part of the report, so that it also
-    /// works on a broken cluster.
+    /// Returns a report of Dragnet resources, pods, Events and logs. Errors are included in the report instead of being
+    /// returned, so that even a broken cluster produces a report.
     #[must_use]
     pub fn diagnostics(&self) -> String {
         let mut report = String::new();

@@ -77,7 +77,7 @@ spec:
     )
 }
 
-/// Returns a Secret called `s3` with the S3 server's credentials. It has no namespace.
+/// Returns the manifest of a Secret called `s3` with the S3 server's credentials. The manifest sets no namespace.
 #[must_use]
 pub fn credentials() -> String {
     secret("s3")
@@ -95,7 +95,7 @@ stringData: {{AWS_ACCESS_KEY_ID: {S3_ACCESS_KEY}, AWS_SECRET_ACCESS_KEY: {S3_SEC
     )
 }
 
-/// Returns the storage settings for one of a test's prefixes, as a YAML flow mapping.
+/// Returns the object storage settings for the S3 prefix `dir` of the test in `namespace`, as a YAML flow mapping.
 #[must_use]
 pub fn storage(namespace: &str, dir: &str) -> String {
     format!("{{url: 's3://dragnet/{namespace}/{dir}', {}}}", s3_connection("s3"))

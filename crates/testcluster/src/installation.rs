@@ -14,7 +14,8 @@ use crate::{Checkout, Cluster, Deadline, Image, IpFamily, Kubectl, eventually, r
 /// The operator's namespace.
 pub const SYSTEM_NAMESPACE: &str = "dragnet-system";
 
-/// Timeout for setup steps. They typically take 90 s when two clusters start at once while other tests or builds run.
+/// Timeout for setup steps. They typically take 90 s under load: with two clusters starting at once, and other tests or
+/// builds running.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A cluster with Dragnet and its prerequisites.
@@ -249,7 +250,7 @@ pub fn has_condition(object: &Value, condition: &str, status: &str) -> bool {
     })
 }
 
-/// An address of a pod's port that is reachable from this machine until this value is dropped.
+/// An address at which this machine can reach a pod's port. The address works until this value is dropped.
 #[derive(Debug)]
 pub struct PodEndpoint {
     pub host: String,

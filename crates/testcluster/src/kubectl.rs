@@ -11,7 +11,7 @@ use crate::api_server::command_from_argv;
 use crate::command::{output, run};
 use crate::proxy_client::ProxyClient;
 
-/// Timeout for each call, in seconds. `kubectl exec` has none of its own and would hang on a dead node.
+/// Timeout for each kubectl call, in seconds. `kubectl exec` has no timeout of its own and would hang on a dead node.
 const CALL_TIMEOUT_SECS: &str = "330";
 
 /// A kubectl client for one cluster and, optionally, one namespace.
@@ -47,7 +47,7 @@ impl Kubectl {
         Self { argv, namespace: self.namespace.clone(), proxy: None }
     }
 
-    /// Returns a command for the caller to start. It has no timeout.
+    /// Returns a kubectl command for the caller to start. No timeout is applied to the command.
     #[must_use]
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = command_from_argv(&self.argv);

@@ -20,7 +20,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(20);
 #[derive(Debug)]
 pub(crate) struct ProxyClient {
     socket: PathBuf,
-    /// Discovery cache, keyed by every name of each kind. Charts add and remove CRDs, so a miss triggers a refresh.
+    /// Cache of Kubernetes API discovery, keyed by every name of each resource kind. A cache miss triggers a refresh,
+    /// because installing or removing charts changes the set of CRDs.
     kinds: Mutex<HashMap<String, Kind>>,
 }
 
@@ -99,8 +100,10 @@ impl Kind {
 /// Media type for aggregated discovery, which returns all groups, versions and kinds in one response.
 const DISCOVERY: &str = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList";
 
-/// Adds the kinds in a discovery document, using kubectl's precedence: a group's first version is preferred, the first
-/// kind to claim a name keeps it, and short names come last.
+/// Adds the resource kinds in a Kubernetes discovery document to `kinds`.
+///
+/// Name conflicts are resolved as in kubectl. An API group's first version is preferred, the first kind with a name
+/// wins, and short names have the lowest priority.
 fn add_kinds(kinds: &mut HashMap<String, Kind>, discovery: &Value) {
     let mut short = Vec::new();
     for group in array(&discovery["items"]) {

@@ -9,7 +9,8 @@ use anyhow::{Context, Result};
 
 use crate::checkout::{Checkout, must_not_skip};
 
-/// File in the checkout with one line per skipped test: name, tab, reason. `cargo xtask verify` prints and counts them.
+/// File in the checkout with one line per skipped test: name, tab, reason. `cargo xtask verify` prints and counts the
+/// skipped tests.
 const SKIPPED: &str = "target/skipped.txt";
 
 /// Records that `test` is skipped, and why.
@@ -27,7 +28,8 @@ pub fn skip(test: &str, reason: impl Display) {
     }
 }
 
-/// Appends the line in a single write, so that concurrent test binaries do not interleave their output.
+/// Appends a line for a skipped test to the file at `path`. Uses a single write, so that lines from concurrent test
+/// binaries do not interleave.
 fn append(path: &Path, test: &str, reason: &str) -> Result<()> {
     let line = format!("{test}\t{}\n", reason.split_whitespace().collect::<Vec<_>>().join(" "));
     if let Some(dir) = path.parent() {

@@ -26,10 +26,10 @@ pub struct Received<'a> {
     pub truncated: bool,
 }
 
-/// Adds the wanted lines of one datagram to `packer`, calling `send` to empty it whenever it is full.
+/// Filters one datagram and adds the lines that pass to `packer`. Calls `send` to flush `packer` whenever it is full.
 ///
-/// Lines end at `\n`, and empty lines are skipped. A trailing newline is optional and is not added if the input lacks
-/// it. No other byte is interpreted, so any encoding passes through.
+/// Lines end at `\n`, and empty lines are skipped. A trailing newline is optional, and a missing one is not added. No
+/// other byte is interpreted, so any encoding passes through.
 pub fn filter_datagram(
     policy: &Policy,
     received: Received<'_>,
@@ -177,7 +177,8 @@ mod tests {
     }
 
     proptest! {
-        /// Compares with a reference model that splits at newlines and keeps, in order, the lines that match no prefix.
+        /// Compares the filter with a reference model. The model splits the input at newlines, drops lines that match a
+        /// prefix, and preserves the order.
         #[test]
         fn matches_the_reference_model(
             datagrams in prop::collection::vec(prop::collection::vec(prop::sample::select(&b"ab:|\n\n\xff"[..]), 0..60), 0..150),

@@ -15,8 +15,8 @@ use nix::sys::socket::{setsockopt, sockopt};
 
 use crate::config::Listen;
 
-/// Mode of the Unix socket file. As with an agent's socket, any client in the pod may write to the socket, but no
-/// client may read from it.
+/// Permissions of the Unix socket file, which match those of a metrics agent's socket. Any client in the pod may write
+/// to the socket, but no client may read from it.
 const SOCKET_MODE: u32 = 0o722;
 
 #[derive(Debug, thiserror::Error)]
@@ -33,19 +33,24 @@ pub enum Error {
 #[derive(Debug)]
 pub(crate) struct Listener {
     fd: OwnedFd,
-    /// Maximum time that the worker may sleep without reading the socket.
+    /// Maximum time that the worker thread may sleep without reading the socket.
     ///
-    /// For UDP, this is the time to fill half the receive buffer at 1 GB/s, which is faster than one core can send over
-    /// loopback. For a Unix socket it is zero, because the queue may hold only 10 datagrams and blocks clients when
-    /// full.
+    /// For UDP, this is the time to fill half the receive buffer at 1 GB/s. One core cannot send that fast over
+    /// loopback.
+    ///
+    /// For a Unix socket, the time is zero. The socket's queue may hold only 10 datagrams, and a full queue blocks
+    /// clients.
     pub(crate) max_sleep: Duration,
     /// The socket file to remove on drop.
     path: Option<PathBuf>,
 }
 
 impl Listener {
-    /// Opens one socket for the address `listen`. If `multi_thread` is set, opens one UDP socket per core on a shared
-    /// port. Also returns the bound address, in which port 0 is replaced by the port that the kernel chose.
+    /// Opens a socket for the address `listen`. If `multi_thread` is set, opens one UDP socket per core on a shared
+    /// port.
+    ///
+    /// Returns the bound address and the sockets. If `listen` has port 0, the returned address has the port that the
+    /// kernel chose.
     pub(crate) fn bind(listen: &Listen, multi_thread: bool, buffer_bytes: usize) -> Result<(Listen, Vec<Self>), Error> {
         let bind_error = |source| Error::Bind { listen: listen.clone(), source };
         match listen {

@@ -36,10 +36,10 @@ impl Packer {
         Self { limit, bytes, datagrams, open: false }
     }
 
-    /// Adds a line, given without its newline. A line longer than the limit gets its own datagram.
+    /// Adds a line, given without its newline. A line longer than the datagram size limit gets its own datagram.
     ///
-    /// If `has_newline` is true, the line keeps its newline even at the end of a datagram. Some agents treat a final
-    /// line without a newline as truncated.
+    /// If `has_newline` is true, the newline is written even at the end of a datagram, because some agents treat a
+    /// final line without a newline as truncated.
     pub fn push(&mut self, line: &[u8], has_newline: bool) -> Result<(), Full> {
         debug_assert!(line.len() < BUFFER_BYTES / 2, "any line fits in an empty packer");
         let size = line.len() + usize::from(has_newline);

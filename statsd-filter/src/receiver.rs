@@ -11,10 +11,13 @@ use nix::sys::socket::{ControlMessageOwned, MsgFlags, MultiHeaders, recvmmsg, re
 
 use crate::filter::Received;
 
-/// Datagrams per system call. Larger batches gain nothing: at 32, the call overhead is only 5% of the kernel's cost.
+/// Number of datagrams to receive per system call. Larger batches gain nothing: at 32, the system call overhead is only
+/// 5% of the time spent in the kernel.
 pub(crate) const BATCH: usize = 32;
-/// Buffer size per datagram, enough for the largest UDP payload. A batch takes 2 MiB, but only written pages become
-/// resident, and a small datagram touches one page.
+/// Buffer size per datagram, enough for the largest UDP payload.
+///
+/// The buffers for a batch reserve 2 MiB but use much less memory. Only written pages become resident, and a small
+/// datagram touches one page.
 const SLOT_BYTES: usize = 1 << 16;
 /// Interval between reads of the kernel's drop counter.
 const DROPS_INTERVAL: Duration = Duration::from_millis(20);

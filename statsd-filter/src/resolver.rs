@@ -14,7 +14,8 @@ use crate::config::{Listen, Target};
 use crate::metrics::Metrics;
 use crate::shared::{Destination, ResolveTrigger, Shared};
 
-/// Minimum interval between lookups. Protects the DNS server while the agent is down and sends keep failing.
+/// Minimum interval between DNS lookups. Failed sends trigger lookups, so this interval protects the DNS server while
+/// the metrics agent is down.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Resolver {
@@ -61,11 +62,10 @@ impl Resolver {
     }
 }
 
-/// Resolves `target` to one destination.
+/// Resolves `target` to the one address to forward to.
 ///
-/// Keeps the previous address if the lookup still returns it and it has not refused traffic. After a refusal, moves to
-/// the next address in round-robin order. Skips the filter's own addresses, and fails if the target has no other
-/// address.
+/// Keeps the previous address as long as DNS still returns that address. If the address refuses traffic, moves to the
+/// next address in round-robin order. Skips the filter's own listen addresses, and fails if no other address remains.
 pub(crate) fn resolve(
     target: &Target,
     before: Option<&Destination>,

@@ -15,8 +15,8 @@ use crate::metrics::{Count, Tally};
 use crate::pack::{MAX_DATAGRAMS, Packer};
 use crate::shared::{Destination, ResolveTrigger};
 
-/// Maximum time that a send blocks when the agent is slow. A flush waits for this timeout at most once. The filter's
-/// receive buffer fills up during the wait.
+/// Maximum time that a send blocks when the metrics agent is slow. Each flush of the outgoing datagrams waits for this
+/// timeout at most once. During the wait, incoming datagrams accumulate in the filter's receive buffer.
 const SEND_TIMEOUT: Duration = Duration::from_millis(100);
 
 pub(crate) struct BatchSender {
@@ -25,8 +25,10 @@ pub(crate) struct BatchSender {
     socket: Option<OwnedFd>,
     /// Whether the last flush failed. Limits logging to one line at the start of an outage and one at the end.
     is_failing: bool,
-    /// Whether a flush has succeeded since the socket was connected. Over UDP the first send always succeeds, because a
-    /// refusal is only reported by the next send.
+    /// Whether a flush has succeeded since the socket was connected.
+    ///
+    /// The first success does not prove that the agent is reachable. Over UDP, a refused datagram causes an error only
+    /// on the next send.
     has_sent: bool,
 }
 
@@ -42,8 +44,8 @@ impl BatchSender {
         }
     }
 
-    /// Sends all packed datagrams in order and empties `packer`. The result says whether the target should be resolved
-    /// again because of a send error.
+    /// Sends all packed datagrams in order and empties `packer`. The return value indicates whether a send error calls
+    /// for a new DNS lookup of the agent.
     pub(crate) fn send(&mut self, packer: &mut Packer, tally: &mut Tally) -> ResolveTrigger {
         let error = self.send_all(packer, tally);
         packer.clear();

@@ -20,7 +20,8 @@ use crate::resolver::{Resolver, resolve};
 use crate::shared::{ActiveConfig, Destination, ResolveTrigger, Shared};
 use crate::worker::{self, Worker};
 
-/// Stack size per thread, 20 times what a batch's arrays need. The default would reserve 2 MiB, mostly untouched.
+/// Stack size per thread. This is 20 times the size of the arrays for one batch of datagrams. The default would reserve
+/// 2 MiB, mostly unused.
 const STACK_BYTES: usize = 256 << 10;
 
 #[derive(Debug, thiserror::Error)]
@@ -175,8 +176,8 @@ fn bind_metrics(address: SocketAddr) -> Result<TcpListener, Error> {
     Ok(listener)
 }
 
-/// Resolves the target at startup. A failed lookup is not fatal, because the agent may start later. A forwarding loop
-/// is fatal.
+/// Resolves the metrics agent's address at startup. A failed lookup is not fatal, because the agent may start later. An
+/// address that would cause a forwarding loop is fatal.
 fn first_destination(target: &config::Target, listen: &[Listen]) -> Result<Option<Destination>, Error> {
     match resolve(target, None, ResolveTrigger::None, listen) {
         Ok(destination) => Ok(Some(destination)),

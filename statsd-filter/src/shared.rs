@@ -1,6 +1,7 @@
 //! The active configuration, shared between threads.
 //!
-//! Workers check a generation counter on each loop iteration and take the lock only when it has changed.
+//! Worker threads check a generation counter on each loop iteration. They lock the configuration only when the counter
+//! has changed.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -36,7 +37,7 @@ impl fmt::Display for Destination {
     }
 }
 
-/// The reason to resolve the target before the next scheduled lookup.
+/// The reason to repeat the DNS lookup of the metrics agent ahead of schedule.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ResolveTrigger {
     #[default]
@@ -49,12 +50,15 @@ pub(crate) enum ResolveTrigger {
 
 #[derive(Debug)]
 pub(crate) struct Shared {
-    /// Incremented on every change to `current`, and on shutdown.
+    /// A counter that lets threads detect changes without locking. It is incremented on every change to `current`, and
+    /// on shutdown.
     generation: AtomicU64,
     stopping: AtomicBool,
     current: Mutex<ActiveConfig>,
-    /// The pending request to resolve the target. Shutdown also takes this lock, so one condition variable can wake the
-    /// resolver for either a request or shutdown.
+    /// The pending request for an early DNS lookup of the metrics agent.
+    ///
+    /// Shutdown also takes this lock. One condition variable can therefore wake the resolver thread for both lookup
+    /// requests and shutdown.
     trigger: Mutex<ResolveTrigger>,
     woken: Condvar,
 }
@@ -84,7 +88,8 @@ impl Shared {
         self.generation.fetch_add(1, Ordering::Release);
     }
 
-    /// Replaces the destination, unless a reload has changed `target` in the meantime.
+    /// Stores `destination` as the resolved address of `target`. Does nothing if a reload has since configured a
+    /// different target.
     pub(crate) fn redirect(&self, target: &Target, destination: Destination) {
         let mut current = self.lock();
         if current.target == *target {
@@ -103,8 +108,10 @@ impl Shared {
         self.stopping.load(Ordering::Acquire)
     }
 
-    /// Asks the resolver for an immediate lookup after a send error. Does nothing if `generation` is stale, because the
-    /// error then came from a previous destination.
+    /// Requests an immediate DNS lookup after a send error.
+    ///
+    /// `generation` is the version of the configuration that the sender used. If it is outdated, the error concerns a
+    /// previous address and the request is ignored.
     pub(crate) fn request_resolve(&self, generation: u64, trigger: ResolveTrigger) {
         if generation == self.generation() {
             self.wake(trigger);
@@ -130,8 +137,8 @@ impl Shared {
         drop(self.woken.wait_timeout_while(trigger, timeout, |_| !self.is_stopping()));
     }
 
-    /// Locks `current`, ignoring poisoning. Every update is a single assignment, so a panic cannot leave it
-    /// inconsistent.
+    /// Locks `current`, ignoring poisoning. Every update is a single assignment, so a panic cannot leave the
+    /// configuration inconsistent.
     fn lock(&self) -> MutexGuard<'_, ActiveConfig> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,7 +1,8 @@
-//! The worker thread, which receives from one socket, then filters, packs and sends.
+//! The worker thread, which receives datagrams from one socket, filters their lines and forwards the rest in packed
+//! datagrams.
 //!
-//! While it holds unsent lines, a worker sleeps until they are due and then reads all queued datagrams at once. Waking
-//! for every datagram would cost more than processing it.
+//! A worker with buffered lines sleeps until the lines must be sent, and then reads all queued datagrams at once.
+//! Waking up for every datagram would cost more than processing the datagram.
 
 #![expect(clippy::disallowed_types, reason = "this program has no async runtime, so it cannot use tokio's clock")]
 

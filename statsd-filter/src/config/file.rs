@@ -1,4 +1,4 @@
-//! Parses the JSON or YAML configuration file. Its fields are a superset of those of statsd-filter-proxy-rs.
+//! Parses the JSON or YAML configuration file. The file supports all fields of statsd-filter-proxy-rs, and adds more.
 //!
 //! List entries are validated during deserialization so that errors include a line and column.
 
@@ -95,7 +95,7 @@ impl<'de> Deserialize<'de> for PrefixList {
     }
 }
 
-/// Appends one entry directly to the list's text buffer, which avoids allocating a string per entry.
+/// Deserializes one prefix directly into the list's text buffer. This avoids allocating a string per prefix.
 struct Prefix<'a>(&'a mut PrefixList);
 
 impl<'de> de::DeserializeSeed<'de> for Prefix<'_> {
@@ -135,8 +135,8 @@ impl<'de> Deserialize<'de> for PatternList {
     }
 }
 
-/// Deserializes one regular expression. Each is compiled separately because an error from a whole set has no line
-/// number.
+/// Deserializes one regular expression and checks that it compiles. Checking each expression here gives errors a line
+/// number, which an error from compiling the whole set would lack.
 struct Pattern;
 
 impl<'de> de::DeserializeSeed<'de> for Pattern {

@@ -25,7 +25,8 @@ const DEFAULT_MAX_LINE_BYTES: usize = 8192;
 /// Maximum UDP payload over IPv4.
 pub const MAX_UDP_PAYLOAD_BYTES: usize = 65_507;
 const DEFAULT_PACK_DELAY: Duration = Duration::from_millis(1);
-/// Maximum packing delay. A longer delay would skew the timestamps that the agent assigns.
+/// Upper limit on the configured time for which lines may wait to fill a datagram. A longer delay would skew the
+/// timestamps that the metrics agent assigns.
 const MAX_PACK_DELAY: Duration = Duration::from_secs(1);
 /// Default receive buffer size. Holds 5,000 small datagrams including kernel overhead, or 10 ms of traffic from one
 /// core.
@@ -70,7 +71,7 @@ pub struct Config {
     pub pack: Pack,
 }
 
-/// Settings that a reload cannot change, because the sockets stay open.
+/// Settings that require a restart. A configuration reload cannot change them, because it does not reopen the sockets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StaticConfig {
     pub listen: Vec<Listen>,
@@ -86,7 +87,8 @@ pub enum Listen {
     Unix(PathBuf),
 }
 
-/// The configured target. Host names stay unresolved because their addresses can change.
+/// The configured address of the metrics agent to forward to. Host names stay unresolved because their IP addresses can
+/// change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
     Udp { host: String, port: u16 },
@@ -158,7 +160,7 @@ impl Target {
         Ok((without_brackets(host), port).to_socket_addrs()?.collect())
     }
 
-    /// Rejects a target that is one of the filter's own listen addresses.
+    /// Rejects a forwarding address that is one of the filter's own listen addresses, which would cause a loop.
     pub fn check(address: SocketAddr, listen: &[Listen]) -> Result<(), Error> {
         let is_ours = |listen: &Listen| match listen {
             Listen::Udp(ours) => {

@@ -1,8 +1,8 @@
 //! Block and allow rules, given as prefixes or regular expressions.
 //!
-//! Prefixes match from the first byte of the line, as in statsd-filter-proxy-rs: `foo.` drops every metric whose name
-//! starts with it, `foo:` drops exactly the metric `foo`, `_e{` drops events and `_sc|` drops service checks. Regular
-//! expressions match only the name (`metric_name`).
+//! Prefixes match from the first byte of the line, as in statsd-filter-proxy-rs. For example, `foo.` drops every metric
+//! whose name starts with `foo.`, and `foo:` drops exactly the metric `foo`. `_e{` drops events, and `_sc|` drops
+//! service checks. Regular expressions match only the metric's name (see `metric_name`).
 
 mod patterns;
 mod prefixes;
@@ -89,7 +89,8 @@ impl Hits {
         self.0[entry as usize].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Returns up to `max` entries with the highest hit counts, and those counts. Omits entries without hits.
+    /// Returns up to `max` block list entries that matched the most lines, as (entry index, line count) pairs. Omits
+    /// entries that never matched.
     pub(crate) fn top(&self, max: usize) -> Vec<(u32, u64)> {
         let counts = (0..).zip(&self.0).map(|(entry, count)| (entry, count.load(Ordering::Relaxed)));
         let mut hit: Vec<(u32, u64)> = counts.filter(|(_, count)| *count > 0).collect();

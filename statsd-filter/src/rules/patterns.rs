@@ -9,7 +9,8 @@ const DFA_CACHE_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub struct Patterns {
-    /// `None` if there are no patterns, so that the common case costs one comparison.
+    /// The compiled regular expressions. `None` if there are no expressions, so that this common case costs only one
+    /// comparison per line.
     set: Option<RegexSet>,
 }
 

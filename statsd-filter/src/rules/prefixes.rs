@@ -71,7 +71,8 @@ impl PrefixList {
         &self.text[self.span(entry)]
     }
 
-    /// Builds the trie in O(text × log entries) time. It takes about 50 bytes per entry in addition to the text.
+    /// Builds the trie in O(total prefix length × log(number of prefixes)) time. The trie uses about 50 bytes per
+    /// prefix, in addition to the prefix text.
     pub fn compile(mut self) -> Prefixes {
         self.text.shrink_to_fit();
         self.ends.shrink_to_fit();
@@ -92,17 +93,19 @@ pub struct Prefixes {
 
 #[derive(Clone, Copy, Debug)]
 struct Node {
-    /// Offset in the list's text of the label on the edge from the parent.
+    /// Offset of this node's label in the `PrefixList` text. The label is the string on the edge from the node's
+    /// parent.
     label_at: u32,
     label_length: u16,
     children: u16,
     first_child: u32,
-    /// The entry that ends here, or `NONE`.
+    /// The index of the prefix that ends at this node, or `NONE`.
     entry: u32,
 }
 
 impl Prefixes {
-    /// Returns the zero-based index of the entry that `line` starts with. If several match, returns the shortest.
+    /// Returns the zero-based index of the prefix that `line` starts with. If several prefixes match, chooses the
+    /// shortest.
     pub fn find(&self, line: &[u8]) -> Option<u32> {
         let text = self.list.text.as_bytes();
         let mut rest = line;
@@ -133,7 +136,8 @@ impl Prefixes {
 
 struct Builder<'a> {
     list: &'a PrefixList,
-    /// Entry indices sorted by text, excluding entries that have another entry as a prefix.
+    /// Indices of the prefixes, sorted by their text. A prefix that starts with another prefix is redundant and is left
+    /// out.
     sorted: Vec<u32>,
 }
 
@@ -191,9 +195,10 @@ impl<'a> Builder<'a> {
         self.list.entry(self.sorted[at] as usize).as_bytes()
     }
 
-    /// Returns the leading run of `entries` that have the same byte at offset `depth`. Every entry is long enough to
-    /// have that byte: a shorter entry would be a prefix of the others, and entries that extend another entry were
-    /// removed.
+    /// Returns the initial range of `entries` whose prefixes have the same byte at offset `depth`.
+    ///
+    /// Every prefix in `entries` is longer than `depth`. If one ended there, the others would start with it and would
+    /// already have been removed as redundant.
     fn group(&self, entries: Range<usize>, depth: usize) -> Range<usize> {
         let byte = self.bytes(entries.start)[depth];
         let same = self.sorted[entries.clone()]

@@ -1,6 +1,7 @@
-//! Clients of the cluster, one for each user and tenant.
+//! Caches a cluster client for each combination of user and tenant.
 //!
-//! Users do not share a connection, so that one user's stalled download cannot exhaust another's flow control window.
+//! Each user has a separate connection. On a shared connection, one user's stalled download could exhaust the HTTP/2
+//! flow control window and block other users.
 
 use std::{
     collections::HashMap,
@@ -24,9 +25,10 @@ use crate::{ApiError, ErrorCode, login::Grant};
 const MAX_CLIENTS: usize = 128;
 /// The trust domain in users' identities if the cluster does not use certificates.
 const LOCAL_DOMAIN: &str = "local";
-/// The lowest Raft log format version that implies support for the `dragnet-caller` header.
+/// Minimum Raft log format version that the leader must support. The version identifies the releases that honor the
+/// `dragnet-caller` header, which names the user behind a request.
 const FORWARDING_FORMAT: u32 = 8;
-/// Time for which a check of the leader's release is trusted.
+/// Time for which the server caches a successful check that the leader's release can enforce users' roles.
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const ROUTER_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,7 +72,8 @@ impl Clusters {
         Ok(Self { own, domain, clients: Mutex::default(), release_trusted_until: Mutex::default() })
     }
 
-    /// Returns the client that calls as the web server itself. It is only for looking up API tokens.
+    /// Returns the client that uses the web server's own identity instead of a user's. Use this client only to look up
+    /// API tokens.
     pub(crate) fn own(&self) -> &Cluster {
         &self.own
     }
@@ -114,10 +117,11 @@ impl Clusters {
         Ok(cluster)
     }
 
-    /// Fails if the leader's release is too old to honor `dragnet-caller`. Such a leader would give every user the web
-    /// server's own full access.
+    /// Checks that the leader's release honors the `dragnet-caller` header, which names the user behind a request. An
+    /// older leader would ignore the header and give every user the web server's own full access.
     ///
-    /// The check is skipped with mTLS, because such a leader already rejects certificates with the role `router`.
+    /// The check is unnecessary with mTLS. The web server's certificate has the role `router`, which an older leader
+    /// rejects.
     async fn check_release(&self, cluster: &Cluster) -> Result<(), ApiError> {
         let trusted_until = || self.release_trusted_until.lock().unwrap_or_else(PoisonError::into_inner);
         if cluster.dialer().has_credentials() || trusted_until().is_some_and(|until| Instant::now() < until) {

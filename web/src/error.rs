@@ -1,4 +1,4 @@
-//! The API's one error shape: `{"error": {"code", "message"}}`.
+//! The error format that all API routes use: `{"error": {"code", "message"}}`.
 
 use std::{error::Error, fmt::Display};
 
@@ -99,7 +99,7 @@ impl ApiError {
         Self::new(ErrorCode::Unavailable, message)
     }
 
-    /// Logs a failure of the server itself, and returns an error that does not reveal its details.
+    /// Logs an internal server failure, and returns a generic error that hides the failure's details from the client.
     pub(crate) fn internal(error: &dyn Error) -> Self {
         tracing::error!(error = telemetry::chain(error), "request failed");
         Self::new(ErrorCode::Internal, "internal error; the web server's log has the details")

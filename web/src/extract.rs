@@ -1,4 +1,5 @@
-//! Extractors that reject a request with an [`ApiError`], and that limit the size of a body and the time to send it.
+//! Request extractors that report failures as an [`ApiError`]. They also limit a body's size and time out stalled
+//! bodies.
 
 use std::time::Duration;
 
@@ -19,14 +20,14 @@ use crate::{ApiError, ErrorCode};
 const DEFAULT_JSON_BYTES: u64 = 1 << 20;
 /// Maximum pause between two chunks of a body.
 const BODY_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum length of a parser's message, which may quote the input.
+/// Maximum length of a parse error's message. The limit is needed because the message may quote the input.
 const MAX_MESSAGE_CHARS: usize = 500;
 
 /// The maximum size of a route's JSON body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct JsonLimit(u64);
 
-/// Returns a layer that replaces a route's limit of 1 MiB for JSON bodies.
+/// Returns a layer that sets a route's size limit for JSON bodies to `bytes`. The default is 1 MiB.
 pub(crate) fn json_limit(bytes: u64) -> Extension<JsonLimit> {
     Extension(JsonLimit(bytes))
 }
@@ -91,7 +92,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
-/// The parameters in the path. `T` is a struct, which may omit the tenant.
+/// Extracts the parameters in the URL path. `T` is a struct, and need not have a field for the tenant.
 #[derive(Debug)]
 pub(crate) struct Path<T>(pub(crate) T);
 
@@ -106,7 +107,7 @@ impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequestParts<S> for Path<T>
     }
 }
 
-/// A request body that fails when it exceeds a size or stalls.
+/// A request body reader that fails if the body exceeds a size limit or stalls.
 #[derive(Debug)]
 pub(crate) struct LimitedBody {
     body: Body,

@@ -29,7 +29,8 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Records a request. `route` is a path template, so that clients cannot add label values.
+    /// Records a request in the metrics. `route` is the path template instead of the actual path, so that clients
+    /// cannot create arbitrary label values.
     pub(crate) fn record_request(&self, route: &str, status: StatusCode, duration: Duration) {
         self.requests.get_or_create(&[("route", route.to_owned()), ("status", status.as_str().to_owned())]).inc();
         self.durations.get_or_create(&[("route", route.to_owned())]).observe(duration.as_secs_f64());

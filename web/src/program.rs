@@ -20,12 +20,13 @@ use crate::{
     state::Shared,
 };
 
-/// Number of following ports that `--port-fallback` tries before it lets the kernel choose.
+/// Number of ports after the configured port that `--port-fallback` tries. If all are in use, the kernel chooses a
+/// port.
 const FALLBACK_PORTS: u16 = 9;
 
 #[derive(Debug, thiserror::Error)]
 enum Error {
-    /// An error in the arguments or the files that they name. A restart cannot fix it.
+    /// An error in the command-line arguments or in a file named by an argument. Restarting cannot fix this error.
     #[error(transparent)]
     Config(Box<dyn StdError + Send + Sync>),
     #[error("failed to write to the state directory {}", .dir.display())]

@@ -12,7 +12,7 @@ use crate::{ApiError, AppState, Path, login::Authenticated};
 
 /// An authenticated user, and the tenant in the request's path.
 ///
-/// Extracting it fails unless the user has a role in that tenant. It is cheap to clone.
+/// This extractor rejects the request unless the user has a role in that tenant. Clones are cheap.
 #[derive(Clone)]
 pub(crate) struct Scope {
     state: AppState,
@@ -50,7 +50,8 @@ impl Scope {
         self.cluster.tenant()
     }
 
-    /// Returns the identity that the cluster sees. Its tenant is `None` for a user of all tenants.
+    /// Returns the user's identity as sent to the cluster. The identity's tenant is `None` if the user's role applies
+    /// to all tenants.
     pub(crate) fn identity(&self) -> &Identity {
         &self.identity
     }

@@ -26,7 +26,7 @@ impl StateDir {
         Self(path)
     }
 
-    /// Returns the state directory of the server that `dragnet up` runs with the data directory `root`.
+    /// Returns the state directory of the web server started by `dragnet up`. `root` is that command's data directory.
     pub fn of_local_cluster(root: &Path) -> Self {
         Self(root.join("web"))
     }

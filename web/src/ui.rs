@@ -14,13 +14,14 @@ use crate::{ApiError, ErrorCode, login::random_bytes};
 const INDEX: &str = include_str!("../ui/dist/index.html");
 const NONCE_PLACEHOLDER: &str = "__CSP_NONCE__";
 
-/// A file of the bundle. Names do not change between releases, so browsers revalidate it on each use.
+/// A static file of the web UI. File names stay the same between releases, so browsers must revalidate a cached file on
+/// each use.
 struct Asset {
     path: &'static str,
     content_type: &'static str,
     bytes: &'static [u8],
     etag: OnceLock<String>,
-    /// The gzip encoding, if it is smaller.
+    /// The gzip-compressed content, or `None` if compression does not make the file smaller.
     gzip: OnceLock<Option<Vec<u8>>>,
 }
 
@@ -65,7 +66,8 @@ pub(crate) async fn serve(method: Method, uri: Uri, headers: HeaderMap) -> Resul
     }
 }
 
-/// Returns the page with its Content Security Policy. The nonce is for the style element that the rule editor adds.
+/// Returns the UI's HTML page with a Content Security Policy. The policy includes a nonce, which allows the rule editor
+/// to add a style element.
 fn page() -> Result<Response, ApiError> {
     let nonce = hex::encode(random_bytes::<16>()?);
     let policy = format!(

@@ -45,7 +45,7 @@ impl From<types::Timestamp> for Time {
     }
 }
 
-/// An admin's permission to contact a destination or a feed's source.
+/// An admin's approval for the cluster to contact an alert destination or a feed's source.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct Approval {
     pub(crate) user: String,
@@ -58,7 +58,7 @@ impl From<client::alerts::Approval> for Approval {
     }
 }
 
-/// A user's role. Each includes the permissions of those before it.
+/// A user's role. Each role includes the permissions of the roles listed before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum UserRole {
@@ -86,7 +86,7 @@ impl From<UserRole> for auth::identity::Role {
     }
 }
 
-/// Converts a field of the protocol, in which an empty string means that there is no value.
+/// Converts a Protobuf string field to an `Option`. An empty string becomes `None`.
 pub(crate) fn non_empty(text: String) -> Option<String> {
     Some(text).filter(|text| !text.is_empty())
 }

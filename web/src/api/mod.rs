@@ -26,14 +26,14 @@ use crate::{ApiError, AppState, ErrorCode};
 /// The prefix of every path of the API.
 pub(crate) const PREFIX: &str = "/api/v1";
 
-/// The command-line arguments of the features.
+/// The command-line arguments that individual API modules define.
 #[derive(Debug, clap::Args)]
 pub(crate) struct FeatureArgs {
     #[command(flatten)]
     pub(crate) files: files::Args,
 }
 
-/// The state that features keep between requests.
+/// The state that the API modules keep between requests.
 pub(crate) struct Features {
     pub(crate) findings: findings::Indexes,
     pub(crate) files: files::Files,
@@ -42,7 +42,7 @@ pub(crate) struct Features {
 }
 
 impl Features {
-    /// Creates the features' state. Each keeps its files in a directory of its own below `state_dir`.
+    /// Creates the state of all API modules. Each module keeps its files in its own subdirectory of `state_dir`.
     pub(crate) fn new(args: &FeatureArgs, state_dir: &Path) -> Result<Self, Box<dyn Error + Send + Sync>> {
         Ok(Self {
             findings: findings::Indexes::new(&state_dir.join("findings"))?,

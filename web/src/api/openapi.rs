@@ -1,4 +1,5 @@
-//! The OpenAPI document. The routes describe themselves, and this module adds what they all have in common.
+//! Builds the OpenAPI document. Each route supplies its own description, and this module adds the parts that all routes
+//! share.
 
 use std::sync::LazyLock;
 
@@ -22,7 +23,7 @@ const AUTHENTICATED_ERRORS: [(&str, &str); 2] =
 const BODY_ERRORS: [(&str, &str); 3] =
     [("408", "The body stalled"), ("413", "The body is too large"), ("415", "The body has the wrong Content-Type")];
 
-/// The form of the names of tenants, corpora and rulesets.
+/// The regular expression for valid names of tenants, corpora and rulesets.
 pub(super) const NAME_PATTERN: &str = r"^[a-z0-9](\.?[a-z0-9-])*\.?[a-z0-9]$|^[a-z0-9]$";
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(document);

@@ -29,7 +29,7 @@ const ANONYMOUS_TIMEOUT: Duration = Duration::from_secs(45);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(30 * 60);
 
-/// Headers of every response that does not set them itself.
+/// Default response headers. Each header is added unless the response already has it.
 const DEFAULT_HEADERS: [(&str, &str); 7] = [
     ("cache-control", "no-store"),
     ("content-security-policy", "default-src 'none'; frame-ancestors 'none'"),
@@ -41,7 +41,7 @@ const DEFAULT_HEADERS: [(&str, &str); 7] = [
     ("x-frame-options", "DENY"),
 ];
 
-/// Values that are dropped when the response has been sent.
+/// Guards that must stay alive until the response has been sent.
 type Guards = Vec<Box<dyn Any + Send>>;
 
 pub(super) async fn handle(

@@ -25,16 +25,16 @@ use crate::{AppState, api, ui};
 
 /// Maximum number of open connections. At this limit, the connection that has been idle longest is closed.
 const MAX_CONNECTIONS: usize = 768;
-/// Time allowed for a request's headers, from the end of the previous request. It exceeds the 60 s for which proxies
-/// commonly reuse an idle connection.
+/// Timeout for receiving a request's headers, measured from the end of the previous request. It also closes idle
+/// connections, so it exceeds the 60 s for which proxies commonly keep idle connections for reuse.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time after which a client that reads nothing of its response is disconnected.
+/// Time after which the server disconnects a client that has stopped reading the response.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Time allowed at shutdown for requests in progress.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The address of a request's client, which is the proxy's if there is one.
+/// The remote address of a request's connection. Behind a proxy, this is the proxy's address.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Peer(pub(crate) SocketAddr);
 

@@ -1,15 +1,16 @@
-//! Rejects requests that another site causes a browser to make: DNS rebinding and cross-site request forgery (CSRF).
+//! Protects against DNS rebinding and cross-site request forgery (CSRF), in which another site makes a browser send
+//! requests to this server.
 
 use axum::http::{header, request::Parts, uri::Authority};
 use url::{Host, Url};
 
 use crate::{ApiError, ErrorCode, api};
 
-/// A header that every state-changing request must have if it is authenticated with a session cookie. A cross-origin
-/// page cannot set it without a CORS preflight, which this server never allows.
+/// A header that is required on state-changing requests that use a session cookie. A cross-origin page would need a
+/// CORS preflight to set the header, and this server allows no preflights.
 pub(crate) const CSRF_HEADER: &str = "X-Requested-With";
 
-/// The names under which the server may be reached.
+/// The host names and origins at which the server may be reached.
 pub(crate) struct Origins {
     public_url: Url,
     other_hosts: Vec<Host>,
@@ -60,7 +61,7 @@ impl Origins {
     }
 }
 
-/// Checks a request that is authenticated with a cookie.
+/// Checks that a cookie-authenticated request has `CSRF_HEADER` if the request can change state.
 pub(super) fn check_csrf_header(request: &Parts) -> Result<(), ApiError> {
     if request.method.is_safe() || request.headers.contains_key(CSRF_HEADER) {
         return Ok(());
@@ -68,7 +69,7 @@ pub(super) fn check_csrf_header(request: &Parts) -> Result<(), ApiError> {
     Err(ApiError::forbidden(format!("a request with a session cookie needs the header `{CSRF_HEADER}: dragnet`")))
 }
 
-/// Returns a header's value, which is empty if it is not ASCII.
+/// Returns a header's value as text. A non-ASCII value is returned as an empty string.
 fn text<'a>(request: &'a Parts, name: &str) -> Option<&'a str> {
     request.headers.get(name).map(|value| value.to_str().unwrap_or_default())
 }

@@ -15,13 +15,13 @@ use types::Name;
 use super::Peer;
 use crate::{ApiError, ErrorCode, login::Authenticated};
 
-/// A user may send this many seconds' worth of requests at once.
+/// Burst size of the request rate limit. A user may send this many seconds' worth of requests at once.
 const BURST: Duration = Duration::from_secs(10);
 /// Maximum number of a user's requests in progress, including event streams.
 const MAX_CONCURRENT_REQUESTS: usize = 128;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(1);
 const FAILURE_BURST: Duration = Duration::from_secs(60);
-/// Number of tracked users or addresses at which idle ones are forgotten.
+/// Number of tracked users or addresses at which a rate limiter evicts its idle entries.
 const MAX_KEYS: usize = 10_000;
 
 pub(crate) struct RateLimits {
@@ -57,7 +57,8 @@ impl RateLimits {
         Ok(Arc::clone(requests))
     }
 
-    /// Counts a login attempt that has failed or is expensive to check.
+    /// Counts a login attempt against the client address's rate limit. Called for attempts that have failed or are
+    /// expensive to check.
     pub(crate) fn count_attempt(&self, Peer(peer): Peer) -> Result<(), ApiError> {
         let address = match peer.ip().to_canonical() {
             // One host usually has a whole /64.
@@ -79,7 +80,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 struct Limiter<K> {
     interval: Duration,
     burst: Duration,
-    /// The time at which each key has its whole burst available again.
+    /// For each rate-limited client, the time at which its burst allowance is fully restored.
     idle_at: HashMap<K, Instant>,
 }
 

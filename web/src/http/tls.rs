@@ -35,7 +35,8 @@ impl Tls {
         Ok(Self { dir: dir.to_owned(), loaded: Mutex::new(loaded) })
     }
 
-    /// Returns an acceptor with the current certificate. If new files are invalid, the previous one stays in use.
+    /// Returns a TLS acceptor with the current certificate. If the certificate files have changed but are invalid, the
+    /// previous certificate stays in use.
     pub(super) fn acceptor(&self) -> TlsAcceptor {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         if loaded.checked_at.elapsed() >= RELOAD_INTERVAL {

@@ -18,7 +18,7 @@ use crate::{ApiError, AppState, Time, UserRole, http::Peer};
 const CACHE_TTL: Duration = Duration::from_secs(2);
 const MAX_CACHED: usize = 10_000;
 
-/// The tokens that were valid at their last look-up, by digest.
+/// A cache of the API tokens that were valid at their last lookup, keyed by the digest of the secret.
 #[derive(Default)]
 pub(super) struct ApiTokens(Mutex<HashMap<Digest, (Instant, Arc<Token>)>>);
 

@@ -23,7 +23,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use crate::ApiError;
 
 const MIN_KEY_BYTES: usize = 32;
-/// Bytes of a key file beyond this are ignored.
+/// Maximum number of bytes to read from a key file. Any further bytes are ignored.
 const MAX_KEY_BYTES: u64 = 4096;
 
 /// A failure to load or use the key.
@@ -47,13 +47,14 @@ impl From<KeyError> for ApiError {
     }
 }
 
-/// A type that can be sealed.
+/// A type whose values can be sealed (encrypted and authenticated) with the server's key.
 pub(super) trait Seal: Serialize + DeserializeOwned {
-    /// Selects a subkey, so that a value cannot be opened as another type.
+    /// A label that selects the subkey for this type. Separate subkeys prevent a value of one type from being decrypted
+    /// as another type.
     const PURPOSE: &str;
 }
 
-/// The unique ID of a sealed value.
+/// The unique ID of an encrypted (sealed) value, such as a session cookie or a login link.
 pub(super) type SealId = [u8; NONCE_LEN];
 
 pub(super) struct Opened<T> {
@@ -64,7 +65,7 @@ pub(super) struct Opened<T> {
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum OpenError {
-    /// The text was changed, or was sealed with another key or for another purpose.
+    /// The ciphertext was modified, or was encrypted with another key or for another type of value.
     Invalid,
     Expired,
 }

@@ -1,4 +1,5 @@
-//! Login links. The token is in the URL's fragment, which browsers send neither to servers nor in `Referer`.
+//! Login links. A link carries its token in the URL fragment, because browsers omit fragments from requests and from
+//! the `Referer` header.
 
 use std::time::Duration;
 

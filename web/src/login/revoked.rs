@@ -1,6 +1,7 @@
-//! Remembers used login links and ended sessions until they expire, also across restarts.
+//! A revocation list of used login links and ended sessions. Entries survive restarts, and are kept until the link or
+//! session expires.
 //!
-//! Each is an empty file named `EXPIRY-ID`.
+//! Each entry is stored as an empty file named `EXPIRY-ID`.
 
 use std::{
     collections::BTreeSet,
@@ -14,7 +15,7 @@ use jiff::Timestamp;
 
 use super::key::SealId;
 
-/// The expiry in seconds since the Unix epoch, and the ID.
+/// A revoked login link or session: its expiry in seconds since the Unix epoch, and its ID.
 type Entry = (i64, SealId);
 
 pub(super) struct Revoked {
@@ -35,7 +36,7 @@ impl Revoked {
         self.entries().contains(&(expires_at.as_second(), id))
     }
 
-    /// Revokes a value, and forgets those that have expired. Returns false if it was already revoked.
+    /// Revokes the login link or session `id`, and removes expired entries. Returns false if `id` was already revoked.
     pub(super) fn insert(&self, id: SealId, expires_at: Timestamp, now: Timestamp) -> bool {
         let (entry, mut entries) = ((expires_at.as_second(), id), self.entries());
         if !entries.insert(entry) {

@@ -1,4 +1,5 @@
-//! Browser sessions. The cookie holds the whole session, so replicas need to share only the key.
+//! Browser sessions. An encrypted cookie holds the whole session, so web server replicas need to share only the
+//! encryption key.
 
 use std::time::Duration;
 
@@ -44,7 +45,7 @@ impl Sessions {
         Self { key, revoked, cookie: CookieSpec::new("session", SameSite::Strict, public_url), lifetime }
     }
 
-    /// Starts a session with the token of a login link, which cannot be used again.
+    /// Exchanges the token of a login link for a session. Each link can be used only once.
     pub(crate) fn redeem_link(&self, token: &str) -> Result<SetCookie, ApiError> {
         let refuse = |problem| {
             ApiError::unauthenticated(format!("the login link {problem}; get a new one with `dragnet web login`"))

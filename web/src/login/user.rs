@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 use super::key::SealId;
 use crate::{ApiError, AppState, UserRole};
 
-/// Interval at which a long response checks that its user is still logged in.
+/// Interval between checks that the user of a long-running response is still logged in.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A role in one tenant, or in all tenants if `tenant` is `None`.
@@ -45,7 +45,7 @@ pub(crate) enum LoginMethod {
     Token,
 }
 
-/// The user of a request. Extracting it fails unless the request has a valid session cookie or API token.
+/// The authenticated user of a request. This extractor rejects requests without a valid session cookie or API token.
 #[derive(Clone, Debug)]
 pub(crate) struct Authenticated {
     pub(crate) name: Name,
@@ -61,7 +61,7 @@ pub(super) enum Credential {
     Token { id: String, secret: Arc<TokenSecret> },
 }
 
-/// The result of authenticating a request, which the middleware stores in its extensions.
+/// The result of authenticating a request. The middleware stores the result in the request's extensions.
 #[derive(Clone, Debug)]
 pub(crate) struct Authentication(pub(crate) Result<Authenticated, ApiError>);
 
@@ -75,7 +75,8 @@ impl FromRequestParts<AppState> for Authenticated {
 }
 
 impl Authenticated {
-    /// Returns the grant with the highest role in `tenant`. Among equal roles, it prefers the one for all tenants.
+    /// Returns the grant that gives the user the highest role in `tenant`. If roles are equal, a grant for all tenants
+    /// takes precedence.
     pub(crate) fn grant_for(&self, tenant: &Tenant) -> Option<&Grant> {
         let grants = self.grants.iter().filter(|grant| grant.tenant.as_ref().is_none_or(|own| own == tenant));
         grants.max_by_key(|grant| (grant.role, grant.tenant.is_none()))

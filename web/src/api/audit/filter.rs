@@ -8,7 +8,7 @@ use super::{types::AuditQuery, user_of};
 pub(super) struct Filter {
     user: Option<String>,
     call: Option<String>,
-    /// Lowercase text that a field must contain.
+    /// Lowercase search text. At least one text field of an audit record must contain it.
     text: Option<String>,
     refused: Option<bool>,
 }
@@ -18,7 +18,8 @@ impl Filter {
         Self { user, call, text: q.map(|text| text.to_ascii_lowercase()), refused }
     }
 
-    /// Returns whether to show a record. A gap is always shown, because the missing records might have matched.
+    /// Returns whether an audit record passes the filter. A record that reports a gap in the log always passes, because
+    /// the missing records might have matched.
     pub(super) fn matches(&self, record: &v1::AuditRecord) -> bool {
         let fields = [&record.caller, &record.call, &record.about, &record.change, &record.refused];
         let has_text = |text: &String| fields.iter().any(|field| field.to_ascii_lowercase().contains(text));

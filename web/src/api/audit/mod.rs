@@ -26,7 +26,8 @@ use super::common::{non_empty, page_size, parse_cursor};
 use crate::{ApiError, AppState, Json, Page, Query, Scope, Time, UserRole};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Number of log entries in the first range. Most entries hold no audit record.
+/// Number of Raft log entries that a request searches first, before it tries longer ranges. Most entries hold no audit
+/// record.
 const FIRST_RANGE: u64 = 4096;
 const RANGE_GROWTH: u64 = 4;
 
@@ -63,8 +64,8 @@ async fn list(scope: Scope, Query(query): Query<AuditQuery>) -> Result<Json<Page
     Ok(Json(Page { items, next_cursor }))
 }
 
-/// Returns the last applied index of the tenant's Raft log. It is taken from a `ListHunts` response, because a router's
-/// status does not include a log index.
+/// Returns the last applied index of the Raft log in the tenant's cluster. The index comes from a `ListHunts` response,
+/// because a router's status response has no log index.
 async fn applied_index(cluster: &Cluster) -> client::Result<u64> {
     let list = |channel| async move {
         let request = v1::ListHuntsRequest { tenant: cluster.tenant().to_string(), include_superseded: false };

@@ -28,12 +28,12 @@ pub(crate) struct AuditQuery {
 pub(crate) struct AuditRecord {
     /// Identifies the record within the tenant's log.
     pub(crate) id: String,
-    /// The index in the Raft log. Several records may share one.
+    /// The record's index in the Raft log. Several records may have the same index.
     pub(crate) index: u64,
     pub(crate) time: Time,
-    /// The user's name, or the full `caller` if that does not contain a user name.
+    /// The user's name. If `caller` contains no user name, this is the full value of `caller`.
     pub(crate) user: String,
-    /// Null unless the caller is a user with a role.
+    /// The caller's role. Null unless the caller is a user with a role.
     #[schema(required)]
     pub(crate) role: Option<UserRole>,
     /// The caller's full identity, and the programs that forwarded the call.

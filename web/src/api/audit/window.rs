@@ -11,7 +11,7 @@ pub(super) type Position = (u64, u64);
 
 pub(super) struct Window<'a> {
     filter: &'a Filter,
-    /// The first position beyond the range.
+    /// The exclusive end of the range of the audit log that is being read.
     end: Position,
     capacity: usize,
     last: Option<Position>,
@@ -23,7 +23,7 @@ impl<'a> Window<'a> {
         Self { filter, end, capacity, last: None, records: VecDeque::new() }
     }
 
-    /// Adds the next record of the log, and breaks if it is beyond the range.
+    /// Adds the next audit record if it matches the filter. Returns `Break` once the records reach the position `end`.
     pub(super) fn push(&mut self, record: v1::AuditRecord) -> ControlFlow<()> {
         // Position a gap at its last missing index, not at the next record. That record may be in a later range, and
         // the cluster does not report the gap to a read that starts after it.

@@ -89,7 +89,7 @@ async fn put(
 
 /// Remove a corpus
 ///
-/// Ends its hunts, and removes its receipts and findings. Its files are not deleted.
+/// Ends the corpus's hunts, and removes their receipts and findings. The scanned files are not deleted.
 #[utoipa::path(delete, path = "/tenants/{tenant}/corpora/{name}", operation_id = "delete_corpus", tag = "corpora",
     params(CorpusPath),
     responses(
@@ -148,7 +148,8 @@ fn limit<T: Default + PartialEq>(field: &str, value: Option<T>) -> Result<T, Api
     Ok(value.unwrap_or_default())
 }
 
-/// Converts a location to the URL that `dragnet corpus add` would send, except that links are not resolved.
+/// Converts a path or URL to a corpus URL, as `dragnet corpus add` does. Unlike that command, does not resolve symbolic
+/// links.
 fn corpus_url(location: &str) -> Result<String, ApiError> {
     if location.chars().count() > MAX_URL_CHARS {
         return Err(ApiError::invalid(format!("url must have at most {MAX_URL_CHARS} characters")));

@@ -20,7 +20,7 @@ pub(crate) struct Corpus {
     pub(crate) skipped: SkippedEntries,
     /// Whether a listing is running.
     pub(crate) listing_now: bool,
-    /// Null before the first listing.
+    /// The time of the last listing. Null before the first listing.
     #[schema(required)]
     pub(crate) last_listed_at: Option<Time>,
     /// The error of the last listing, or null if it succeeded.
@@ -32,7 +32,8 @@ pub(crate) struct Corpus {
     pub(crate) include: Vec<String>,
     pub(crate) exclude: Vec<String>,
     pub(crate) archives: CorpusArchives,
-    /// Whether the time between listings grows with their cost. `listing_interval_ms` is then the minimum.
+    /// Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
+    /// minimum interval.
     pub(crate) adaptive_listing: bool,
     pub(crate) events: CorpusEvents,
     /// The size of the content index as a percentage of the files' size, or 0 if the corpus has no index.
@@ -64,19 +65,19 @@ pub(crate) enum CorpusEventSource {
     Inotify,
 }
 
-/// The progress and health of listings and events.
+/// The progress and health of file discovery, through both listings and change events.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct CorpusDiscovery {
-    /// The number of key ranges, or 0 if one job lists the whole corpus.
+    /// The number of key ranges into which the corpus is split for listing, or 0 if one job lists the whole corpus.
     pub(crate) ranges: u32,
-    /// The number of ranges that the current listing has not finished.
+    /// The number of key ranges that the current listing has not finished.
     pub(crate) pending_ranges: u32,
     /// The time at which the next full listing is due, if it is known.
     #[schema(required)]
     pub(crate) next_listing_at: Option<Time>,
-    /// The number of files that were stored because of an event.
+    /// The number of files that were discovered through change events.
     pub(crate) files_from_events: u64,
-    /// The number of new files that were found by a listing instead of an event, although events were enabled.
+    /// The number of new files that change events missed and a listing found. Counted only while events are enabled.
     pub(crate) files_missed_by_events: u64,
     /// The reason why events are not arriving, if one is known.
     #[schema(required)]
@@ -106,7 +107,7 @@ pub(crate) struct CorpusArchives {
     /// Maximum nesting depth. Default: 8.
     #[schema(minimum = 1, maximum = 64)]
     pub(crate) max_depth: Option<u32>,
-    /// Maximum number of members. Default: 100,000.
+    /// Maximum number of archive members. Default: 100,000.
     #[schema(minimum = 1, maximum = 10_000_000)]
     pub(crate) max_members: Option<u64>,
     /// Maximum number of unpacked bytes. Default: 4 GiB.
@@ -125,14 +126,15 @@ pub(crate) struct PutCorpus {
     /// Fail with status 409 if the corpus exists.
     #[serde(default)]
     pub(crate) create_only: bool,
-    /// The size limit for a file. Larger files get the outcome `too_large`, and keep it until they are rescanned.
-    /// Default: 512 MiB.
+    /// The maximum size of a file to scan. Larger files have the outcome `too_large` until they are rescanned. Default:
+    /// 512 MiB.
     #[schema(minimum = 1, maximum = 2_000_000_000)]
     pub(crate) max_file_bytes: Option<u64>,
     /// The time between two listings. Default: 5,000.
     #[schema(minimum = 100, maximum = 31_536_000_000_u64)]
     pub(crate) listing_interval_ms: Option<u64>,
-    /// Datasets in which each file's SHA-256 is looked up. The first that has a value wins.
+    /// Datasets in which each file's SHA-256 is looked up. The value from the first dataset that contains the hash is
+    /// used.
     #[serde(default)]
     #[schema(value_type = Vec<String>, max_items = 16)]
     pub(crate) datasets: Vec<Name>,
@@ -144,26 +146,28 @@ pub(crate) struct PutCorpus {
     #[serde(default)]
     #[schema(max_items = 64)]
     pub(crate) exclude: Vec<String>,
-    /// If omitted, a new corpus opens archives and an existing one keeps its setting.
+    /// Settings for scanning inside archives. If omitted, a new corpus opens archives and an existing corpus keeps its
+    /// setting.
     pub(crate) archives: Option<CorpusArchives>,
-    /// Wait longer between listings if they take longer. If omitted for a new corpus, it is true unless
-    /// `listing_interval_ms` is set. If omitted for an existing corpus, the setting is kept unless
-    /// `listing_interval_ms` changes.
+    /// Increase the interval between listings when listings take longer. For a new corpus, the default is true unless
+    /// `listing_interval_ms` is set. An existing corpus keeps its setting by default, unless `listing_interval_ms`
+    /// changes.
     pub(crate) adaptive_listing: Option<bool>,
-    /// If omitted, a new corpus takes no events and an existing one keeps its setting.
+    /// The source of change events. If omitted, a new corpus uses no events and an existing corpus keeps its setting.
     pub(crate) events: Option<CorpusEvents>,
     /// The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index. If
-    /// omitted, a new corpus has no index and an existing one keeps its setting.
+    /// omitted, a new corpus has no index and an existing corpus keeps its setting.
     #[schema(maximum = 8)]
     pub(crate) index_percent: Option<u32>,
-    /// Merge small segments in the background. If omitted, it is true for a new corpus, and an existing one keeps its
-    /// setting.
+    /// Merge small segments in the background. If omitted, a new corpus has compaction enabled and an existing corpus
+    /// keeps its setting.
     pub(crate) compaction: Option<bool>,
 }
 
 /// The effect of removing a corpus.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct DeletedCorpus {
-    /// Analysts' corpora that are now suspended, because their location was approved only through the removed corpus.
+    /// The corpora that this removal suspended. Analysts had added them in locations that only the removed corpus's
+    /// approval covered.
     pub(crate) suspended: Vec<String>,
 }

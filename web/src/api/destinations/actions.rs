@@ -65,8 +65,8 @@ pub(super) async fn replay(
 
 /// Rotate a signing secret
 ///
-/// Gives a webhook a new secret. For 24 hours, requests are signed with both the new and the previous one. The
-/// approval does not change.
+/// Gives a webhook a new secret. For 24 hours, requests are signed with both the new and the previous secret. The
+/// destination's approval does not change.
 #[utoipa::path(post, path = "/tenants/{tenant}/destinations/{name}/rotate-secret",
     operation_id = "rotate_destination_secret", tag = "alerts", params(DestinationPath),
     responses(

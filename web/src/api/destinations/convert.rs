@@ -1,4 +1,4 @@
-//! Converts destinations between the API's types and the client's.
+//! Converts alert destinations between the types of the HTTP API and the types of the cluster client.
 
 use client::alerts::{self, PutMode, Secret};
 use types::Severity;

@@ -1,4 +1,5 @@
-//! Manages the destinations of alerts. The cluster encrypts their secrets and decides who may approve them.
+//! Manages alert destinations. The cluster encrypts each destination's secrets and decides who may approve a
+//! destination.
 
 mod actions;
 mod convert;
@@ -53,9 +54,9 @@ async fn get(scope: Scope, Path(path): Path<DestinationPath>) -> Result<Json<Des
 
 /// Add a destination or replace its settings
 ///
-/// A new destination receives only future findings. Nothing is sent until it is approved, which happens automatically
-/// when an admin saves it. If any other user changes the origin, `ca_pem` or `include_matches`, the approval is
-/// withdrawn.
+/// A new destination receives only future findings. Nothing is sent until the destination is approved. Destinations
+/// that an admin saves are approved automatically. If any other user changes the URL's origin, `ca_pem` or
+/// `include_matches`, the approval is withdrawn.
 #[utoipa::path(put, path = "/tenants/{tenant}/destinations/{name}", operation_id = "put_destination", tag = "alerts",
     params(DestinationPath), request_body = PutDestination,
     responses(

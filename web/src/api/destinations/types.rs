@@ -1,4 +1,4 @@
-//! Requests and responses for destinations. Those that hold a secret do not implement `Debug`.
+//! Request and response types for alert destinations. Types that hold a secret do not implement `Debug`.
 
 use serde::{Deserialize, Serialize};
 use types::Name;
@@ -27,7 +27,7 @@ pub(super) enum AlertSeverity {
     Critical,
 }
 
-/// Selects findings. A finding must match one item of every list that is not empty.
+/// Selects the findings to send alerts for. In each non-empty list, at least one item must match the finding.
 #[derive(Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct AlertFilter {
@@ -44,7 +44,7 @@ pub(super) struct AlertFilter {
     #[serde(default)]
     #[schema(max_items = 100)]
     pub(super) tags: Vec<String>,
-    /// Excludes findings with a lower severity or with none.
+    /// The minimum severity. Findings with a lower severity or without a severity are excluded.
     pub(super) min_severity: Option<AlertSeverity>,
 }
 
@@ -67,7 +67,7 @@ pub(super) struct Destination {
     #[schema(required)]
     pub(super) web_url: Option<String>,
     pub(super) paused: bool,
-    /// Null until an admin approves the destination.
+    /// The admin's approval of the destination. Null until the destination is approved.
     #[schema(required)]
     pub(super) approval: Option<Approval>,
     pub(super) receipt: DestinationReceipt,
@@ -81,7 +81,8 @@ pub(super) struct DestinationReceipt {
     pub(super) due: u64,
     pub(super) delivered: u64,
     pub(super) pending: u64,
-    /// False positives, findings over the cap, and retroactive findings that were summarized.
+    /// Alerts that were deliberately not sent: false positives, findings over the hourly limit per rule, and
+    /// retroactive findings that a summary replaced.
     pub(super) held_back: u64,
     /// Alerts that the receiver rejected permanently, or that were lost.
     pub(super) failed: u64,
@@ -102,10 +103,10 @@ pub(super) struct DeliveryStatus {
     pub(super) next_attempt_at: Option<Time>,
     #[schema(required)]
     pub(super) last_delivered_at: Option<Time>,
-    /// The time of the oldest scan result that is not fully delivered.
+    /// The time of the oldest scan result that still has undelivered alerts.
     #[schema(required)]
     pub(super) oldest_pending_at: Option<Time>,
-    /// The reason for the most recent alert that was counted as `failed`.
+    /// The cause of the most recent permanent failure, which the receipt counts as `failed`.
     #[schema(required)]
     pub(super) last_loss: Option<String>,
 }
@@ -129,9 +130,9 @@ pub(super) struct PutDestination {
     #[schema(example = "https://siem.example/hooks/dragnet")]
     pub(super) url: Option<String>,
     /// A webhook's signing secret (`whsec_` followed by Base64), or a Splunk HEC token. If omitted, the stored secret
-    /// is kept, unless the origin changes. If that leaves a webhook without a secret, one is generated.
+    /// is kept, unless the URL's origin changes. A secret is generated for a webhook that would otherwise have none.
     pub(super) secret: Option<String>,
-    /// Default: all findings.
+    /// Selects the findings to send. Default: all findings.
     pub(super) filter: Option<AlertFilter>,
     /// Also send alerts for files that could not be scanned.
     #[serde(default)]
@@ -178,7 +179,7 @@ pub(super) struct UpdateDestination {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ApproveDestination {
-    /// The destination's `origin`, as the admin reviewed it.
+    /// The `origin` that the admin reviewed. The request fails if the destination now has a different origin.
     pub(super) origin: String,
 }
 
@@ -187,7 +188,7 @@ pub(super) struct ApproveDestination {
 pub(super) struct DestinationTest {
     /// True if the receiver accepted the alert.
     pub(super) delivered: bool,
-    /// Null if the receiver did not respond.
+    /// The HTTP status of the receiver's response. Null if the receiver did not respond.
     #[schema(required)]
     pub(super) http_status: Option<u16>,
     #[schema(required)]

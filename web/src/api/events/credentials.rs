@@ -12,13 +12,14 @@ use base64::{Engine as _, prelude::BASE64_STANDARD};
 
 use crate::api::PREFIX;
 
-/// The only route that accepts a token in the query or as a password.
+/// The route for storage events. No other route accepts an API token as a query parameter or a Basic authentication
+/// password.
 const ROUTE: &str = "/tenants/{tenant}/corpora/{name}/events";
 
 pub(crate) struct SenderToken {
     pub(crate) secret: String,
-    /// Whether a browser could have added the token automatically, as it does with a saved password. Such requests need
-    /// CSRF protection.
+    /// Whether a browser could have added the token automatically, like a saved password. If so, the request needs CSRF
+    /// protection.
     pub(crate) is_ambient: bool,
 }
 
@@ -26,7 +27,7 @@ pub(crate) fn is_events_route(route: Option<&MatchedPath>) -> bool {
     route.and_then(|route| route.as_str().strip_prefix(PREFIX)) == Some(ROUTE)
 }
 
-/// Returns the token of a request for the events route.
+/// Returns the API token that a request carries, if the request is for the storage events route.
 pub(crate) fn sender_token(request: &Parts) -> Option<SenderToken> {
     is_events_route(request.extensions.get()).then(|| find_token(request)).flatten()
 }

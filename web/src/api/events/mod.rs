@@ -1,4 +1,5 @@
-//! Receives storage events for corpora whose event source is `webhook`. It never fetches a URL that a request names.
+//! Receives storage events for corpora whose event source is `webhook`. The server never fetches URLs from these
+//! requests.
 
 pub(crate) mod credentials;
 
@@ -33,9 +34,9 @@ struct EventsPath {
 /// The result of a notification.
 #[derive(Serialize, ToSchema)]
 struct EventsAccepted {
-    /// The number of keys that were looked up.
+    /// The number of reported files that were checked for changes.
     accepted: u32,
-    /// The number of keys that are outside the corpus.
+    /// The number of reported files that were ignored because they are outside the corpus.
     ignored: u32,
     /// The code of an Event Grid subscription validation.
     #[serde(rename = "validationResponse", skip_serializing_if = "Option::is_none")]

@@ -1,4 +1,4 @@
-//! Converts feeds between the API's types and the client's.
+//! Converts feeds between the types of the HTTP API and the types of the cluster client.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Manages rule feeds. The cluster fetches and compiles their rules, and decides who may approve them.
+//! Manages rule feeds. The cluster fetches and compiles each feed's rules, and decides who may approve a feed.
 
 mod convert;
 mod types;
@@ -51,9 +51,9 @@ async fn get(scope: Scope, Path(path): Path<FeedPath>) -> Result<Json<Feed>, Api
 
 /// Add a feed or replace its settings
 ///
-/// The feed's first update creates the ruleset, or replaces its rules. Nothing is fetched until the feed is approved,
-/// which happens automatically when an admin saves it. If any other user changes the source or `ca_pem`, the approval
-/// is withdrawn.
+/// The feed's first update creates the ruleset, or replaces an existing ruleset's rules. Nothing is fetched until the
+/// feed is approved. Feeds that an admin saves are approved automatically. If any other user changes the source or
+/// `ca_pem`, the approval is withdrawn.
 #[utoipa::path(put, path = "/tenants/{tenant}/feeds/{ruleset}", operation_id = "put_feed", tag = "feeds",
     params(FeedPath), request_body = PutFeed,
     responses(

@@ -1,4 +1,4 @@
-//! Requests and responses for feeds. Those that hold a secret do not implement `Debug`.
+//! Request and response types for feeds. Types that hold a secret do not implement `Debug`.
 
 use serde::{Deserialize, Serialize};
 use types::Name;
@@ -14,7 +14,7 @@ pub(super) enum FeedKind {
     Url,
 }
 
-/// A source of rules that a ruleset follows, without its credentials.
+/// A source of rules that keeps a ruleset up to date. The source's credentials are omitted.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct Feed {
     pub(super) ruleset: String,
@@ -30,14 +30,14 @@ pub(super) struct Feed {
     #[schema(required)]
     pub(super) ca_pem: Option<String>,
     pub(super) interval_ms: u64,
-    /// Empty means all of the tenant's corpora.
+    /// The corpora to hunt in. Empty means all of the tenant's corpora.
     pub(super) corpora: Vec<String>,
     #[schema(required)]
     pub(super) known_good: Option<String>,
     pub(super) max_loss_percent: u32,
     pub(super) skip_invalid: bool,
     pub(super) definitions: Vec<String>,
-    /// Null until an admin approves the feed.
+    /// The admin's approval of the feed. Null until the feed is approved.
     #[schema(required)]
     pub(super) approval: Option<Approval>,
     #[schema(required)]
@@ -61,7 +61,8 @@ pub(super) struct AppliedRevision {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct BlockedRevision {
     pub(super) revision: String,
-    /// True if the revision can be accepted. False if it was rejected, for example because it does not compile.
+    /// True if the revision is held for review and a user can accept it. False if the revision was rejected, for
+    /// example because it does not compile.
     pub(super) held: bool,
     /// The reason why the revision was not applied. Viewers get only a summary, because the full reason may quote
     /// rules.
@@ -102,12 +103,12 @@ pub(super) enum FeedState {
 #[serde(deny_unknown_fields)]
 pub(super) struct PutFeed {
     pub(super) kind: FeedKind,
-    /// An HTTP or HTTPS URL. Other users can see it, so it must not have credentials or a query.
+    /// An HTTP or HTTPS URL. The URL is visible to other users, so it must not contain credentials or a query string.
     #[schema(max_length = 2048, example = "https://git.example/security/rules.git")]
     pub(super) url: String,
     /// A branch or tag, for git. Default: the repository's default branch.
     pub(super) reference: Option<String>,
-    /// A directory or file in the repository, for git. Default: all of it.
+    /// For git, a directory or file in the repository. Default: the whole repository.
     pub(super) path: Option<String>,
     /// The user name for `password`.
     pub(super) username: Option<String>,
@@ -129,7 +130,8 @@ pub(super) struct PutFeed {
     /// A corpus of harmless files. An update is held if its rules match any of these files.
     #[schema(value_type = Option<String>)]
     pub(super) known_good: Option<Name>,
-    /// Maximum percentage of the rules that an update may remove without being held. Default: 50.
+    /// Maximum percentage of the rules that an update may remove. An update that removes more is held for review.
+    /// Default: 50.
     #[schema(maximum = 100)]
     pub(super) max_loss_percent: Option<u32>,
     /// Skip the rules that do not compile, instead of rejecting the update.
@@ -150,7 +152,7 @@ pub(super) struct PutFeed {
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ApproveFeed {
-    /// The feed's `source`, as the admin reviewed it.
+    /// The `source` that the admin reviewed. The request fails if the feed now has a different source.
     pub(super) source: String,
 }
 

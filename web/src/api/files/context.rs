@@ -12,15 +12,15 @@ use super::{
 };
 use crate::{ApiError, ErrorCode, Json, Path, Scope, api::findings};
 
-/// Minimum number of bytes before and after a match.
+/// Minimum number of context bytes to show before and after a match.
 const MARGIN_BYTES: u64 = 48;
 /// Number of bytes in one row of a hex dump. The byte range around a match is aligned to whole rows.
 const ROW_BYTES: u64 = 16;
 
 /// Get the bytes around a finding's matches
 ///
-/// A worker reads the file, and the audit log records that. If the file cannot be read, the response has only the
-/// matched bytes that the finding stores, and gives the reason.
+/// A worker reads the file, and the read is recorded in the audit log. If the file cannot be read, the response gives
+/// the reason and contains only the matched bytes stored in the finding.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/findings/{id}/context",
@@ -67,7 +67,7 @@ fn range_around(found: &Match) -> v1::ByteRange {
     v1::ByteRange { offset, length: length.try_into().unwrap_or(MAX_WINDOW_BYTES) }
 }
 
-/// Returns a window with only the bytes that the match stores.
+/// Returns a `MatchWindow` without surrounding context, using only the matched bytes stored in the finding.
 pub(super) fn stored_window(found: &Match) -> MatchWindow {
     window(found, found.offset, &found.data[..found.data.len().min(MAX_WINDOW_BYTES as usize)])
 }

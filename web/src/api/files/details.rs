@@ -1,4 +1,4 @@
-//! The hashes and archive members of a file, from a worker.
+//! Asks a worker for the hashes and archive members of a file.
 
 use ::types::{ArchiveReport, Member};
 use protocol::v1;
@@ -13,7 +13,7 @@ const HEAD_BYTES: u32 = 256;
 
 /// Get a file's hashes and archive members
 ///
-/// A worker reads the file, and the audit log records that.
+/// A worker reads the file, and the read is recorded in the audit log.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/files/{sha256}/details",

@@ -24,13 +24,14 @@ use super::{
 };
 use crate::{ApiError, Path, Query, Scope};
 
-/// The customary password for malware. It prevents accidents and quarantine by antivirus software, and is not secret.
+/// The customary ZIP password for malware samples. It is not secret. Encryption prevents accidental execution, and
+/// stops antivirus software from quarantining the file.
 const PASSWORD: &[u8] = b"infected";
 
 /// Download a file
 ///
-/// Returns a ZIP archive with the password `infected`, whose only entry is named by the file's SHA-256. Requires the
-/// role curator or admin. The audit log records every download.
+/// Returns a ZIP archive with the password `infected`. The archive's only entry is named after the file's SHA-256.
+/// Requires the role curator or admin. The audit log records every download.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/files/{sha256}/download",

@@ -24,8 +24,8 @@ enum Source {
     Finding(String),
 }
 
-/// Returns the locations from which to try reading the content, best first. If `query` names a file, that is the only
-/// candidate. Otherwise the candidates come from the findings with this hash.
+/// Returns the stored files that may have the requested content, best first. If `query` names a file, returns only that
+/// file. Otherwise, the files come from the findings with the requested hash.
 pub(super) async fn candidates(
     scope: &Scope,
     sha256: Digest,
@@ -61,8 +61,8 @@ fn named(corpus: Name, path: &str, sha256: Digest) -> Candidate {
     Candidate { location, source: Source::Named(file) }
 }
 
-/// Calls `read` on each candidate until one succeeds. Moves on to the next candidate only if the file is gone or its
-/// corpus is suspended. If all fail, returns the first error.
+/// Calls `read` on each candidate file until a call succeeds. Tries the next file only if the current file is gone or
+/// its corpus is suspended. If all calls fail, returns the first error.
 ///
 /// The second argument of `read` is true if the content is an archive member inside the stored file.
 pub(super) async fn read_first<T, Fut: Future<Output = client::Result<T>>>(

@@ -1,6 +1,7 @@
-//! Stored files and their content, and scans and uploads of new files.
+//! Routes that inspect and download stored files, and that scan or upload new files.
 //!
-//! Workers read stored files. The server only keeps transfers in progress, in unnamed temporary files.
+//! Only workers read stored files. The web server holds file content only during a transfer, in an unnamed temporary
+//! file.
 
 mod context;
 mod details;
@@ -39,7 +40,7 @@ fn parse_max_upload_size(text: &str) -> Result<u64, String> {
     if bytes > MAX_UPLOAD_BYTES { Err("a cluster accepts files of at most 512MiB".to_owned()) } else { Ok(bytes) }
 }
 
-/// The settings and state of transfers.
+/// The settings and state of file uploads and downloads.
 pub(crate) struct Files {
     spool: Spool,
     uploads: Option<Uploads>,
@@ -72,7 +73,7 @@ impl From<Member> for FileMember {
     }
 }
 
-/// Escapes untrusted text like a path.
+/// Escapes untrusted text for display, in the same way as file paths.
 fn escape(text: &str) -> String {
     corpus::display_key(text.as_bytes())
 }

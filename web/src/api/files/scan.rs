@@ -1,4 +1,4 @@
-//! Scans the file in a request body on a worker.
+//! Sends the file in a request body to a worker to be scanned.
 
 use std::sync::Arc;
 
@@ -49,7 +49,8 @@ pub(super) async fn scan_file(
 }
 
 impl ScanQuery {
-    /// Validates the query, and returns the parameters of a scan without its file.
+    /// Validates the query string, and converts it to the parameters of an on-demand scan. The file's content is passed
+    /// separately.
     pub(super) fn parameters(&self, scope: &Scope) -> Result<v1::ScanFileWish, ApiError> {
         if !(1..=MAX_NAME_CHARS).contains(&self.name.chars().count()) {
             return Err(ApiError::invalid(format!("name must have 1 to {MAX_NAME_CHARS} characters")));
@@ -60,7 +61,7 @@ impl ScanQuery {
     }
 }
 
-/// Scans a received file. Rules see `path` as its path.
+/// Scans a file received from a client. Rules see `path` as the file's path.
 pub(super) async fn scan(
     scope: &Scope,
     parameters: v1::ScanFileWish,
@@ -102,7 +103,8 @@ pub(super) fn result(
     })
 }
 
-/// Returns every reason why a rule has no result for a part of the file.
+/// Returns a message for each problem that left the scan incomplete, such as a scanner crash or a partly scanned
+/// archive.
 fn problems(answers: &[v1::FileAnswer], archive: &ArchiveReport) -> Vec<String> {
     let mut problems: Vec<_> =
         archive.problems.iter().map(|part| format!("archive not fully scanned: {part}")).collect();

@@ -19,7 +19,7 @@ use tokio::{io::AsyncWriteExt as _, task::spawn_blocking, time::Instant};
 
 use crate::{ApiError, ErrorCode, LimitedBody, Scope};
 
-/// Maximum number of transfers in progress. Uploads then take at most 8 GiB of disk space.
+/// Maximum number of concurrent uploads and downloads. With this limit, uploads take at most 8 GiB of disk space.
 const MAX_TRANSFERS: usize = 16;
 const MAX_TRANSFERS_PER_USER: usize = 4;
 /// Maximum number of transfers that a user may start in each [`RATE_WINDOW`].
@@ -38,7 +38,8 @@ pub(super) struct Spool {
     users: Users,
 }
 
-/// The usage of each user who has a transfer in progress, or whose rate limit window has not expired.
+/// Per-user counts of file transfers. A user is tracked while a transfer is in progress or the user's rate limit window
+/// is open.
 #[derive(Clone, Default)]
 struct Users(Arc<Mutex<BTreeMap<String, Usage>>>);
 
@@ -48,7 +49,7 @@ struct Usage {
     starts: u32,
 }
 
-/// The permission for one transfer. Keep it for as long as the transfer's file is open.
+/// A permit for one upload or download. Hold the permit for as long as the transfer's temporary file is open.
 pub(super) struct Permit {
     users: Users,
     user: String,
@@ -70,7 +71,8 @@ impl Spool {
         }
     }
 
-    /// Starts a transfer. The file has no name, so it disappears when it is closed or the server crashes.
+    /// Creates the temporary file for an upload or download, and acquires a permit. The file has no name, so it
+    /// disappears when it is closed or the server crashes.
     pub(super) async fn create(&self, scope: &Scope) -> Result<(File, Permit), ApiError> {
         let permit = self.users.admit(scope.identity().name.to_string(), Instant::now())?;
         let dir = self.dir.clone();

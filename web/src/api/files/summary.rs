@@ -1,4 +1,4 @@
-//! The findings, locations and dataset values of one hash. No file is read.
+//! Summarizes the findings, locations and dataset values for one file hash, without reading the file.
 
 use ::types::Digest;
 
@@ -8,12 +8,13 @@ use crate::{
     api::findings::{self, types::FindingSummary},
 };
 
-/// Maximum number of findings that are considered.
+/// Maximum number of findings that a file's summary is based on.
 const MAX_FINDINGS: usize = 200;
 
 /// Get a file's findings
 ///
-/// Returns every rule that matched this content, the paths that have it, and its dataset values.
+/// Returns every rule that matched the content with this hash, the paths at which the content was found, and the
+/// content's dataset values.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/files/{sha256}",

@@ -23,7 +23,7 @@ pub(crate) struct ContextPath {
     pub(crate) id: String,
 }
 
-/// The findings for one file content.
+/// The findings for all files with one SHA-256.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct FileSummary {
     pub(crate) sha256: String,
@@ -31,7 +31,7 @@ pub(crate) struct FileSummary {
     pub(crate) size: u64,
     /// The places where this content matched, newest first.
     pub(crate) locations: Vec<FileLocation>,
-    /// The results of looking up this content in datasets, from its newest finding.
+    /// The dataset lookup results for this content, taken from the newest finding.
     pub(crate) datasets: Vec<FindingDatasetValue>,
     /// The findings in this content and in its archive members, newest first. At most 200.
     pub(crate) findings: Vec<FindingSummary>,
@@ -53,7 +53,8 @@ pub(crate) struct FileLocation {
     pub(crate) gone: bool,
 }
 
-/// Selects the stored file to read. By default, the paths in the findings for the hash are tried, newest first.
+/// Selects the stored file to read. By default, the server tries the path of each finding with the requested hash,
+/// newest first.
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct LocationQuery {
@@ -66,7 +67,7 @@ pub(crate) struct LocationQuery {
 /// Properties of a file that a worker has just read.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct FileDetails {
-    /// The place that was read.
+    /// The stored file or archive member that was read.
     pub(crate) location: FileLocation,
     /// Size in bytes.
     pub(crate) size: u64,
@@ -75,7 +76,7 @@ pub(crate) struct FileDetails {
     pub(crate) sha256: String,
     /// The first 256 bytes.
     pub(crate) head_hex: String,
-    /// Null if the file is not an archive, or if its corpus does not open archives.
+    /// The archive's contents. Null if the file is not an archive, or if its corpus does not open archives.
     #[schema(required = true)]
     pub(crate) archive: Option<FileArchive>,
 }
@@ -108,7 +109,7 @@ pub(crate) struct MatchContext {
     /// The reason why the file could not be read. Null unless `source` is `finding`.
     #[schema(required = true)]
     pub(crate) unavailable_reason: Option<String>,
-    /// One window for each of the first 64 matches, ordered by offset. Windows may overlap.
+    /// The bytes around each of the first 64 matches, ordered by offset. The byte ranges may overlap.
     pub(crate) windows: Vec<MatchWindow>,
     /// Whether the finding has further matches.
     pub(crate) truncated: bool,
@@ -124,20 +125,20 @@ pub(crate) enum ContextSource {
     Finding,
 }
 
-/// A match and the bytes around it. Offsets refer to the archive member if the finding is in one.
+/// A match and the bytes around it. For a finding in an archive member, offsets are relative to the member.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct MatchWindow {
     /// The pattern's identifier, with its `$`.
     pub(crate) pattern: String,
     pub(crate) match_offset: u64,
-    /// Length of the match in bytes. A long match extends past the end of the window.
+    /// Length of the match in bytes. A long match extends past the end of `data_hex`.
     pub(crate) match_length: u64,
-    /// The key, if the pattern has the `xor` modifier.
+    /// The XOR key, if the pattern has the `xor` modifier.
     #[schema(required = true)]
     pub(crate) xor_key: Option<u8>,
-    /// Offset of the window's first byte. A multiple of 16 if `source` is `file`.
+    /// Offset of the first byte of `data_hex`. A multiple of 16 if `source` is `file`.
     pub(crate) offset: u64,
-    /// The window's bytes, at most 1 KiB.
+    /// The match and its surrounding bytes, in hex. At most 1 KiB.
     pub(crate) data_hex: String,
 }
 
@@ -171,7 +172,7 @@ pub(crate) struct ScanResult {
     pub(crate) rulesets: Vec<ScanRuleset>,
     /// Number of archive members that were scanned.
     pub(crate) members: u64,
-    /// The reasons why the file, or a part of it, has no result for some rule.
+    /// The reasons why the scan is incomplete: some rules did not run on the file or on a part of the file.
     pub(crate) problems: Vec<String>,
 }
 
@@ -227,7 +228,7 @@ pub(crate) struct ScanMetadata {
 /// A file that was stored in the tenant's upload corpus.
 #[derive(Serialize, ToSchema)]
 pub(crate) struct StoredUpload {
-    /// Name of the corpus. Its hunts record findings for the file shortly afterwards.
+    /// Name of the corpus. The corpus's hunts record findings for the file shortly after the upload.
     pub(crate) corpus: String,
     /// The file's path in the corpus, `SHA256/NAME`. Unsafe characters in the name are replaced.
     pub(crate) key: String,

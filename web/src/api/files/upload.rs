@@ -1,4 +1,4 @@
-//! Stores the file in a request body in the tenant's corpus `uploads`.
+//! Stores uploaded files in the tenant's `uploads` corpus.
 
 use std::{os::fd::AsRawFd as _, path::PathBuf};
 
@@ -18,7 +18,8 @@ use super::{
 use crate::{ApiError, ErrorCode, Json, Query, Scope};
 
 const CORPUS: &str = "uploads";
-/// Maximum length of a stored name. File systems allow 255 bytes, and a temporary name adds a suffix.
+/// Maximum length of an uploaded file's name in storage. File systems allow 255 bytes, and the rest is reserved for a
+/// temporary suffix during the write.
 const MAX_NAME_BYTES: usize = 200;
 
 /// The storage for uploads, which has one prefix per tenant.
@@ -33,7 +34,7 @@ impl Uploads {
         format!("{}/{tenant}", self.0.url().trim_end_matches('/'))
     }
 
-    /// Creates the tenant's `uploads` corpus on behalf of the user, unless it exists.
+    /// Creates the tenant's `uploads` corpus on behalf of the user, unless the corpus already exists.
     async fn ensure_corpus(&self, scope: &Scope) -> Result<(), ApiError> {
         let url = self.url_of(scope.tenant());
         let corpora = scope.cluster().corpora().await?;

@@ -1,4 +1,4 @@
-//! Keeps each tenant's index and triage decisions in step with the cluster.
+//! Keeps each tenant's findings index and triage decisions in sync with the cluster.
 
 use std::{
     collections::HashMap,
@@ -20,10 +20,10 @@ use types::Tenant;
 use super::indexer::Indexer;
 use crate::{ApiError, Scope};
 
-/// Maximum time for which hunts are assumed to be unchanged.
+/// Maximum interval between checks for new hunt results. Between checks, requests assume that nothing has changed.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval for three periodic tasks: listing the findings objects even if no hunt has changed, retrying unreadable
-/// objects, and recording each active reader in the audit log.
+/// Interval between runs of three periodic tasks. The tasks refresh the list of findings objects unconditionally, retry
+/// unreadable objects, and write an audit record for each user who is reading findings.
 const SLOW_INTERVAL: Duration = Duration::from_secs(60);
 /// Maximum number of open tenant indexes. At this limit, the least recently used idle index is closed. Its files stay
 /// on disk.
@@ -65,7 +65,7 @@ impl Indexes {
 /// The findings and triage decisions of one tenant.
 pub(super) struct TenantCache {
     directory: Arc<Directory>,
-    /// The decisions, with the cursor from which to read further changes.
+    /// The triage decisions, with the cursor for fetching later triage changes from the cluster.
     triage: AsyncMutex<(Arc<Triage>, String)>,
     listing: AsyncMutex<Listing>,
     pub(super) exports: Arc<Semaphore>,
@@ -76,17 +76,18 @@ struct Listing {
     indexer: Option<Arc<Indexer>>,
     /// The indexer's task, if it has been started and not yet joined.
     task: JoinSet<()>,
-    /// The cluster's state just before the latest listing.
+    /// The cluster's progress just before the list of findings objects was last fetched.
     progress: Progress,
     check: Timer,
     relist: Timer,
     retry: Timer,
-    /// The users whose reads were recently recorded in the audit log, each with the time at which another record is
-    /// due.
+    /// The time at which each user's next read of findings must be audited. Contains only users with a recent audit
+    /// record.
     readers: HashMap<String, Timer>,
 }
 
-/// The parts of the cluster's state that change whenever its list of findings objects does.
+/// A summary of the cluster's state that is used to detect new results. The summary changes whenever the cluster's list
+/// of findings objects changes.
 #[derive(Default, PartialEq)]
 struct Progress {
     hunts: Arc<[v1::Hunt]>,
@@ -113,7 +114,7 @@ impl TenantCache {
         Self { directory, triage: AsyncMutex::default(), listing: AsyncMutex::default(), exports }
     }
 
-    /// Returns all decisions that were committed before this call.
+    /// Returns all triage decisions that were committed before this call.
     pub(super) async fn triage(&self, cluster: &Cluster) -> Result<Arc<Triage>, ApiError> {
         let (triage, cursor) = &mut *self.triage.lock().await;
         let mut changes = cluster.triage_changes(cursor).await?;
@@ -127,7 +128,8 @@ impl TenantCache {
         Ok(triage.clone())
     }
 
-    /// Updates the listing if it is due, and starts to index new objects. Returns the indexer and the active hunts.
+    /// Refreshes the list of findings objects if a refresh is due, and starts indexing any new objects. Returns the
+    /// indexer and the active hunts.
     pub(super) async fn refresh(&self, scope: &Scope) -> Result<(Arc<Indexer>, Arc<[v1::Hunt]>), ApiError> {
         let listing = &mut *self.listing.lock().await;
         let reader = format!("{:?}", scope.identity());
@@ -154,7 +156,7 @@ impl TenantCache {
         Ok((indexer, listing.progress.hunts.clone()))
     }
 
-    /// Makes the next request list the objects again.
+    /// Makes the next request fetch the list of findings objects again.
     pub(super) async fn invalidate(&self) {
         let listing = &mut *self.listing.lock().await;
         (listing.check, listing.relist) = Default::default();
@@ -165,7 +167,7 @@ impl TenantCache {
         self.listing.lock().await.check = Timer::default();
     }
 
-    /// Lists the objects if they may have changed, and returns whether it did.
+    /// Fetches the list of findings objects if the list may have changed. Returns whether the list was fetched.
     async fn check(&self, scope: &Scope, listing: &mut Listing) -> Result<bool, ApiError> {
         let (cluster, started) = (scope.cluster(), Instant::now());
         let (hunts, corpora) = tokio::try_join!(cluster.hunts(false), cluster.corpora())?;

@@ -1,4 +1,4 @@
-//! Reads a whole finding from its object.
+//! Reads a complete finding, including its matches, from object storage.
 
 use client::findings::{Download, ObjectReader, is_lost_object};
 use findings::{Finding, FindingId};
@@ -37,7 +37,7 @@ pub(super) async fn get_finding(scope: Scope, Path(path): Path<FindingPath>) -> 
     Ok(Json(FindingDetail::new(summary, &finding)))
 }
 
-/// Returns the finding with an ID. Its object is read through the leader as the user.
+/// Returns the finding with the ID `id`. Reads the findings object through the leader, on behalf of the user.
 pub(crate) async fn load(scope: &Scope, id: &str) -> Result<Loaded, ApiError> {
     let id: FindingId = id.parse().map_err(ApiError::invalid)?;
     let mut is_retry = false;
@@ -58,7 +58,7 @@ pub(crate) async fn load(scope: &Scope, id: &str) -> Result<Loaded, ApiError> {
     }
 }
 
-/// Looks up an ID. Waits for the indexer only if the ID is not found at once.
+/// Looks up a finding's ID in the index. Waits for indexing only if the first lookup does not find the ID.
 async fn find(scope: &Scope, id: FindingId) -> Result<(Entry, FindingSummary), ApiError> {
     let find = move |view: &View| {
         let found = view.snapshot.find(id)?.map(|entry| (view.summarize(&entry), entry));
@@ -81,12 +81,12 @@ async fn read(scope: &Scope, entry: Entry) -> Result<client::Result<Option<Findi
     Ok(spawn_blocking(decode).await?)
 }
 
-/// Returns the error for an unknown finding ID. `unreadable` is the number of findings that could not be indexed, which
-/// may include this one.
+/// Returns the error for an unknown finding ID. `unreadable` is the number of findings that could not be indexed. The
+/// requested finding may be among them.
 pub(super) fn not_found(id: FindingId, unreadable: u64) -> ApiError {
     let hint = match unreadable {
         0 => "its rule or corpus may have been changed or removed",
-        _ => "it may be among those that could not be read from object storage",
+        _ => "it may be among the findings that could not be read from object storage",
     };
     ApiError::not_found(format!("there is no finding {id}; {hint}"))
 }

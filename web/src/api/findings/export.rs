@@ -21,8 +21,8 @@ use crate::{ApiError, ErrorCode, Scope, Time};
 
 /// Number of findings in each chunk of the response.
 const CHUNK_FINDINGS: usize = 500;
-/// Maximum number of passes over the index in one export. Each pass holds one page of findings in memory, so fewer
-/// passes would need more memory.
+/// Maximum number of passes over the index in one export. Each pass loads one page of findings into memory. Fewer
+/// passes would mean larger pages, and therefore more memory.
 const MAX_SCANS: u64 = 32;
 const MIN_SCAN_FINDINGS: u64 = 10_000;
 
@@ -49,8 +49,9 @@ const CSV_COLUMNS: [&str; 18] = [
 
 /// Export findings
 ///
-/// Streams all findings that match a filter, newest first. In CSV, a cell that a spreadsheet would evaluate starts with
-/// an apostrophe. If some findings cannot be read from object storage, the file is named `findings-incomplete`.
+/// Streams all findings that match a filter, newest first. In CSV, cells that look like spreadsheet formulas are
+/// prefixed with an apostrophe. If some findings cannot be read from object storage, the file is named
+/// `findings-incomplete`.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/findings/export",
@@ -93,7 +94,8 @@ pub(super) async fn export_findings(scope: Scope, mut params: Params) -> Result<
 
 type StreamState = (Export, OwnedSemaphorePermit);
 
-/// Returns the next chunk of the body. An error aborts the response, so that clients do not take it to be complete.
+/// Returns the next chunk of the response body. An error aborts the response, so that clients do not mistake a partial
+/// export for a complete export.
 async fn next_chunk((mut export, permit): StreamState) -> Result<Option<(Vec<u8>, StreamState)>, ApiError> {
     if export.is_finished {
         return Ok(None);
@@ -102,12 +104,12 @@ async fn next_chunk((mut export, permit): StreamState) -> Result<Option<(Vec<u8>
     Ok(Some((chunk.map_err(|error| ApiError::internal(&error))?, (export, permit))))
 }
 
-/// An export in progress. It reads one view, so it is consistent however long it takes.
+/// An export in progress. All findings come from one snapshot, so even a slow export is consistent.
 struct Export {
     view: View,
     filter: Filter,
     format: ExportFormat,
-    /// The result of the latest scan.
+    /// The page of findings from the latest pass over the index.
     page: Page<Hit>,
     /// Number of the page's findings that have been written.
     written: usize,

@@ -17,9 +17,10 @@ use crate::Scope;
 
 /// Number of objects that are fetched at once.
 const CONCURRENT_READS: usize = 4;
-/// Maximum time for which findings wait in a batch while more objects are read.
+/// Maximum time for which findings are buffered before they are written to the index.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of unreadable objects to report in one pass. The leader finds any others itself.
+/// Maximum number of unreadable findings objects to report to the leader in one indexing pass. The leader detects any
+/// further unreadable objects on its own.
 const MAX_REPORTED: usize = 10;
 
 /// A tenant's index, and the status of the task that fills it.
@@ -31,7 +32,7 @@ pub(super) struct Indexer {
 #[derive(Default)]
 struct Status {
     is_running: bool,
-    /// The reason why the latest pass failed.
+    /// The reason why the latest indexing pass failed.
     failure: Option<String>,
 }
 
@@ -50,17 +51,17 @@ impl Indexer {
         Self { index, status: watch::Sender::default() }
     }
 
-    /// Returns the reason why the latest pass failed, in a form that users may see.
+    /// Returns the reason why the latest indexing pass failed. The text is safe to show to users.
     pub(super) fn failure(&self) -> Option<String> {
         self.status.borrow().failure.clone()
     }
 
-    /// Waits until no pass is running.
+    /// Waits until no indexing pass is running.
     pub(super) async fn idle(&self) {
         _ = self.status.subscribe().wait_for(|status| !status.is_running).await;
     }
 
-    /// Returns a task that indexes all pending objects as the user of `scope`.
+    /// Returns a task that indexes all pending findings objects. The task reads them on behalf of the user of `scope`.
     pub(super) fn start(self: Arc<Self>, scope: Scope, retries_unreadable: bool) -> impl Future<Output = ()> {
         self.status.send_modify(|status| status.is_running = true);
         async move {

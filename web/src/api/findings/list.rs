@@ -32,7 +32,8 @@ pub(super) async fn list_findings(scope: Scope, mut params: Params) -> Result<Js
     page(&scope, params.into_filter()?, cursor, limit).await.map(Json)
 }
 
-/// Returns the newest findings whose stored file or archive member has a hash, including those in deleted files.
+/// Returns the newest findings whose stored file or archive member has the hash `sha256`. Includes findings in deleted
+/// files.
 pub(crate) async fn by_sha256(scope: &Scope, sha256: &Digest, limit: usize) -> Result<FindingPage, ApiError> {
     page(scope, Filter { sha256: Some((*sha256).into()), gone: true, ..Filter::default() }, None, limit).await
 }
@@ -52,7 +53,8 @@ async fn page(scope: &Scope, filter: Filter, cursor: Option<Cursor>, limit: usiz
 
 /// Count findings
 ///
-/// Counts the findings that match a filter by rule, severity, tag, corpus, ruleset, triage state and time.
+/// Counts the findings that match a filter. The counts are broken down by rule, severity, tag, corpus, ruleset, triage
+/// state and time.
 #[utoipa::path(
     get,
     path = "/tenants/{tenant}/findings/facets",

@@ -1,7 +1,7 @@
-//! Findings: lists, counts, groups, details, triage and export.
+//! Routes for findings: lists, counts, groups, details, triage and export.
 //!
-//! Answers come from an index of each tenant's findings in the state directory. Requests keep it up to date, so the
-//! server reads from the cluster only on behalf of a user.
+//! Responses come from a per-tenant index in the state directory. Only users' requests trigger index updates, so the
+//! server always reads from the cluster on behalf of a user.
 
 mod cache;
 mod convert;

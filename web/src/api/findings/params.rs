@@ -1,4 +1,4 @@
-//! Parses and validates filters and pages.
+//! Parses and validates the query parameters for filtering and pagination.
 //!
 //! A misspelled filter would select more findings than intended, so unknown parameters are rejected.
 
@@ -52,7 +52,7 @@ impl Params {
         self.take(name)?.ok_or_else(|| invalid(format!("{name} is required")))
     }
 
-    /// Takes the cursor and the limit.
+    /// Removes and parses the pagination parameters `cursor` and `limit`.
     pub(super) fn take_page(&mut self) -> Result<(Option<Cursor>, usize), ApiError> {
         let limit = self.take::<String>("limit")?.map(|text| text.parse().unwrap_or(0));
         let PageParams { cursor, limit } = PageParams { cursor: self.take("cursor")?, limit };

@@ -59,7 +59,8 @@ pub(super) async fn triage_findings(
     Ok(Json(TriageResponse { updated }))
 }
 
-/// Parses IDs, and checks that each belongs to a finding, so that a typo does not look like a success.
+/// Parses finding IDs and checks that each finding exists. Without the check, a request with a mistyped ID would appear
+/// to succeed.
 async fn existing(scope: &Scope, ids: &[String]) -> Result<Vec<FindingId>, ApiError> {
     if !(1..=MAX_FINDINGS_PER_CALL).contains(&ids.len()) {
         return Err(ApiError::invalid(format!("pass 1 to {MAX_FINDINGS_PER_CALL} IDs, or a filter")));

@@ -100,10 +100,10 @@ pub(crate) struct FindingSummary {
     pub(crate) sha256: String,
     /// The size of the stored file in bytes.
     pub(crate) size: u64,
-    /// The archive member that matched, or null if the stored file itself did.
+    /// The archive member that matched, or null if the stored file itself matched.
     #[schema(required)]
     pub(crate) member: Option<FindingMember>,
-    /// Null if an early release stored the finding without a time.
+    /// The time at which the finding was first seen. Null if an early release stored the finding without a time.
     #[schema(required)]
     pub(crate) first_found: Option<Time>,
     /// Whether the file has since been deleted or changed.
@@ -125,9 +125,9 @@ pub(crate) struct FindingMember {
 #[derive(Debug, Default, Serialize, ToSchema)]
 pub(crate) struct FindingTriage {
     pub(crate) state: TriageState,
-    /// Empty if there is no note.
+    /// The user's note. Empty if there is no note.
     pub(crate) note: String,
-    /// Null if the finding was never triaged.
+    /// The user who made the decision. Null if the finding was never triaged.
     #[schema(required)]
     pub(crate) user: Option<String>,
     #[schema(required)]
@@ -153,7 +153,7 @@ pub(crate) struct FindingsCoverage {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FindingPage {
     pub(crate) items: Vec<FindingSummary>,
-    /// Null on the last page.
+    /// The `cursor` parameter that requests the next page, or null on the last page.
     #[schema(required)]
     pub(crate) next_cursor: Option<String>,
     /// Number of findings that match the filter, on all pages.
@@ -172,7 +172,7 @@ pub(crate) struct FindingFacets {
     pub(crate) tag: Facet,
     pub(crate) corpus: Facet,
     pub(crate) ruleset: Facet,
-    /// All 4 states, in the order of the workflow.
+    /// The counts for all 4 triage states, in workflow order.
     pub(crate) state: Facet,
     pub(crate) time: TimeHistogram,
     pub(crate) coverage: FindingsCoverage,
@@ -274,7 +274,7 @@ pub(crate) struct FindingDetail {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FindingMetadata {
     pub(crate) name: String,
-    /// Numbers and Booleans are converted to text.
+    /// The entry's value. Numbers and Booleans are converted to text.
     pub(crate) value: String,
 }
 
@@ -285,13 +285,13 @@ pub(crate) struct FindingMatch {
     pub(crate) pattern: String,
     /// The offset in the file or unpacked member.
     pub(crate) offset: u64,
-    /// The length in bytes, which may exceed that of the stored data.
+    /// The length of the match in bytes. `hex` and `text` may hold only the start of a long match.
     pub(crate) length: u64,
-    /// The stored bytes in hex.
+    /// The matched bytes that the finding stores, in hex.
     pub(crate) hex: String,
-    /// The stored bytes, with all but printable ASCII escaped.
+    /// The matched bytes that the finding stores, as text. Bytes other than printable ASCII are escaped.
     pub(crate) text: String,
-    /// The key of a pattern with the `xor` modifier.
+    /// The XOR key, if the pattern has the `xor` modifier.
     #[schema(required)]
     pub(crate) xor_key: Option<u8>,
 }
@@ -300,7 +300,7 @@ pub(crate) struct FindingMatch {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct FindingDatasetValue {
     pub(crate) dataset: String,
-    /// Empty if unknown.
+    /// The dataset version that was queried. Empty if unknown.
     pub(crate) version: String,
     /// `found`, `missing` or `unavailable`.
     pub(crate) state: String,
@@ -322,11 +322,11 @@ pub(crate) struct TriageRequest {
     pub(crate) ids: Option<Vec<String>>,
     /// Selects the findings to change.
     pub(crate) filter: Option<FindingFilter>,
-    /// The number of findings that the caller expects to change. If another number is selected, nothing changes and the
-    /// status is 409.
+    /// The number of findings that the caller expects to change. If the request selects a different number of findings,
+    /// it fails with status 409 and changes nothing.
     pub(crate) expected: Option<u64>,
     pub(crate) state: TriageState,
-    /// Replaces the previous note. If it is absent, each finding keeps its note.
+    /// A note that replaces each finding's previous note. If omitted, the existing notes are kept.
     #[schema(max_length = 2000)]
     pub(crate) note: Option<String>,
 }
@@ -334,7 +334,7 @@ pub(crate) struct TriageRequest {
 /// The result of a triage request.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct TriageResponse {
-    /// Number of findings that were selected and now have the state.
+    /// Number of findings that were selected and now have the requested triage state.
     pub(crate) updated: u64,
 }
 

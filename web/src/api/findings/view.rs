@@ -15,19 +15,20 @@ use tracing::warn;
 use super::types::FindingsCoverage;
 use crate::{ApiError, Scope};
 
-/// A request waits for the indexer if at most this many findings are pending. Indexing them takes under 1 s.
+/// Largest number of unindexed findings for which a request waits until indexing is done. Indexing this many findings
+/// takes under 1 s.
 ///
-/// The limit is high enough for the output of a compaction. Without the wait, the compacted findings would disappear
-/// from lists until they are indexed again.
+/// Compaction rewrites findings into new objects, which must be indexed again. The limit is high enough to cover those
+/// findings, which would otherwise briefly disappear from lists.
 const FEW_PENDING: u64 = 60_000;
 const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(3);
-/// Maximum wait of a request that needs every finding.
+/// Maximum time to wait for indexing when a request needs every finding.
 const COMPLETE_TIMEOUT: Duration = Duration::from_secs(20);
 const COMPLETE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Maximum number of damaged index files that one request discards before it gives up.
 const MAX_ATTEMPTS: usize = 8;
 
-/// A tenant's findings and triage decisions at one time.
+/// A snapshot of a tenant's findings and triage decisions.
 #[derive(Clone)]
 pub(super) struct View {
     pub(super) snapshot: Arc<Snapshot>,
@@ -45,7 +46,7 @@ pub(super) async fn query<T: Send + 'static>(
     query_with_retries(scope, false, query).await
 }
 
-/// Runs `query` when no findings are pending. Fails if that takes more than 20 s.
+/// Waits until all pending findings are indexed, and then runs `query`. Fails if the wait exceeds 20 s.
 pub(super) async fn query_complete<T: Send + 'static>(
     scope: &Scope,
     query: impl FnOnce(&View) -> findings_index::Result<T> + Clone + Send + 'static,
@@ -111,7 +112,7 @@ impl View {
         Ok(spawn_blocking(work).await?)
     }
 
-    /// Describes the findings that an answer for `filter` may lack.
+    /// Reports whether the results for `filter` may be incomplete, and why.
     pub(super) fn coverage(&self, filter: &Filter) -> FindingsCoverage {
         let Coverage { indexed, pending, unreadable } = self.snapshot.coverage();
         let mut warnings = Vec::from_iter(self.pending_warning());

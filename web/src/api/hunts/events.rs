@@ -1,7 +1,8 @@
 //! Streams the list of hunts as server-sent events.
 //!
-//! A stream polls the cluster, because `Scan/WatchHunts` omits the retries and worker shares that estimates need. Each
-//! poll finds the current leader, so a stream outlives elections and moves of its tenant.
+//! Each stream polls the cluster instead of using `Scan/WatchHunts`. That call omits retries and worker shares, which
+//! are needed to estimate completion times. Each poll finds the current leader, so a stream survives elections and
+//! tenant moves.
 
 use std::{
     collections::HashMap,
@@ -28,7 +29,7 @@ use crate::{ApiError, ErrorCode, Page, Scope};
 const BUSY_INTERVAL: Duration = Duration::from_millis(500);
 /// The interval between polls while no hunt is running.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time for which a stream waits for an unavailable cluster.
+/// Maximum time for which an event stream stays open while the cluster is unavailable.
 const OUTAGE_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval between keep-alive comments. They stop proxies from closing an idle stream, and detect disconnected
 /// clients.
@@ -57,8 +58,8 @@ impl Streams {
 /// Watch hunts
 ///
 /// Sends the response of `list_hunts` as a server-sent event at once, and again after each change, at most twice per
-/// second. The stream ends when the session or token does, or when the server stops. If the cluster refuses the user
-/// or is unavailable for 60 s, the last event is named `failure` and holds an error response.
+/// second. The stream ends when the session or token is no longer valid, or when the server stops. If the cluster
+/// refuses the user or is unavailable for 60 s, the last event is named `failure` and holds an error response.
 #[utoipa::path(get, path = "/tenants/{tenant}/hunts/events", operation_id = "watch_hunts", tag = "hunts",
     responses((status = 200, description = "The events", content_type = "text/event-stream", body = HuntEvent)))]
 pub(super) async fn watch(scope: Scope) -> Result<impl IntoResponse, ApiError> {
@@ -102,7 +103,7 @@ impl Watch {
         }
     }
 
-    /// Returns an event if the hunts have changed since the last one.
+    /// Polls the cluster, and returns an event if the hunts have changed since the previous event.
     async fn poll(&mut self) -> Result<Option<Event>, ApiError> {
         let hunts = self.reader.list().await?;
         let is_busy = hunts.iter().any(|hunt| hunt.state == HuntState::Running);

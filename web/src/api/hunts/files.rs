@@ -1,4 +1,4 @@
-//! Lists the files of a hunt that lack a complete result, with the reasons.
+//! Lists the files that a hunt did not scan completely, with the reason for each file.
 
 use client::{
     RuleFailure,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 const MAX_WARNINGS: usize = 10;
-/// Maximum number of failed rules that one reason names.
+/// Maximum number of failed rules to name in the explanation for one file.
 const MAX_RULES: usize = 10;
 
 /// List the files that lack a complete result
@@ -120,7 +120,8 @@ fn convert(file: &FileException<'_>) -> HuntFile {
     HuntFile { path: file.key.map(display_key), outcome, reason: reason(file) }
 }
 
-/// Returns the causes that the cluster has recorded, or else the meaning of the file's outcome.
+/// Explains why a file was not scanned completely. Uses the causes that the cluster recorded, or a generic description
+/// of the file's outcome if no cause was recorded.
 fn reason(file: &FileException<'_>) -> String {
     let mut causes = Vec::new();
     if !file.archive_problems.is_empty() {

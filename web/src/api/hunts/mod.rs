@@ -18,7 +18,7 @@ use self::{
 };
 use crate::{ApiError, AppState, Json, Page, Path, Scope};
 
-/// The state that requests for hunts share.
+/// The state shared by all requests to the hunt routes.
 #[derive(Default)]
 pub(crate) struct Hunts {
     rates: Rates,
@@ -36,7 +36,7 @@ pub(super) fn routes() -> OpenApiRouter<AppState> {
 
 /// List hunts
 ///
-/// Returns one hunt for each ruleset and each corpus that it hunts in, sorted by ruleset and corpus.
+/// Returns one hunt for each pair of a ruleset and a corpus that the ruleset scans, sorted by ruleset and corpus.
 #[utoipa::path(get, path = "/tenants/{tenant}/hunts", operation_id = "list_hunts", tag = "hunts",
     responses((status = 200, description = "The hunts", body = Page<Hunt>)))]
 async fn list(scope: Scope) -> Result<Json<Page<Hunt>>, ApiError> {

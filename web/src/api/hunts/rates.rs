@@ -1,4 +1,4 @@
-//! Measures the throughput of running hunts from the progress that successive requests see.
+//! Measures the throughput of running hunts by comparing their progress between API requests.
 
 use std::{
     collections::{HashMap, VecDeque},
@@ -13,8 +13,8 @@ use tokio::time::Instant;
 /// the rate fluctuate.
 const WINDOW: Duration = Duration::from_secs(15);
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// If a hunt's latest sample is older than this, its samples are discarded because they no longer reflect the current
-/// rate.
+/// Maximum age of a hunt's latest progress sample. Beyond this age, the hunt's samples no longer reflect the current
+/// rate and are discarded.
 const MAX_AGE: Duration = Duration::from_secs(5 * 60);
 /// Maximum number of tracked hunts. At this limit, all samples are discarded.
 const MAX_HUNTS: usize = 20_000;
@@ -53,7 +53,8 @@ impl Rates {
         hunts.entry(key(receipt)).or_default().add(sample)
     }
 
-    /// Forgets a hunt that is not running, so that its idle time does not lower a later rate.
+    /// Discards the progress samples of a hunt that is not running. Otherwise, the idle time would lower the rate
+    /// measured after the hunt resumes.
     pub(super) fn forget(&self, receipt: &Receipt<'_>) {
         self.lock().remove(&key(receipt));
     }

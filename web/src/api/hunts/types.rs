@@ -24,7 +24,7 @@ pub(crate) struct Hunt {
     pub(crate) corpus: String,
     /// The version of the ruleset.
     pub(crate) version: u32,
-    /// The SHA-256 of that version's sources.
+    /// The SHA-256 of the ruleset version's sources.
     pub(crate) digest: String,
     pub(crate) state: HuntState,
     /// The number of files that were ever listed in the corpus. It equals the sum of `outcomes`.
@@ -38,22 +38,22 @@ pub(crate) struct Hunt {
     pub(crate) done_bytes: u64,
     /// The number of findings. A finding is one rule that matched one file.
     pub(crate) findings: u64,
-    /// The number of files on which some rules failed, plus the number of archives that were not fully scanned. Each is
-    /// also counted in `outcomes`.
+    /// The number of partly scanned files: files on which some rules failed, plus archives that were not fully scanned.
+    /// These files are also counted in `outcomes`.
     pub(crate) partial_files: u64,
     pub(crate) skipped: SkippedEntries,
-    /// Null if the corpus does not open archives.
+    /// Counts of the archives that the hunt scanned. Null if the corpus does not open archives.
     #[schema(required)]
     pub(crate) archives: Option<HuntArchives>,
     pub(crate) started_at: Time,
     /// The time at which the last pending file got its outcome. Null while files are pending.
     #[schema(required)]
     pub(crate) caught_up_at: Option<Time>,
-    /// Recent throughput, measured between requests to this server. Null unless the hunt is running and was also
-    /// requested between 1 s and 5 minutes ago.
+    /// Recent throughput, computed from the hunt's progress between requests to this server. Null unless the hunt is
+    /// running and an earlier request read the hunt between 1 s and 5 minutes ago.
     #[schema(required)]
     pub(crate) bytes_per_second: Option<f64>,
-    /// Measured like `bytes_per_second`.
+    /// Recent throughput in files, measured in the same way as `bytes_per_second`.
     #[schema(required)]
     pub(crate) files_per_second: Option<f64>,
     /// The estimated time until the hunt catches up, if no other work arrives. Null if there is no estimate.
@@ -66,7 +66,7 @@ pub(crate) struct Hunt {
     pub(crate) warnings: Vec<String>,
 }
 
-/// The state of a hunt. One that has caught up scans new files as they arrive.
+/// The state of a hunt. A hunt that has caught up keeps scanning new files as they arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum HuntState {
@@ -93,11 +93,11 @@ pub(crate) struct HuntOutcomes {
     pub(crate) pending: u64,
 }
 
-/// The archives among the files that have an outcome.
+/// Counts of the archives that a hunt has processed so far.
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct HuntArchives {
     pub(crate) files: u64,
-    /// The number of members that were scanned, at all depths.
+    /// The number of archive members that were scanned, at all nesting depths.
     pub(crate) members: u64,
     /// The number of archives that were not fully scanned.
     pub(crate) incomplete: u64,
@@ -107,13 +107,13 @@ pub(crate) struct HuntArchives {
 #[derive(ToSchema)]
 #[expect(dead_code, reason = "only describes the events in the OpenAPI document")]
 pub(crate) struct HuntEvent {
-    /// `failure` if `data` is an error response. Other events have no name.
+    /// The event's name, which is `failure` if `data` is an error response. Other events have no name.
     event: Option<String>,
     /// The response of `list_hunts`, or an error response, as JSON.
     data: String,
 }
 
-/// A part of a receipt whose files can be listed. `partial` selects the files counted in `partial_files`.
+/// A category of files that can be listed for a hunt. `partial` selects the files counted in `partial_files`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(try_from = "String", rename_all = "snake_case")]
 pub(crate) enum ReceiptPart {
@@ -129,7 +129,7 @@ pub(crate) enum ReceiptPart {
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct HuntFilesQuery {
-    /// The part of the receipt. Default: all files that lack a complete result.
+    /// The category of files to list. Default: all files that lack a complete result.
     #[param(inline)]
     #[param(inline)]
     pub(crate) outcome: Option<ReceiptPart>,
@@ -161,13 +161,13 @@ pub(crate) struct HuntFile {
     /// read the segment's manifest.
     #[schema(required)]
     pub(crate) path: Option<String>,
-    /// The field of the receipt's `outcomes` that counts the file.
+    /// The file's outcome, as the name of a field of the hunt's `outcomes`.
     #[schema(example = "unreadable")]
     pub(crate) outcome: &'static str,
     pub(crate) reason: String,
 }
 
-/// A request to scan files again. Their findings are shown until new ones replace them.
+/// A request to scan files again. Existing findings remain visible until the rescan replaces them.
 #[derive(Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct RescanRequest {

@@ -1,4 +1,4 @@
-//! Converts the cluster's hunts to the API's, and adds their rates and estimates.
+//! Converts hunts from the cluster's types to the HTTP API's types, and adds throughput and estimated completion times.
 
 use std::time::Duration;
 
@@ -17,11 +17,11 @@ use super::{
 };
 use crate::{ApiError, Scope, Time};
 
-/// How long the cluster statistics for time estimates are cached. They are more expensive for the leader to compute
-/// than the list of hunts.
+/// Cache lifetime of the cluster statistics that are used to estimate completion times. The statistics cost the leader
+/// more to compute than the list of hunts does.
 const ESTIMATOR_LIFETIME: Duration = Duration::from_secs(3);
 
-/// Reads hunts as one user.
+/// Reads hunts from the cluster on behalf of one user.
 pub(super) struct HuntReader {
     scope: Scope,
     estimator: Option<(Instant, EtaEstimator)>,

@@ -29,9 +29,9 @@ pub(crate) struct Overview {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct OverviewWorker {
     pub(crate) name: String,
-    /// The number of jobs that it holds, for any tenant.
+    /// The number of jobs that the worker holds, across all tenants.
     pub(crate) jobs: u32,
-    /// Its throughput over about the last minute.
+    /// The worker's throughput over about the last minute.
     pub(crate) files_per_second: f64,
     pub(crate) connected_at: Time,
 }
@@ -50,9 +50,9 @@ pub(crate) struct OverviewMember {
     pub(crate) id: u64,
     pub(crate) address: String,
     pub(crate) role: OverviewMemberRole,
-    /// Whether it has responded to the leader in the last 5 s.
+    /// Whether the member has responded to the leader in the last 5 s.
     pub(crate) healthy: bool,
-    /// The number of log entries that it lacks, if known.
+    /// The number of Raft log entries by which the member lags, if known.
     #[schema(required)]
     pub(crate) lag: Option<u64>,
 }
@@ -70,9 +70,9 @@ pub(crate) enum OverviewMemberRole {
 #[derive(Debug, Serialize, ToSchema)]
 pub(crate) struct OverviewDataset {
     pub(crate) name: String,
-    /// The corpora that use it.
+    /// The corpora that use the dataset.
     pub(crate) corpora: Vec<String>,
-    /// The problems that workers have reported for it.
+    /// The problems that workers have reported for the dataset.
     pub(crate) warnings: Vec<String>,
 }
 

@@ -9,7 +9,7 @@ use tokio::{sync::Semaphore, task::spawn_blocking, time::timeout};
 use super::types::RuleSource;
 use crate::ApiError;
 
-/// Maximum wait for a turn to compile.
+/// Maximum time that a request waits for the rule compiler to become free.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(5);
 const COMPILE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -25,8 +25,8 @@ impl Default for Compiler {
 }
 
 impl Compiler {
-    /// Compiles the sources, and passes the result to `then` on the same blocking thread. Errors in the rules are part
-    /// of that result.
+    /// Compiles the sources, and passes the result to `then` on the same blocking thread. Compile errors are passed to
+    /// `then` too, and do not fail the request.
     pub(super) async fn check<T: Send + 'static>(
         &self,
         sources: Vec<RuleSource>,
@@ -61,8 +61,8 @@ impl Compiler {
     }
 }
 
-/// Converts an error to compile errors. An error without a location is attributed to the file `path`. Returns an
-/// internal error if the rules did not cause the failure.
+/// Converts a failed compilation to a list of compile errors. An error without a location is attributed to the file
+/// `path`. Returns an internal error if the rules did not cause the failure.
 fn into_compile_errors(error: Error, path: &str) -> Result<CompileErrors, ApiError> {
     let message = match error {
         Error::Rules(errors) => return Ok(errors),

@@ -1,4 +1,4 @@
-//! Operations on rules that are not saved: checking, testing, and the examples to start from.
+//! Routes for unsaved rules: checking them, testing them, and listing examples to start from.
 
 use authoring::{push, test_report::RuleTest, weak};
 use protocol::v1;

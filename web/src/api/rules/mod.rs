@@ -13,7 +13,8 @@ use utoipa_axum::{
 pub(super) use self::compiler::Compiler;
 use crate::{AppState, json_limit};
 
-/// Size limit of a request with sources: the largest ruleset with every byte escaped, plus the paths.
+/// Size limit of a request that contains rule sources. It allows for the largest ruleset with every byte JSON-escaped,
+/// plus the file paths.
 const MAX_BODY_BYTES: u64 = 2 * ::types::MAX_RULESET_BYTES as u64 + (4 << 20);
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {

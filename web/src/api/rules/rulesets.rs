@@ -77,8 +77,8 @@ pub(super) async fn get_version(scope: Scope, Path(path): Path<VersionPath>) -> 
 
 /// Save a ruleset
 ///
-/// Compiles the sources, stores them as a new version and starts hunting with it. Only new and changed rules run over
-/// files that the previous version scanned.
+/// Compiles the sources, stores them as a new version and starts hunting with that version. Files that the previous
+/// version scanned are rescanned with only the new and changed rules.
 #[utoipa::path(put, path = "/tenants/{tenant}/rulesets/{name}", operation_id = "save_ruleset", tag = "rules",
     params(RulesetPath), request_body = SaveRuleset,
     responses(
@@ -144,7 +144,7 @@ async fn fetch(cluster: &Cluster, name: &Name) -> Result<Ruleset, ApiError> {
     find(cluster, name).await?.ok_or_else(|| client::Error::NoSuchRuleset(name.clone()).into())
 }
 
-/// Returns a version's digest and artifact.
+/// Returns the digest and the stored artifact of one ruleset version.
 async fn read_version(cluster: &Cluster, name: &Name, version: u32) -> Result<(String, RulesetArtifact), ApiError> {
     let (header, bytes) = cluster.read_ruleset(name, Some(version)).await?;
     let artifact = spawn_blocking(move || serde_json::from_slice(&bytes)).await?;

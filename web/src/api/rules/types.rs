@@ -9,7 +9,8 @@ use crate::Time;
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RuleSource {
-    /// A relative path that ends in `.yar` or `.yara`. Without the extension, it is the namespace of the file's rules.
+    /// A relative path that ends in `.yar` or `.yara`. The path without its extension is the namespace of the file's
+    /// rules.
     #[schema(example = "webshells.yar")]
     pub(super) path: String,
     #[schema(example = "rule php_eval { strings: $a = \"eval($_POST\" condition: $a }")]
@@ -55,9 +56,9 @@ pub(super) struct RulesetVersion {
     pub(super) source_bytes: u64,
     /// The number of units that the previous version did not have. A unit is usually one rule.
     pub(super) units_new: u32,
-    /// The number of units whose findings are reused from the previous version.
+    /// The number of units whose findings are reused from the previous version. A unit is usually one rule.
     pub(super) units_reused: u32,
-    /// Null unless a feed added the version.
+    /// The feed revision that this version came from. Null unless a feed added the version.
     #[schema(required)]
     pub(super) feed: Option<FeedRevision>,
 }
@@ -70,14 +71,14 @@ pub(super) struct FeedRevision {
     pub(super) revision: String,
 }
 
-/// A version with its sources. Includes are already expanded, and variables are replaced by their values.
+/// A ruleset version with its sources. Includes are already expanded, and variables are replaced by their values.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct RulesetSources {
     pub(super) name: String,
     pub(super) version: u32,
     /// SHA-256 of the sources.
     pub(super) digest: String,
-    /// Sorted by path.
+    /// The source files, sorted by path.
     pub(super) sources: Vec<RuleSource>,
     /// The rules and files that `dragnet rules push --skip-invalid` left out.
     pub(super) skipped: Vec<SkippedRule>,
@@ -87,7 +88,7 @@ pub(super) struct RulesetSources {
 pub(super) struct SkippedRule {
     pub(super) path: String,
     pub(super) line: usize,
-    /// Null if a whole file or another kind of statement was skipped.
+    /// The name of the skipped rule. Null if a whole file or a statement other than a rule was skipped.
     #[schema(required)]
     pub(super) rule: Option<String>,
     pub(super) message: String,
@@ -99,11 +100,12 @@ pub(super) struct SaveRuleset {
     /// All files of the new version.
     #[schema(min_items = 1, max_items = 2000)]
     pub(super) sources: Vec<RuleSource>,
-    /// The version that was edited, or 0 to create the ruleset. The request fails if it is not the current version.
+    /// The ruleset version that the edit is based on, or 0 to create the ruleset. The request fails if this is no
+    /// longer the current version.
     pub(super) base_version: u32,
     /// The corpora to hunt in; empty means all. If omitted, an existing ruleset keeps its corpora.
     pub(super) corpora: Option<Vec<String>>,
-    /// If omitted, an existing ruleset keeps its priority, and a new one gets `sweep`.
+    /// The scheduling priority. If omitted, an existing ruleset keeps its priority, and a new ruleset gets `sweep`.
     pub(super) priority: Option<RulesetPriority>,
 }
 
@@ -111,7 +113,7 @@ pub(super) struct SaveRuleset {
 pub(super) struct SavedRuleset {
     /// The ruleset after the change. Saving makes a paused or retired ruleset active.
     pub(super) ruleset: Ruleset,
-    /// False if the current version already had these sources.
+    /// Whether a new version was created. False if the current version already had these sources.
     pub(super) created: bool,
     /// The corpora that the ruleset names but that do not exist yet.
     pub(super) missing_corpora: Vec<String>,
@@ -152,7 +154,8 @@ pub(super) struct RuleProblem {
     pub(super) path: String,
     pub(super) line: usize,
     pub(super) column: usize,
-    /// The column after the last marked character, in the same line. Equals `column` for a problem of the whole file.
+    /// The exclusive end column of the problem, on the same line. Equals `column` if the problem concerns the whole
+    /// file.
     pub(super) end_column: usize,
 }
 
@@ -161,7 +164,7 @@ pub(super) struct RuleProblem {
 pub(super) enum RuleProblemKind {
     Error,
     Warning,
-    /// A warning that the prefilter cannot skip the rule on most files.
+    /// A warning that the rule is slow: it must run on most files, because the prefilter cannot rule them out.
     SlowRule,
 }
 
@@ -187,7 +190,7 @@ pub(super) struct TestRules {
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct RuleExample {
     pub(super) name: String,
-    /// The kinds of files that it finds.
+    /// The kinds of files that the ruleset finds.
     pub(super) description: String,
     pub(super) rules: usize,
     pub(super) sources: Vec<RuleSource>,

@@ -17,8 +17,8 @@ use crate::{
     login::{Authenticated, Grant},
 };
 
-/// Timeout for listing the cluster's tenants. On timeout the session is returned without them, so that the UI still
-/// loads during an outage.
+/// Timeout for listing the cluster's tenants. After a timeout, the session is returned without that list, so that the
+/// UI still loads during an outage.
 const TENANTS_TIMEOUT: Duration = Duration::from_secs(3);
 
 pub(super) fn routes() -> OpenApiRouter<AppState> {
@@ -53,7 +53,7 @@ async fn get_session(State(state): State<AppState>, user: Authenticated) -> Json
     })
 }
 
-/// Returns the tenants that have a corpus or a ruleset. A router omits those of cells that are down.
+/// Returns the tenants that have a corpus or a ruleset. Behind a router, tenants in unreachable cells are omitted.
 async fn active_tenants(state: &AppState, user: &Authenticated, grant: &Grant) -> Result<Vec<Tenant>, ApiError> {
     let cluster = state.clusters.client(&state.clusters.identity(&user.name, grant), None, &Tenant::default()).await?;
     let keys = cluster.call(TENANTS_TIMEOUT, |channel| async move {

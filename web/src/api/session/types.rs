@@ -5,7 +5,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::{Time, UserRole, login::LoginMethod};
 
-/// The ways to log in that the server offers in addition to login links.
+/// The login methods that the server offers in addition to login links.
 #[derive(Debug, Serialize, ToSchema)]
 pub(super) struct AuthConfig {
     /// The OpenID Connect provider, or null if none is configured.
@@ -53,7 +53,7 @@ pub(super) struct Session {
     pub(super) expires_at: Time,
     /// The tenants that the user can access, sorted by name. It is never empty.
     pub(super) tenants: Vec<SessionTenant>,
-    /// The user's access to any tenant that is not listed, or null if there is none.
+    /// The user's access to tenants that are not in `tenants`. Null if the user has no access to other tenants.
     #[schema(required)]
     pub(super) other_tenants: Option<SessionAccess>,
     /// The web server's release.

@@ -27,7 +27,7 @@ pub(super) struct CreateToken {
     pub(super) name: String,
     /// The token's role, which cannot be higher than the user's. Default: the user's role.
     pub(super) role: Option<UserRole>,
-    /// Default: 90.
+    /// The token's lifetime in days. Default: 90.
     #[schema(minimum = 1, maximum = 366)]
     pub(super) expires_in_days: Option<u32>,
 }

@@ -55,8 +55,8 @@ pub(super) struct Config {
 struct GroupGrant {
     group: String,
     role: UserRole,
-    /// The tenant, or `None` for all tenants, which is written as `*`. The field is required, so that omitting it does
-    /// not grant access to all tenants.
+    /// The tenant in which the role applies. `None` means all tenants, and is written as `*`. The field is required, so
+    /// that a forgotten field cannot grant access to all tenants.
     #[serde(deserialize_with = "tenant_or_all")]
     tenant: Option<Tenant>,
 }
@@ -81,7 +81,8 @@ pub(super) fn read_text(path: &Path) -> Result<String, ConfigError> {
 }
 
 impl Config {
-    /// Reads the file. Paths in it are relative to its directory.
+    /// Reads the OpenID Connect configuration file. Relative paths in the configuration are resolved against the file's
+    /// directory.
     pub(super) fn read(path: &Path) -> Result<Self, ConfigError> {
         let mut config: Self = yaml_serde::from_str(&read_text(path)?)?;
         if !is_secure(config.issuer.url()) {

@@ -34,10 +34,10 @@ use crate::api;
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Maximum number of logins that wait for the provider at once.
 const MAX_CONCURRENT_LOGINS: usize = 32;
-/// Maximum length of the path to return to, which must fit in a cookie.
+/// Maximum length of the URL path to open after login. The path must fit in a cookie.
 const MAX_PATH_BYTES: usize = 2000;
 
-/// A failed login. The browser gets only the kind, and the log gets the reason.
+/// A failed login. Only the kind of failure is sent to the browser. The detailed reason is logged.
 #[derive(Debug)]
 pub(crate) struct Failure {
     pub(crate) kind: FailureKind,
@@ -58,7 +58,7 @@ pub(crate) enum FailureKind {
 }
 
 impl FailureKind {
-    /// Returns the `error` parameter of the login page.
+    /// Returns the error code to pass to the login page in its `error` query parameter.
     pub(crate) fn code(self) -> &'static str {
         match self {
             Self::Unavailable => "unavailable",
@@ -162,8 +162,10 @@ impl Oidc {
     }
 }
 
-/// Returns whether a redirect to `path` stays within the UI. Rejects backslashes and whitespace, because browsers read
-/// `\` as `/` and ignore tabs, which could turn the path into `//other-host`.
+/// Returns whether a redirect to `path` stays within the UI.
+///
+/// Backslashes and whitespace are rejected. Browsers read `\` as `/` and ignore tabs, so these characters could turn
+/// the path into `//other-host`.
 fn is_local_path(path: &str) -> bool {
     path.starts_with('/')
         && !path.starts_with("//")

@@ -23,8 +23,8 @@ use super::{
     transport::Transport,
 };
 
-/// How long the provider's metadata is cached. Anyone can start a login without credentials, so starting one should not
-/// always cause a request to the provider.
+/// How long the provider's metadata is cached. Starting a login needs no credentials, so without the cache anyone could
+/// trigger a request to the provider at will.
 const METADATA_TTL: Duration = Duration::from_secs(60);
 
 type Client =
@@ -85,7 +85,7 @@ impl Provider {
         Ok((url, Challenge { state, nonce, verifier }))
     }
 
-    /// Exchanges an authorization code for an ID token, and verifies it.
+    /// Exchanges an authorization code for an ID token, and verifies the token.
     pub(super) async fn redeem(&self, code: String, challenge: Challenge) -> Result<Claims, Failure> {
         let client = self.client(METADATA_TTL).await?;
         let request = client.exchange_code(AuthorizationCode::new(code)).map_err(failed("find the token endpoint"))?;
@@ -120,7 +120,8 @@ impl Provider {
         serde_json::to_value(claims).and_then(serde_json::from_value).map_err(failed("read the user's claims"))
     }
 
-    /// Returns a client whose metadata and keys are not older than `max_age`.
+    /// Returns an OpenID Connect client. Fetches the provider's metadata and signing keys again if the cached copy is
+    /// older than `max_age`.
     async fn client(&self, max_age: Duration) -> Result<Client, Failure> {
         let cache = || self.metadata.lock().unwrap_or_else(PoisonError::into_inner);
         let cached = cache().clone().filter(|(fetched_at, _)| fetched_at.elapsed() < max_age);
@@ -148,7 +149,8 @@ fn failed<E: std::error::Error>(operation: &'static str) -> impl FnOnce(E) -> Fa
     move |error| FailureKind::Failed.because(format!("failed to {operation}: {}", telemetry::chain(&error)))
 }
 
-/// Returns all claims of a JWT that has been verified. The library's type keeps only the standard ones.
+/// Decodes all claims of an already verified JWT. This is needed because the `openidconnect` crate's claims type keeps
+/// only the standard claims.
 fn payload(jwt: &str) -> Option<Map<String, Value>> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(jwt.split('.').nth(1)?).ok()?).ok()
 }

@@ -56,7 +56,7 @@ pub(crate) fn run(selected: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Reports patches that no longer apply, for `verify`.
+/// Reports the mutation patches that no longer apply to the source tree. Runs as part of `cargo xtask verify`.
 pub(crate) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     let root = path(&workspace.workspace_root)?;
     let mut problems = Vec::new();
@@ -95,7 +95,8 @@ struct Checkout {
 }
 
 impl Checkout {
-    /// Creates or updates the copy. Unchanged files are not rewritten, because a new mtime makes cargo recompile them.
+    /// Creates or updates the copy of the repository. Unchanged files are not rewritten, because a new mtime makes
+    /// cargo recompile them.
     fn create(workspace: &Workspace) -> Result<Self> {
         let dir = cache()?.join("mutations");
         let tree = dir.join("tree");
@@ -135,8 +136,8 @@ impl Checkout {
         process.with_env("CARGO_PROFILE_DEV_DEBUG", "0")
     }
 
-    /// Checks that each test exists and passes on unmodified code. Otherwise its result with the patch would mean
-    /// nothing.
+    /// Checks that each mutation's test exists and passes on unmodified code. Otherwise, a failure after patching would
+    /// not show that the test catches the bug.
     fn check_baseline(&self, mutations: &[Mutation]) -> Result<()> {
         let mut tests: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for Mutation { package, test, .. } in mutations {
@@ -162,7 +163,7 @@ impl Checkout {
     }
 }
 
-/// Removes files that are no longer in the repository.
+/// Deletes files from the copy of the repository if they no longer exist in the original.
 fn remove_deleted(tree: &Path, dir: &Path, files: &BTreeSet<PathBuf>) -> Result<()> {
     let failed = || format!("failed to remove deleted files from {}", dir.display());
     for entry in fs::read_dir(dir).with_context(failed)? {

@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use crate::process::cargo;
 
-/// Default case counts, copied from the tests.
+/// Default numbers of generated test cases. The values are copied from the prefilter's tests.
 const SEEDS: u64 = 240;
 const FILES: u64 = 4_000;
 

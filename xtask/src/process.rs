@@ -13,7 +13,7 @@ pub(crate) struct Process {
     display: String,
 }
 
-/// Returns a command for the cargo that started xtask, or else the one on `PATH`.
+/// Returns a command that runs cargo. Uses the cargo binary that started xtask, or else `cargo` on `PATH`.
 pub(crate) fn cargo(arguments: &[&str]) -> Process {
     let program = env::var_os("CARGO").unwrap_or_else(|| OsString::from("cargo"));
     let mut command = Command::new(program);

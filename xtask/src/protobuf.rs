@@ -10,7 +10,8 @@ use crate::workspace::{Workspace, cache, path};
 
 const PROTO_DIR: &str = "crates/protocol/proto";
 
-/// `PACKAGE` rejects every change that breaks the wire format or generated code, but allows moves between files.
+/// The configuration for `buf breaking`. The `PACKAGE` rules reject every change that breaks the wire format or
+/// generated code, but allow definitions to move between files.
 const CONFIG: &str = r#"{"version":"v2","breaking":{"use":["PACKAGE"]}}"#;
 
 pub(crate) fn check(workspace: &Workspace) -> Result<()> {

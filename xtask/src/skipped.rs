@@ -12,7 +12,7 @@ use anyhow::{Context, Result};
 /// File with one line per skipped test: name, tab, reason. Written by `testcluster::skip`.
 const FILE: &str = "target/skipped.txt";
 
-/// Deletes the list left by an earlier run.
+/// Deletes the list of skipped tests from an earlier run.
 pub(crate) fn clear() -> Result<()> {
     match fs::remove_file(FILE) {
         Err(error) if error.kind() != ErrorKind::NotFound => {

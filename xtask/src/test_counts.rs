@@ -9,11 +9,12 @@ pub(crate) struct TestCounts {
     pub(crate) passed: u64,
     pub(crate) failed: u64,
     pub(crate) skipped: u64,
-    /// Names of the failed tests. Fewer than `failed` if tests in different crates share a name.
+    /// Names of the failed tests. The set is smaller than `failed` if tests in different crates share a name.
     pub(crate) failures: BTreeSet<String>,
-    /// One-line failure reasons, for tests that print one directly after their result.
+    /// One-line failure reasons, by test name. A reason is known only if the test printed it directly after its result
+    /// line.
     reasons: BTreeMap<String, String>,
-    /// The test that failed on the previous line. The next line may be its reason.
+    /// The test that the previous output line reported as failed. The next line may give the reason for the failure.
     last_failed: Option<String>,
     /// Number of test binaries that started but printed no summary, because they were killed or are still running.
     unreported: u64,

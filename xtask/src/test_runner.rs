@@ -49,7 +49,8 @@ pub(crate) struct RunTest {
 }
 
 impl RunTest {
-    /// Replaces this process with the test binary, or returns success if its package is not selected.
+    /// Replaces this process with the test binary. If the binary's package is not selected, returns success without
+    /// running the binary.
     pub(crate) fn run(self) -> Result<ExitCode> {
         let package = env::var("CARGO_PKG_NAME").unwrap_or_default();
         if !self.selects(&package) {

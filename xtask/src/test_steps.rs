@@ -12,8 +12,8 @@ use crate::{skipped, upgrade};
 /// Arguments shared by all test runs.
 const CARGO_TEST: [&str; 5] = ["test", "--locked", "--release", "--workspace", "--no-fail-fast"];
 
-/// Name filters for ignored tests that are not system tests: entry points that another test starts as a child process,
-/// benchmarks, and the test that the `upgrade` step runs.
+/// Name filters for the `#[ignore]` tests that the system test step must skip. They match entry points for other tests'
+/// child processes, benchmarks, and the test of the `upgrade` step.
 const NOT_SYSTEM_TESTS: [&str; 3] = ["child_process_", "throughput::", upgrade::TEST];
 
 /// Maximum number of failed tests to retry. More failures than this are unlikely to be flakiness.

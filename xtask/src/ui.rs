@@ -10,8 +10,8 @@ use crate::test_counts::TestCounts;
 use crate::workspace::path;
 
 const DIR: &str = "web/ui";
-/// Directory in which [`check`] builds the bundle. Overwriting the committed bundle would make cargo recompile the
-/// server.
+/// Directory in which [`check`] builds the UI bundle. The web server embeds the committed bundle, so overwriting that
+/// bundle would make cargo recompile the server.
 const FRESH_BUNDLE: &str = "target/ui";
 
 /// Runs Prettier, ESLint and tsc, and checks that the API types and the committed bundle are current.

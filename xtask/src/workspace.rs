@@ -32,7 +32,7 @@ pub(crate) struct Package {
 #[derive(Clone, Debug, Deserialize)]
 pub(crate) struct Dependency {
     pub(crate) name: String,
-    /// `None` for `[dependencies]`, otherwise `dev` or `build`.
+    /// The kind of dependency: `dev`, `build`, or `None` for a normal dependency.
     pub(crate) kind: Option<String>,
 }
 
@@ -62,8 +62,8 @@ impl Workspace {
         self.packages.iter().filter(|package| package.source.is_none())
     }
 
-    /// Returns the sorted paths of all tracked and untracked files, except ignored ones, relative to the root.
-    /// Including untracked files means that they are checked before they are committed.
+    /// Returns the sorted paths of all files that git does not ignore, relative to the repository root. Untracked files
+    /// are included, so that new files are checked before they are committed.
     pub(crate) fn files(&self) -> Result<Vec<PathBuf>> {
         let root = self.workspace_root.to_str().context("the workspace's path is not UTF-8")?;
         let listing =

@@ -1,7 +1,7 @@
 //! Generates the values table in a chart's README from the comments in `values.yaml`.
 //!
-//! A `# -- text` comment documents the key below it. Every key needs such a comment, unless its value is a map whose
-//! keys are all documented.
+//! A `# -- text` comment documents the key below it. Every key needs such a comment. A map is exempt if all of its own
+//! keys are documented.
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
@@ -17,7 +17,7 @@ struct Row {
     text: String,
 }
 
-/// Returns `readme` with the table for `values` inserted between the markers.
+/// Generates the table for `values`, and returns `readme` with the table between the `BEGIN` and `END` marker lines.
 pub(super) fn update_readme(readme: &str, values: &str) -> Result<String> {
     let (before, rest) = readme.split_once(BEGIN).with_context(|| format!("README.md has no line {}", BEGIN.trim()))?;
     let (_old, after) = rest.split_once(END).with_context(|| format!("README.md has no line {}", END.trim()))?;

@@ -1,7 +1,7 @@
 //! Checks that every dependency may be shipped in an Apache-2.0 product.
 //!
-//! Each package's SPDX expression must be satisfiable with accepted licences. Code that the declaration does not cover,
-//! such as bundled C sources, is not checked. `NOTICE` lists the known cases.
+//! Each package's SPDX expression must be satisfiable with accepted licences. Only the declared licence is checked, and
+//! a package may bundle code under other licences, such as C sources. `NOTICE` lists the known cases of such code.
 
 mod expression;
 

@@ -33,8 +33,8 @@ const FORBIDDEN: &[(&str, &[&str], &str)] = &[
 /// Dependencies that only one crate may use, even in tests.
 const EXCLUSIVE: &[(&str, &str)] = &[("rocksdb", "shard")];
 
-/// The multi-call binary. It is the only program that may depend on others, and it only dispatches to their entry
-/// points.
+/// The multi-call binary, which only dispatches to the other programs' entry points. No other program may depend on a
+/// program crate.
 const BUNDLE: &str = "dragnet";
 
 /// The directory of library crates. Every crate outside it is a program.
@@ -83,7 +83,8 @@ fn exclusive_dependencies(package: &Package) -> Vec<String> {
     others.map(|(dependency, owner)| format!("{} must not use {dependency}: only {owner} may", package.name)).collect()
 }
 
-/// Reports dependencies on programs. Programs communicate only over the network, and tests start the real binaries.
+/// Reports each dependency of `package` on a program crate. Such dependencies are forbidden: programs communicate only
+/// over the network, and tests start the real binaries.
 fn program_dependencies(package: &Package, programs: &[&str]) -> Vec<String> {
     let found = package.dependencies.iter().filter(|dependency| programs.contains(&dependency.name.as_str()));
     found

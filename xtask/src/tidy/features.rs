@@ -1,7 +1,7 @@
-//! Checks that building `dragnet` alone enables the same features as building the whole workspace.
+//! Checks that building `dragnet` alone enables the same Cargo features as building the whole workspace.
 //!
-//! Cargo unifies features across the selected packages. If the two sets differed, running the demo and then the tests
-//! would compile most crates twice.
+//! Cargo unifies features across the selected packages. The demo builds only `dragnet`, and the tests build the
+//! workspace. If the features differed, running both would compile most crates twice.
 
 use std::collections::BTreeSet;
 

@@ -53,9 +53,9 @@ impl Suite {
 
 /// A step of `verify`.
 ///
-/// All cargo steps use `--release` and share one target directory. Each dependency is therefore compiled only once for
-/// the binaries and tests, and type-checked only once for clippy and the docs. The steps also use `--locked`, because a
-/// check must not change `Cargo.lock`.
+/// Steps that compile the workspace use `--release` and share one target directory. Each heavy dependency is therefore
+/// compiled only once for the binaries and tests, and type-checked only once for clippy and the docs. The steps also
+/// use `--locked`, because a check must not change `Cargo.lock`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Step {
     /// Check formatting

@@ -68,7 +68,7 @@ impl Lister {
     }
 
     /// Reads the stored files and lists the corpus's current files, starting at the beginning of `ranges`. Stops at the
-    /// first key where either list reaches the file limit.
+    /// first key where either list reaches its own limit.
     async fn read_part_of(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<Part, Error> {
         let (first, last) = ranges.first().zip(ranges.last()).ok_or_else(ConvertError::missing("ranges"))?;
         let mut span = KeySpan { start: first.span.start.clone(), end: last.span.end.clone() };

@@ -6,8 +6,8 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Total memory use in bytes above which the proxy starts to save memory. The proxy then skips comparisons between the
-/// two servers, and stops batching reads from the candidate server.
+/// Total memory use in bytes above which the proxy starts to save memory. The proxy then skips comparisons for keys
+/// that the `--current` server answers, and stops batching reads from the candidate server.
 const SOFT_LIMIT: usize = 64 << 20;
 
 /// Total memory use in bytes above which the proxy stops reading from clients that already have queued requests. This

@@ -15,7 +15,8 @@ use crate::{
     pool::SegmentFiles,
 };
 
-/// Time budget for all content index estimates in a rule test. Once the budget is spent, no further segment is started.
+/// Time budget for a rule test's content index estimates, divided equally among the indexed corpora. Once a corpus has
+/// spent its share, it starts no further segment.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// Hard timeout for the content index estimates. With thousands of rules, the estimate for a single segment takes
 /// seconds.

@@ -98,7 +98,7 @@ struct PassState {
     program: Arc<Program>,
     load_crashes: u32,
     /// Whether results are still needed for this group of files. If results are needed but there are no rulesets to
-    /// run, the files are only hashed.
+    /// run, the files are only hashed or indexed.
     is_needed: bool,
 }
 

@@ -17,8 +17,8 @@ use crate::{
 
 const TOO_MANY_FINDINGS: &str =
     "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
-/// Limit on the archive member hashes that a task collects. At the limit, the task starts no more files. Looking up
-/// this many hashes in datasets takes about 40 MB.
+/// Number of collected archive member hashes at which a task starts no more files. Looking up this many hashes in
+/// datasets takes about 40 MB.
 const ENOUGH_MEMBER_HASHES: usize = 100_000;
 
 /// The result of scanning a segment's files in the scanner pool.

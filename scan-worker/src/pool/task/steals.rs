@@ -62,7 +62,7 @@ impl Task {
     }
 
     /// Offers files from the back of the queue to another worker. Takes files until they total `weight` bytes to scan.
-    /// Stops early at a file that needs a different set of rules.
+    /// Takes only from the last queue entry, whose files all need the same rules.
     pub(in crate::pool) fn offer_steal(self: &Arc<Self>, steal_id: u64, weight: u64) -> Option<StealOffer> {
         let mut state = self.lock();
         let Work::Files { pass, files: queued } = state.queue.back_mut()? else { return None };

@@ -26,7 +26,7 @@ impl<'a> Window<'a> {
     /// Adds the next audit record if it matches the filter. Returns `Break` once the records reach the position `end`.
     pub(super) fn push(&mut self, record: v1::AuditRecord) -> ControlFlow<()> {
         // Position a gap at its last missing index, not at the next record. That record may be in a later range, and
-        // the cluster does not report the gap to a read that starts after it.
+        // the cluster does not report the gap to a read that starts after the gap.
         let index = record.gap.map_or(record.index, |gap| gap.through_index);
         let position = match self.last {
             Some((last_index, number)) if last_index >= index => (last_index, number + 1),

@@ -138,7 +138,7 @@ pub(crate) struct MatchWindow {
     pub(crate) xor_key: Option<u8>,
     /// Offset of the first byte of `data_hex`. A multiple of 16 if `source` is `file`.
     pub(crate) offset: u64,
-    /// The match and its surrounding bytes, in hex. At most 1 KiB.
+    /// Up to 1 KiB of the match and its surrounding bytes, encoded as hex.
     pub(crate) data_hex: String,
 }
 
@@ -172,7 +172,7 @@ pub(crate) struct ScanResult {
     pub(crate) rulesets: Vec<ScanRuleset>,
     /// Number of archive members that were scanned.
     pub(crate) members: u64,
-    /// The reasons why the scan is incomplete: some rules did not run on the file or on a part of the file.
+    /// The reasons why the scan is incomplete: some rules have no result for the file or for a part of it.
     pub(crate) problems: Vec<String>,
 }
 

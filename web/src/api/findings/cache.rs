@@ -185,8 +185,8 @@ impl TenantCache {
             }
             (listing.progress, listing.relist) = (progress, Timer::after(SLOW_INTERVAL));
         }
-        // Wait 10 times as long as the check took, so that checks use about 10% of the time. Checks are fast for a
-        // small tenant, so nearly all of its requests see the latest results.
+        // Wait 10 times as long as the check took, up to `MAX_CHECK_INTERVAL`, so that fast checks use at most about
+        // 10% of the time. Checks are fast for a small tenant, so nearly all of its requests see the latest results.
         listing.check = Timer::after((started.elapsed() * 10).min(MAX_CHECK_INTERVAL));
         Ok(must_list)
     }

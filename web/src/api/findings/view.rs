@@ -15,8 +15,8 @@ use tracing::warn;
 use super::types::FindingsCoverage;
 use crate::{ApiError, Scope};
 
-/// Largest number of unindexed findings for which a request waits until indexing is done. Indexing this many findings
-/// takes under 1 s.
+/// Largest number of unindexed findings for which a request waits for the indexer, up to `FEW_PENDING_TIMEOUT`.
+/// Indexing this many findings takes under 1 s.
 ///
 /// Compaction rewrites findings into new objects, which must be indexed again. The limit is high enough to cover those
 /// findings, which would otherwise briefly disappear from lists.

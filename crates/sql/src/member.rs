@@ -22,7 +22,7 @@ pub(crate) struct Read {
     pub(crate) head: v1::FrozenTables,
     /// The rest of the stream, after the first message with the table schemas.
     pub(crate) parts: Streaming<v1::ReadTablesResponse>,
-    /// The cells that did not respond to the router. The rows of their tenants are missing.
+    /// The cells whose tenants are missing from a router's merged response.
     pub(crate) missing_cells: Vec<String>,
 }
 

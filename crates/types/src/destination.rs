@@ -82,15 +82,15 @@ pub struct DestinationSpec {
     pub filter: AlertFilter,
     /// Whether files that could not be scanned cause alerts.
     pub unscanned: bool,
-    /// Maximum number of findings to send per rule and hour. Further findings are held back. 0 means no limit.
+    /// Whether alerts include the matched bytes.
     pub include_matches: bool,
-    /// The number of a rule's findings to send per hour, after which they are held back. 0 means no limit.
+    /// Maximum number of findings to send per rule and hour. Further findings are held back. 0 means no limit.
     pub max_per_rule_per_hour: u32,
     /// Maximum number of alerts in one request, 1 to [`Self::MAX_BATCH_SIZE`].
     pub batch_size: u32,
-    /// The web UI's address, used for links in alerts. Defaults to the address configured on the orchestrator.
+    /// The CA certificates to trust instead of the system's, in PEM format.
     pub ca_pem: Option<String>,
-    /// The address of the web UI for links. Default: the orchestrator's.
+    /// The web UI's address, used for links in alerts. Defaults to the address configured on the orchestrator.
     pub web_url: Option<String>,
     /// Whether sending is paused. Alerts stay pending in the meantime.
     pub paused: bool,

@@ -106,8 +106,8 @@ impl Version {
         }
         let read_mode = memory.read_mode(bytes, other_bytes);
         // Block checksums are needed only for external directories, because downloaded versions are already verified.
-        // They are skipped for mapped files, where every read would check its block again. That costs about 12% of the
-        // time at 16 requests per batch.
+        // They are skipped for mapped files, where every read would check its block again. Those checks would cost
+        // about 12% of the time at 16 requests per batch.
         let verify_checksums = manifest.is_none() && matches!(read_mode, ReadMode::Cached(_));
         let options = OpenOptions { read_mode, verify_checksums, ..OpenOptions::default() };
         let mut parts = Vec::new();

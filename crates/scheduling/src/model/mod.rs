@@ -176,7 +176,7 @@ pub struct Model {
     /// The first segment that counts as a new arrival, by corpus and ruleset. It is the first to arrive after the start
     /// of the hunt or of the hunt's last full rescan.
     first_fresh: BTreeMap<(CorpusId, RulesetId), SegmentOrdinal>,
-    /// Merged, unscanned segments whose files predate the hunt.
+    /// Merged segments that have no result, and whose sources did not count as new arrivals.
     backdated: BTreeSet<SegmentKey>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,

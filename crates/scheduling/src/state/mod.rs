@@ -44,8 +44,8 @@ pub(crate) use cell::conflict;
 
 /// Number of non-transient failures after which a segment is abandoned for a ruleset.
 pub const FAILED_ATTEMPTS_LIMIT: u32 = 3;
-/// Maximum number of workers that may be lost while scanning one segment. At the limit, the segment is assumed to crash
-/// workers and is abandoned.
+/// Maximum number of worker sessions that may be lost while holding one segment's lease. At the limit, the segment is
+/// assumed to crash workers and is abandoned.
 ///
 /// This is much higher than [`FAILED_ATTEMPTS_LIMIT`], because workers are usually lost through host or network
 /// failures.

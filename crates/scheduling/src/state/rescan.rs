@@ -59,7 +59,7 @@ impl State {
             };
             let Some(coverage) = self.coverage.get_mut(&(corpus, ruleset)).map(Arc::make_mut) else { continue };
             let segments = match scope {
-                // A `before` in the future is recorded as the reset time, so that a repeated request from a worker with
+                // A `before` in the future is recorded as the reset time, so that a repeated request from a caller with
                 // a fast clock is recognized as a duplicate. The exception is `u64::MAX`, which means "always rescan".
                 RescanScope::Everything { before: Timestamp(u64::MAX) } => {
                     coverage.discard_results(version, stored, now, now)

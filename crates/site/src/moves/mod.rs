@@ -27,8 +27,7 @@ use decide::{Action, Reading, decide};
 pub(crate) use tracker::Tracker;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
-/// Maximum delay before a failed step of a move is retried. This is half the time for which the source cell keeps a
-/// tenant frozen.
+/// Maximum delay before a failed step of a move is retried. This is half of the source cell's minimum freeze timeout.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Timeout for reading the tenant's state from a cell, so that a hung target cell does not prevent an abort.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);

@@ -95,7 +95,7 @@ fn wait_until_schedulable(ctx: &TestContext<'_>) -> Result<()> {
 /// loss of any one node.
 ///
 /// A ready Orchestrator may have two members on one node. In local clusters every node can mount every volume, so a pod
-/// that is recreated while its node is tainted starts on another node.
+/// that is recreated while its node is tainted starts on another member's node.
 fn spread_members(ctx: &TestContext<'_>) -> Result<()> {
     wait_until_schedulable(ctx)?;
     ctx.wait_for("each node has a member that is ready", 120, || {

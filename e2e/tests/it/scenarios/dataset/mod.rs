@@ -83,7 +83,7 @@ fn rejected_version_is_not_served(ctx: &TestContext<'_>, served: &str) -> Result
     ensure!(canary_value(ctx)? == "two", "a value came from the bad version");
 
     // Check that a new server does not load the rejected version, which is still announced in storage. Pause the
-    // operator first, so that it cannot hide a wrong choice by correcting it.
+    // dataset first, so that the operator cannot hide a wrong choice by correcting it.
     ctx.kubectl().patch(KIND, NAME, &json!({ "spec": { "paused": true } }))?;
     ctx.wait_for_condition(KIND, NAME, "Paused", "True", 30)?;
     let old = ctx.kubectl().get("pod", CANARY)?;

@@ -17,7 +17,7 @@ use crate::{
 const BYTES_PER_STEP: u64 = 8;
 /// The fixed overhead of scanning a file, expressed as the number of bytes that take equally long to scan.
 const FILE_BYTES: u64 = 16 << 10;
-/// Minimum work budget of a query, in steps. A step is one test of one file, and this many steps take about 20 ms.
+/// Base work budget of every query, in steps. A step is one test of one file, and this many steps take about 20 ms.
 const MIN_STEPS: u64 = 4 << 20;
 /// Number of rows that [`Fetch::Few`] asks for per literal.
 const FEW_ROWS: usize = 4;

@@ -123,7 +123,8 @@ fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool
     true
 }
 
-/// Returns the highest tier of 4-grams that the bitmap can include without exceeding `MAX_FILL_PERCENT`.
+/// Returns the highest tier of 4-grams that the bitmap can include without exceeding `MAX_FILL_PERCENT`. The text tier
+/// is always included, even if it exceeds the limit.
 fn last_tier_that_fits(tiers: &[u8]) -> u8 {
     let set_bits = |last_tier: u8| -> usize {
         let kept = flags_up_to(last_tier);

@@ -261,8 +261,8 @@ impl<'p> ProgramScanner<'p> {
         Ok(hits.into_sorted())
     }
 
-    /// Scans with one group of units and appends the hits to `hits`. Appends nothing if a unit fails. Unless this is
-    /// the last group (`is_last`), the scan may use only half of the time until `deadline`.
+    /// Scans with one group of units and appends the hits to `hits`. Appends nothing if a unit fails. Unless the group
+    /// is a single unit and the last to run (`is_last`), the scan may use only half of the time until `deadline`.
     fn scan_group(
         &self,
         Group { units, wanted }: &Group,

@@ -24,11 +24,11 @@ use crate::{
     self_check::SelfCheck,
 };
 
-/// If more than this many units pass the prefilter for a file, running the precompiled program of all units is faster
-/// than running small programs.
+/// If more than this many units pass the prefilter for a file, not counting hot units, the program of all units is
+/// faster than small programs, once it is compiled.
 const MAX_CANDIDATES: usize = 16;
-/// If more than 1 in `FULL_SCAN_RATIO` units pass the prefilter for a file, running the program of all units is faster
-/// than running small programs.
+/// If more than 1 in `FULL_SCAN_RATIO` units pass the prefilter for a file, not counting hot units, running the program
+/// of all units is faster than running small programs.
 const FULL_SCAN_RATIO: usize = 4;
 
 /// The units of one ruleset.

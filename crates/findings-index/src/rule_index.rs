@@ -72,7 +72,7 @@ impl RuleIndex {
         self.has_changed |= self.objects.len() != known;
     }
 
-    /// Writes the index if it has changed. Also deletes files older than 30 days from the index's directory.
+    /// Writes the index if it has changed. After writing, deletes files older than 30 days from the index's directory.
     pub fn save(&self) -> Result<()> {
         if !self.has_changed {
             return Ok(());

@@ -27,8 +27,8 @@ pub struct Snapshot {
     unreadable: Vec<Arc<v1::FindingsObject>>,
 }
 
-/// An index file (run), joined with the leader's list of findings objects. Queries ignore the rows of objects that have
-/// no entry in that list.
+/// An index file (run), joined with the leader's list of findings objects. Queries ignore the rows of objects whose
+/// entry in `sources` is `None`. A replaced object stays visible until its replacement is indexed.
 #[derive(Debug)]
 pub(crate) struct LiveRun {
     pub(crate) run: Arc<Run>,

@@ -46,7 +46,7 @@ pub struct Finding {
     /// an earlier version without rescanning.
     pub found_in: u32,
     /// The time at which this finding was first seen, according to the worker's clock. Findings count as the same if
-    /// their rule name, file content, corpus and path are equal.
+    /// their ruleset, namespace, rule name, corpus, path, file content and archive member are equal.
     ///
     /// `None` if the finding was created or last rewritten by a release that does not record the time.
     pub first_found: Option<Timestamp>,

@@ -29,8 +29,8 @@ pub struct Selection {
     /// `serve` is being served.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub prepare: Option<VersionId>,
-    /// A dataset version that a restarted server may serve while it downloads the version in `serve`. The fallback must
-    /// already be on disk, because it is never downloaded.
+    /// A dataset version that a restarted server may serve while the version in `serve` is not available on its disk.
+    /// The fallback must already be on disk, because it is never downloaded.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fallback: Option<VersionId>,
 }

@@ -24,7 +24,7 @@ pub struct Unchanged {
 }
 
 impl Build {
-    /// Checks whether this build can be skipped, and returns the reason if so.
+    /// Checks whether this build can be skipped, and returns the existing version if so.
     ///
     /// A build can be skipped if it has the same options and source listing as the newest good version. A match with a
     /// rolled-back version also counts, if that version is newer than the announced version.
@@ -52,7 +52,8 @@ impl Build {
     }
 }
 
-/// Returns whether neither the version in `manifest` nor any newer version has been announced.
+/// Returns whether neither the version in `manifest` nor any newer version has been announced, and the version to serve
+/// is still the manifest's parent.
 ///
 /// Checking the currently announced version is not enough. A user may have announced the version in `manifest` and then
 /// returned to an older version. `announcement.previous` reveals that case.

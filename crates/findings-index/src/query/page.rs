@@ -56,7 +56,8 @@ impl Snapshot {
 /// amortized O(1) time per item.
 pub(super) struct PageBuilder<T> {
     ceiling: Option<Cursor>,
-    /// The sort position of the greatest item dropped so far. Items at or below this position cannot be on the page.
+    /// The sort position of the greatest item that `trim` has dropped. Items at or below this position cannot be on the
+    /// page.
     floor: Option<Cursor>,
     limit: usize,
     items: Vec<(Cursor, T)>,

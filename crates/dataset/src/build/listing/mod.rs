@@ -114,7 +114,7 @@ impl SourceSpec {
     }
 
     /// Lists the source again, and returns a data file that is newer than its directory's `_SUCCESS` marker. Skips the
-    /// check if the source may change during the build.
+    /// check unless the source must be stable.
     ///
     /// Such a file may mean that the source is still being copied. However, a finished copy looks the same if the
     /// marker was copied first. The result therefore justifies only a warning, and errors are ignored.

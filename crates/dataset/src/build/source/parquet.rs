@@ -95,7 +95,8 @@ enum ValueSource {
     /// The value of a partition column, or `None` for null.
     Partition(Option<String>),
     /// A JSON object built from several columns. Holds the order of the object's fields, and the values of the
-    /// partition columns. `FieldOrder` numbers the file's columns first and the partition columns after them.
+    /// partition columns. `FieldOrder` numbers the columns that are read from the file first, and the partition columns
+    /// after them.
     Json(FieldOrder, Vec<Option<String>>),
 }
 

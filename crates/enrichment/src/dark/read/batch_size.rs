@@ -6,10 +6,10 @@ use crate::{Lookup, Options, Reason};
 /// The intended size of a reply in bytes.
 const TARGET_BYTES: usize = 4 << 20;
 /// Size limit for a batch's reply if every value has the maximum size. The maximum number of keys per batch is derived
-/// from this limit, but is never less than [`LOWEST_MAX_KEYS`].
+/// from this limit, raised to at least [`LOWEST_MAX_KEYS`], and then capped at `Options::batch`.
 const WORST_CASE_BYTES: usize = 32 << 20;
-/// Lower bound on the maximum number of keys per batch. With smaller batches, round-trip time would limit how fast
-/// small values can be compared.
+/// Lower bound on the maximum number of keys per batch, unless `Options::batch` is smaller. With smaller batches,
+/// round-trip time would limit how fast small values can be compared.
 const LOWEST_MAX_KEYS: usize = 32;
 const INITIAL_KEYS: usize = 4;
 

@@ -19,8 +19,8 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for reading the placement while a call waits.
 const FOREGROUND_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long a cell's report of a tenant's location takes precedence over the stored placement. After this time, a fresh
-/// read of the placement overrides the report.
+/// Maximum time for which a cell's report of a tenant's location takes precedence over the stored placement. After this
+/// time, a fresh read of the placement overrides the report.
 const REPORT_LIFETIME: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Debug, PartialEq, Eq)]

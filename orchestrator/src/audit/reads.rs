@@ -76,8 +76,8 @@ impl ReadAudit {
 
     /// Audits a read of one findings object. Must be called before any data is returned.
     ///
-    /// No new audit record is written if the same caller has already made an audited list call that covers the object.
-    /// Reading 100 hunts therefore does not create 100 records.
+    /// If the caller's earlier list call covers the object, the read shares that call's audit record until
+    /// `DEDUP_WINDOW` ends. Reading 100 hunts therefore does not create 100 records.
     pub(crate) async fn record_object_read(
         &self,
         action: AuditAction,

@@ -77,7 +77,7 @@ impl scan_server::Scan for Service {
                 "files of more than {MAX_FILE_BYTES_LIMIT} bytes cannot be scanned; choose a smaller limit"
             )));
         }
-        // Settings that the request omits are copied from the state, so make sure that the state is current.
+        // Some omitted settings, such as the archive limits, keep their stored values, so the state must be current.
         self.0.replica.ensure_leader().await?;
         let before = self.0.replica.view.read(|state| {
             let spec = || Some(state.corpus(state.corpus_id(&key)?)?.spec.clone());

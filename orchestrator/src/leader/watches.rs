@@ -1,4 +1,4 @@
-//! Assigns one worker to watch each corpus for file changes through SQS or inotify. Assignments are not replicated.
+//! Assigns one worker to watch each corpus whose event source is SQS or inotify. Assignments are not replicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -24,8 +24,8 @@ pub(crate) use discovery::{EventStatus, EventStatuses};
 pub(crate) use exposition::register as register_node;
 pub(crate) use sessions::{Sessions, WorkerFeature};
 
-/// Histogram buckets for commit latency. They cover everything from a commit on a fast disk to a commit delayed by an
-/// election.
+/// Histogram buckets for proposal and grant latency. They cover everything from a commit on a fast disk to a commit
+/// delayed by an election.
 const LATENCY_BUCKETS: [f64; 14] =
     [0.000_5, 0.001, 0.002, 0.004, 0.008, 0.015, 0.03, 0.06, 0.125, 0.25, 0.5, 1.0, 2.5, 10.0];
 const COMMAND_BUCKETS: [f64; 11] = [1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0];

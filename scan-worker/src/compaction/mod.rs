@@ -1,7 +1,7 @@
 //! Compaction jobs: merge small segments and their results into one segment, without reading any scanned file.
 //!
-//! Every object is written to a new key, derived from the new manifest's digest or the job's lease. Readers therefore
-//! see no change if a job fails or loses its lease.
+//! Every object is written to a key derived from the new manifest's digest or the job's lease. Readers therefore see no
+//! change if a job fails or loses its lease.
 
 mod files;
 mod index;

@@ -66,8 +66,8 @@ impl Approvals {
 
     /// Chooses between `command` and `fallback`, which is the equivalent command in an older log format.
     ///
-    /// Returns `command` only if the cluster uses approvals and every member can read that command. For an analyst,
-    /// first checks that the change is allowed.
+    /// Returns `command` if every member can read it, and either the cluster uses approvals or the caller has a role.
+    /// For an analyst, first checks that the change is allowed.
     async fn choose_command(
         &self,
         caller: &Caller,

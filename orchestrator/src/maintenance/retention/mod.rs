@@ -1,5 +1,5 @@
-//! Retention: removes expired hunts, ruleset versions and records of deleted files from the state. Then
-//! garbage-collects their stored objects.
+//! Retention: removes expired hunts, ruleset versions and records of deleted or changed (gone) files from the state.
+//! Then garbage-collects their stored objects.
 //!
 //! A dry run works on a copy of the state and only counts objects.
 

@@ -11,7 +11,8 @@ use types::{Digest, FileOrdinal};
 use super::Error;
 use crate::{origin::Origin, pool::SegmentFiles};
 
-/// Returns the files that must be scanned because their content index signature may be stale.
+/// Returns the files that the content index must not exclude: files whose signature may be stale, possible archives if
+/// archive scanning is on, and files that are gone or too large.
 ///
 /// A local file can be rewritten without changing its size or modification time. Listings detect such rewrites by
 /// comparing the file with its stored hash. A signature is therefore trusted if it was built from content with the

@@ -65,8 +65,7 @@ impl Objects {
     }
 
     fn commit(&mut self, cell: usize, lease: LeaseId, state: &State) {
-        // A move may not copy change times that are updated while it runs. The only effect is that files are hashed
-        // again.
+        // A move can miss change times that are updated while it runs. The only effect is that files are hashed again.
         let corpus = state.corpus(state.lease(lease).unwrap().work.corpus()).unwrap();
         let is_moving = phase(state, &corpus.key.tenant) != Phase::Serving;
         for (key, generation) in self.uncommitted.remove(&(cell, lease)).unwrap_or_default() {

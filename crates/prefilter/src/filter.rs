@@ -238,7 +238,8 @@ impl Table {
     /// Checks which literals really occur at the positions in `candidates`, and adds those literals to `found`.
     ///
     /// To collect statistics, set `hits` to an output list and the bit mask that covers one window. A literal is
-    /// appended to the list whenever its window matches, even if the rest of the literal does not.
+    /// appended if its window matches, even if the whole literal does not. For a 3-byte window, the next byte must
+    /// match too. The list holds at most `MAX_HITS` entries.
     fn verify(
         &self,
         chunk: &Chunk<'_>,

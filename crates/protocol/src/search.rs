@@ -24,8 +24,8 @@ pub enum PatternError {
 }
 
 impl v1::SearchPattern {
-    /// Returns the source of a YARA rule that searches for the pattern. All characters of the query are escaped in the
-    /// rule, except hexadecimal digits and `?`.
+    /// Returns the source of a YARA rule that searches for the pattern. A text query is fully escaped. From a hex
+    /// query, only hexadecimal digits and `?` are copied into the rule.
     pub fn to_rule(&self) -> Result<String, PatternError> {
         let strings = if self.hex { self.hex_string()? } else { self.text_strings()? };
         Ok(format!("rule search {{ strings: {strings} condition: any of them }}"))

@@ -70,7 +70,7 @@ mod tests {
         }
     }
 
-    /// Generates a GET request with 1 or 2 bytes changed, so that most inputs are almost valid.
+    /// Generates a GET request with up to 2 bytes changed and up to 3 cut off, so that most inputs are almost valid.
     fn mutated_get() -> impl Strategy<Value = Vec<u8>> {
         let key = prop::collection::vec(any::<u8>(), 0..120);
         let changes = prop::collection::vec(

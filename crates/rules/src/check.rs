@@ -1,7 +1,7 @@
 //! Checks sources rule by rule, so that compilation can use all cores and skip previously checked rules.
 //!
-//! A rule's errors and warnings depend only on the rule's text and on the preceding imports and rule names. Rules are
-//! therefore compiled in short excerpts of the source, with stubs for any referenced rules.
+//! Whether a rule compiles, and with which warnings, depends only on its text and on the preceding imports and rule
+//! names. Rules are therefore compiled in short excerpts of the source, with stubs for any referenced rules.
 //!
 //! Excerpts are used only to confirm that a source compiles. If an excerpt fails, the caller compiles the whole source
 //! to get libyara's normal error messages.

@@ -36,7 +36,8 @@ pub(crate) struct IndexedRule {
     pub(crate) dependencies: Vec<usize>,
     /// The file types that the rule's own condition can match.
     pub(crate) constraint: FileTypeConstraint,
-    /// The rule's cache key: a digest of the rule's exact text, its imports, and the cache keys of its dependencies.
+    /// The rule's cache key: a digest of the rule's exact text, the imports that it uses, and the cache keys of its
+    /// dependencies.
     pub(crate) key: Digest,
 }
 

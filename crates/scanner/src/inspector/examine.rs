@@ -15,7 +15,7 @@ use super::{Details, Outcome, Report, Request};
 
 /// Maximum number of listed members.
 const MAX_MEMBERS: usize = 1_000;
-/// Maximum total size of the member names in a listing.
+/// Total size of the listed members' names at which no more members are added to the list.
 const MAX_NAMES_BYTES: usize = 1 << 20;
 
 pub(super) fn examine(bytes: &[u8], request: &Request) -> Outcome {

@@ -23,7 +23,7 @@ impl Tracer {
     }
 
     /// Adds trace output (console messages and module data) to the outcome of a scan. If tracing fails, the outcome
-    /// becomes a failure. An earlier error in the outcome is kept.
+    /// becomes a failure, unless it already reports an error or a failed rule.
     pub(super) fn add_output(&self, outcome: &mut ScanOutcome, file: &File, reporting: Reporting, timeout: Duration) {
         let ScanOutcome::Scanned { size, output, rule_failures, .. } = outcome else { return };
         // `File::metadata` calls `statx`, which the sandbox rejects.

@@ -230,8 +230,7 @@ pub enum ScanOutcome {
         /// The output of the trace that [`Settings::trace`] requested.
         #[serde(with = "engine::as_bytes")]
         output: Vec<u8>,
-        /// The file's encoded [`content_index::Signature`]. Empty if indexing was not requested or did not finish in
-        /// time.
+        /// The file's encoded [`content_index::Signature`]. Empty if indexing was not requested, failed or timed out.
         #[serde(with = "engine::as_bytes")]
         signature: Vec<u8>,
     },

@@ -56,7 +56,7 @@ pub struct Progress {
     pub delivered: u64,
     pub held_back: u64,
     pub failed: u64,
-    /// The destination's new counts of held-back alerts. `None` keeps the current counts.
+    /// Replaces the destination's counts for hourly caps and retrohunt summaries. `None` keeps the current counts.
     pub tallies: Option<Tallies>,
 }
 

@@ -1,7 +1,8 @@
 //! Tracks the archives in each segment, and which archives are due for a rescan.
 //!
 //! An archive that was not fully scanned would fail again in the same way. Ordinary retries of failed files therefore
-//! skip it. At the same ruleset version, such an archive is rescanned only on explicit request.
+//! skip it. At the same ruleset version, such an archive is rescanned only if a command selects it. The leader also
+//! issues such commands automatically, for example after a limit is raised.
 
 use std::collections::BTreeSet;
 

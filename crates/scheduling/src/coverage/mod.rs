@@ -34,7 +34,7 @@ pub struct Coverage {
     /// The coverage is copied on write while a snapshot shares the state. Like `excepted`, this map has its own `Arc`,
     /// so that committing a clean segment does not copy the map.
     findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
-    /// The files that could not be scanned, according to each segment's latest result.
+    /// The files that have an exception in each segment's latest result.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
     /// Attempts for each segment since it was last done.
     pub(crate) attempts: AttemptTable,

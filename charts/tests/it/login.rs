@@ -1,5 +1,5 @@
-//! Tests which RBAC subjects may request a user certificate. A new installation allows none, and an upgrade keeps the
-//! existing subjects.
+//! Tests which RBAC subjects may request a user certificate. A new installation allows none by default, and an upgrade
+//! keeps the existing subjects.
 
 use charts::{Helm, documents};
 use serde_json::{Value, json};

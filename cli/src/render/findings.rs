@@ -141,8 +141,8 @@ impl RuleSummary {
         }
     }
 
-    /// Returns a rule's display name. If several namespaces have a rule of this name, the result is `namespace:rule`,
-    /// as in YARA.
+    /// Returns a rule's display name. If this summary has a rule of the same name in another namespace, the result is
+    /// `namespace:rule`, as in YARA.
     pub fn name(&self, finding: &Finding) -> String {
         let namespaces = self.rules.get(&(finding.ruleset.clone(), finding.rule.clone()));
         let others = namespaces.is_some_and(|namespaces| namespaces.keys().any(|other| *other != finding.namespace));

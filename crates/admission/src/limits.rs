@@ -19,7 +19,8 @@ use tonic::Status;
 const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// Maximum size of a small request. Buffering a larger request requires a semaphore permit.
 const UNMETERED_BYTES: usize = 64 << 10;
-/// Maximum number of concurrent requests larger than `UNMETERED_BYTES`. This bounds their total size at 256 MiB.
+/// Maximum number of concurrent ordinary requests larger than `UNMETERED_BYTES`. This bounds their total size at 256
+/// MiB.
 const MAX_LARGE_REQUESTS: usize = 256;
 /// Maximum size of a ruleset push, including gRPC's 5-byte message header.
 const MAX_PUSH_BYTES: usize = MAX_MESSAGE_BYTES + 5;

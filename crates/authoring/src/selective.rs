@@ -1,5 +1,5 @@
 //! Derives the reduced ruleset that `--selective-first` pushes first. It omits new rules that are unselective. A rule
-//! is unselective if the content index can exclude only a few files from its scan.
+//! is unselective if it would read more than a small fraction of the indexed bytes (see `MAX_SHARES`).
 //!
 //! One job runs all new rules of a ruleset version together. A few unselective rules therefore make the job read much
 //! more data, which delays the results of all other rules.

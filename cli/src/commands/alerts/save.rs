@@ -93,8 +93,9 @@ fn new_secret(format: AlertFormat) -> Result<Secret, UsageError> {
 
 /// Returns whether an admin's change to a destination should also renew the destination's approval.
 ///
-/// Changing the URL, the CAs or `include_matches` withdraws an existing approval, so only those changes renew it. If
-/// every change granted approval, an unrelated edit such as a new filter could approve a receiver that nobody reviewed.
+/// Changing the URL's origin, the CAs or `include_matches` withdraws an existing approval. The approval is therefore
+/// renewed only if a URL is given or one of those settings changes. If every change granted approval, an unrelated edit
+/// such as a new filter could approve a receiver that nobody reviewed.
 fn renews_approval(current: &Destination, settings: &DestinationSettings, has_url: bool) -> bool {
     let old = &current.settings;
     current.approval.is_some()

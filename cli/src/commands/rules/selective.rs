@@ -21,8 +21,8 @@ use crate::{
     report::notify,
 };
 
-/// A push that creates two ruleset versions. The first omits the new rules that would read much of the indexed data,
-/// and the second has all rules.
+/// A push that creates two ruleset versions. The first omits the new rules that would read too much of the indexed
+/// data, and the second has all rules.
 pub(super) struct TwoStepPush<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) name: &'a Name,

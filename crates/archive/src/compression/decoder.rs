@@ -64,7 +64,7 @@ impl<R: BufRead> Read for Decoder<'_, R> {
     }
 }
 
-/// A reader that decompresses concatenated streams of the same codec. There may be zero bytes between the streams.
+/// A reader that decompresses concatenated streams of the same codec. Null bytes between the streams are skipped.
 pub(crate) struct MultiDecoder<'a> {
     codec: Codec,
     current: Decoder<'a, &'a [u8]>,

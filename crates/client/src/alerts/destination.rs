@@ -20,7 +20,8 @@ pub struct DestinationSettings {
     /// Maximum number of alerts per rule per hour. `Some(0)` means no limit, and `None` means the alert format's
     /// default. The cluster always returns `Some`.
     pub max_per_rule_per_hour: Option<u32>,
-    /// Maximum number of alerts in one request. `None` means the alert format's default.
+    /// Maximum number of alerts in one request. `None` means the alert format's default. The cluster always returns
+    /// `Some`.
     pub batch_size: Option<u32>,
     /// PEM certificates of the CAs that may sign the receiver's certificate.
     pub ca_pem: Option<String>,

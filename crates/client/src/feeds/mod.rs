@@ -68,7 +68,8 @@ pub enum PollOutcome {
 }
 
 impl PutFeed {
-    /// Returns a request that creates or updates a feed. The request does not change the stored credentials.
+    /// Returns a request that creates or updates a feed. The stored credentials are kept, unless the source's URL
+    /// changes.
     pub fn new(settings: FeedSettings) -> Self {
         Self { settings, credentials: Credentials::Keep, request_approval: false, mode: PutMode::default() }
     }

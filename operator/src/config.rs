@@ -28,7 +28,7 @@ pub struct Args {
     #[arg(long, env = "DRAGNET_IMAGE", value_name = "IMAGE")]
     pub image: Option<String>,
 
-    /// Pull policy for the default image [default: the Kubernetes default]
+    /// Image pull policy of the pods that the operator creates [default: the Kubernetes default]
     #[arg(long, env = "DRAGNET_IMAGE_PULL_POLICY", value_name = "POLICY")]
     pub image_pull_policy: Option<String>,
 

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Size in bytes of buffered output at which a connection pauses its requests until the output is sent. An event loop
-/// also hands a request to the read pool if the reply would exceed this size.
+/// also hands a request to the read pool if a multi-value reply would exceed this size.
 ///
 /// The value is large enough to make full use of one socket write on an idle connection. It is also small enough that
 /// 1,000 slow clients hold little memory.

@@ -14,8 +14,8 @@ use super::decide::Failure;
 pub struct BackoffPolicy {
     /// Backoff for object storage failures, which are usually transient and cheap to retry.
     pub storage: Backoff,
-    /// Backoff for failures that are not caused by object storage. Such failures are likely to recur, and a retry may
-    /// need a full download.
+    /// Backoff for verification failures and local errors. Such failures are likely to recur, and a retry may need a
+    /// full download.
     pub other: Backoff,
 }
 
@@ -83,7 +83,7 @@ impl Failures {
         self.0.remove(&version).is_some()
     }
 
-    /// Forgets the failures that object storage caused, so that the affected dataset versions are retried at once.
+    /// Forgets the failures to read from object storage, so that the affected dataset versions are retried at once.
     /// Called after a restart and when storage recovers.
     pub(crate) fn clear_storage_failures(&mut self) {
         self.0.retain(|_, failed| failed.error.kind != Kind::Storage);

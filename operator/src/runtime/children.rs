@@ -86,8 +86,8 @@ pub struct Children {
     pub deployments: ObjectCache<Deployment>,
     pub claims: ObjectCache<PersistentVolumeClaim>,
     pub jobs: ObjectCache<Job>,
-    /// Cache of the web servers' Ingresses. Startup does not wait for this cache, because the operator may lack
-    /// permission to watch Ingresses.
+    /// Cache of the web servers' Ingresses. Startup does not wait for this cache, because the operator needs permission
+    /// to watch Ingresses only if a web server uses one.
     pub ingresses: ObjectCache<Ingress>,
     changes: broadcast::Sender<ChangeNotice>,
 }

@@ -47,7 +47,7 @@ const MAX_PENDING_CLIENTS: usize = 256;
 /// All tenant clients that controllers have requested.
 pub(crate) struct TenantClients {
     clients: Mutex<BTreeMap<TenantKey, Arc<TenantClient>>>,
-    /// Names of each tenant's Corpus resources, including those that the orchestrator does not know yet.
+    /// Names of each tenant's unpaused Corpus resources, including those that the orchestrator does not know yet.
     declared: Mutex<BTreeMap<TenantKey, BTreeSet<String>>>,
     new_clients: mpsc::Sender<Arc<TenantClient>>,
 }
@@ -104,8 +104,8 @@ impl TenantClients {
         declared.retain(|_, names| !names.is_empty());
     }
 
-    /// Returns the names of the tenant's Corpus resources, including those that the orchestrator does not know yet. A
-    /// ruleset is not complete until it has also scanned these corpora.
+    /// Returns the names of the tenant's unpaused Corpus resources, including those that the orchestrator does not know
+    /// yet. A ruleset is not complete until it has also scanned these corpora.
     pub(crate) fn declared_corpora(&self, client: &TenantKey) -> BTreeSet<String> {
         let declared = self.declared.lock().unwrap_or_else(PoisonError::into_inner);
         declared.get(client).cloned().unwrap_or_default()

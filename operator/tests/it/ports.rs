@@ -304,6 +304,7 @@ fn each_port_serves_the_documented_clients() {
                     Audience::Users => !is_secured || caller.token == Some(PASSWORD),
                     Audience::Scrapers if !is_secured => true,
                     // The test connects to the operator's port without TLS, so every metrics request must be rejected.
+                    // Only the port from which the operator reads error counts serves metrics without TLS.
                     Audience::Scrapers if *documented_port == 8080 => false,
                     Audience::Scrapers => {
                         caller.token == Some(METRICS) || (*documented_port == 9121 && caller.token == Some(ADMIN))

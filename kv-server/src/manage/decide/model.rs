@@ -122,7 +122,8 @@ pub enum Step {
     Download(VersionId),
     /// Verify the local files against the manifest.
     Verify(VersionId),
-    /// Open this dataset version and load it into the page cache, while the current version is still served.
+    /// Open this dataset version while the current version is still served. Memory-mapped shards are loaded into the
+    /// page cache.
     Open(VersionId),
     /// Start serving this open version.
     Switch(VersionId),

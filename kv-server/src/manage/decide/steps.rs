@@ -1,5 +1,5 @@
 //! Chooses the next step towards serving the wanted dataset version. The current version is served until its
-//! replacement is open and loaded into the page cache.
+//! replacement is open and any memory-mapped shards are loaded into the page cache.
 
 use std::collections::BTreeSet;
 

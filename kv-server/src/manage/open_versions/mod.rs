@@ -208,8 +208,8 @@ impl OpenVersions {
         let _ = served.wait_for(|serving| *serving == Some(version)).await;
     }
 
-    /// Opens `version` from disk without serving it, and loads it into memory as `warm` specifies. Runs at low priority
-    /// if any dataset is being served.
+    /// Opens `version` from disk without serving it, and preloads its memory-mapped shards as `warm` specifies. Runs at
+    /// low priority if any dataset is being served.
     pub async fn open(self: &Arc<Self>, version: VersionId, warm: WarmUp) -> Result<(), VersionError> {
         let versions = self.clone();
         // If this dataset serves nothing, its clients are waiting, so warm without a rate limit. Other datasets are

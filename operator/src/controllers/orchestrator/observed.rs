@@ -54,7 +54,7 @@ pub(crate) struct Set {
     pub(crate) restarted: String,
     /// Size in the claim template, in bytes.
     pub(crate) claim_bytes: u128,
-    /// Value of the `dragnet.dev/recovery` label on the StatefulSet's PVCs.
+    /// Value of the `dragnet.dev/recovery` label in the StatefulSet's claim template.
     pub(crate) recovery: Option<String>,
     pub(crate) terminating: bool,
 }

@@ -181,9 +181,9 @@ fn steady_state(inputs: &RolloutInputs<'_>, decision: Decision) -> Decision {
     let requested_bad =
         |server: &Server| server.report.as_ref().and_then(|report| report.requested.as_deref()).is_some_and(is_bad);
     let serves_other = |server: &Server| server.serving().is_some_and(|serving| serving != version);
-    // A starting server loads the announced version. If that is not the current version, it has failed or is unwanted,
-    // so switch the server. Do so only after the server has read the announcement, because reading it discards any
-    // earlier switch request.
+    // A starting server from an older release loads the announced version. If that is not the current version, it has
+    // failed or is unwanted, so switch the server. Do so only after the server has read the announcement, because
+    // reading it discards any earlier switch request.
     let would_serve_other = |server: &Server| {
         let report = server.report.as_ref().filter(|report| report.serving.is_none());
         report.and_then(|report| report.announced.as_deref()).is_some_and(|announced| announced != version)
@@ -313,8 +313,8 @@ fn elapsed_since(inputs: &RolloutInputs<'_>, since: &str) -> Duration {
     Duration::try_from(elapsed).unwrap_or_default()
 }
 
-/// Returns whether the server serves nothing yet and sees `version` as the announced version. Such a server would load
-/// `version` by default.
+/// Returns whether the server serves nothing yet and sees `version` as the announced version. A server from an older
+/// release would then load `version` by default.
 fn would_start_with(server: &Server, version: &str) -> bool {
     let report = server.report.as_ref().filter(|report| report.serving.is_none());
     report.is_some_and(|report| report.announced.as_deref() == Some(version))
@@ -334,8 +334,9 @@ fn awaited<'a>(inputs: &RolloutInputs<'a>, rollout: &RolloutStatus) -> Vec<&'a S
     if rollout.phase == Phase::Preparing { canaries(inputs) } else { switch_targets(inputs, rollout) }
 }
 
-/// Returns the server's baseline, which is its state before the rollout. Returns `None` if the server was unready
-/// before the rollout or is terminating now. The failures of such a server cannot be attributed to the new version.
+/// Returns the server's baseline, which is its recorded state before the switch. Returns `None` if the server has no
+/// baseline, was unready in it, or is terminating now. The failures of such a server cannot be attributed to the new
+/// version.
 fn valid_baseline<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a Baseline> {
     rollout.before.get(&server.pod).filter(|before| before.ready && !server.terminating)
 }
@@ -380,7 +381,7 @@ fn update_baselines(inputs: &RolloutInputs<'_>, rollout: &mut RolloutStatus) {
 }
 
 /// Returns the unready servers that serve the new version, with the time at which each became unready. Ignores servers
-/// that were unready before the rollout or are terminating.
+/// that are terminating, or were not seen ready before the switch.
 fn unready(inputs: &RolloutInputs<'_>, rollout: &RolloutStatus) -> BTreeMap<String, String> {
     let is_unready = |server: &&Server| {
         server.serves(&rollout.version) && !server.ready && valid_baseline(rollout, server).is_some()

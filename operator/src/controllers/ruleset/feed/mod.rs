@@ -1,7 +1,8 @@
 //! Reconciles `spec.feed` of a YaraRuleset. The orchestrator polls the feed and creates the ruleset versions.
 //!
 //! Analysts write YaraRulesets, but the operator calls the orchestrator as an administrator. To keep analysts from
-//! approving their own feeds, the operator approves only the URLs in the Orchestrator's or Site's `spec.allowedFeeds`.
+//! approving their own feeds, the operator approves only URLs at or below an entry in the Orchestrator's or Site's
+//! `spec.allowedFeeds`.
 
 mod conditions;
 mod plan;

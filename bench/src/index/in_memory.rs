@@ -59,7 +59,7 @@ fn segments(mut files: &[Sample]) -> Vec<&[Sample]> {
     segments
 }
 
-/// Returns a segment's index, and the CPU time that building it took.
+/// Builds a segment's index. Returns the index and the CPU time spent.
 fn build(segment: &[Sample]) -> Result<(Vec<u8>, Duration)> {
     let (mut builder, mut signatures, mut time) = (Builder::default(), Vec::new(), Duration::ZERO);
     let digest = Digest::of(b"");

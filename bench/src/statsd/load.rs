@@ -18,7 +18,7 @@ pub(super) const SINK_PORT: u16 = 28_126;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// The filter rules block 1 of every `BLOCKED_EVERY` lines.
 const BLOCKED_EVERY: usize = 4;
-/// Number of distinct lines, so that no forwarder benefits from cached results.
+/// Number of distinct lines to send. The lines vary so that no forwarder benefits from cached results.
 const LINES: usize = 4096;
 
 /// Returns `count` metric name prefixes to block.

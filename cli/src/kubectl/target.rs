@@ -21,7 +21,7 @@ pub enum Target {
     Site(Site),
 }
 
-/// A Site, as the users of one namespace see it. It is displayed as `NAMESPACE/NAME`.
+/// A Site, together with the namespace of the user who connects to it. Displayed as the Site's `NAMESPACE/NAME`.
 #[derive(Debug)]
 pub struct Site {
     pub(super) namespace: String,
@@ -58,7 +58,8 @@ impl Target {
 }
 
 impl Site {
-    /// Returns the Site called `name` that is in kubectl's namespace, or that the namespace's resources refer to.
+    /// Finds a Site by name. Searches kubectl's namespace first, then the Sites that resources in that namespace refer
+    /// to.
     pub(super) fn known_as(kubectl: &Kubectl, name: &str) -> Option<Self> {
         let find = |sites: Vec<Self>| sites.into_iter().find(|site| site.name == name);
         find(own_sites(kubectl)).or_else(|| find(referenced_sites(&tenant_resources(kubectl))))
@@ -73,7 +74,7 @@ impl Site {
         Ok(Self { namespace: namespace.to_owned(), name: name.to_owned(), tenant, origin: String::new() })
     }
 
-    /// Returns the Site that `resource` names. `namespace` defaults to that of the resource.
+    /// Creates a Site from a name found in `resource`. `namespace` defaults to the resource's namespace.
     fn found_in(resource: &Value, namespace: Option<&str>, name: &Value) -> Option<Self> {
         let tenant = resource["metadata"]["namespace"].as_str()?;
         Some(Self {

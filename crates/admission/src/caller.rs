@@ -15,7 +15,7 @@ use crate::{ForwardedCaller, RequestContext};
 
 /// The name of a caller that is not authenticated.
 pub(crate) const ANYONE: &str = "anyone";
-/// The prefix of a local user's caller name, which is followed by the account name.
+/// The prefix added to a local user's account name to form the caller name.
 pub(crate) const ACCOUNT_PREFIX: &str = "account ";
 
 /// The caller of a request, as determined by authentication. `Display` formats it as it appears in the audit log.

@@ -2,8 +2,8 @@
 
 /// Maximum number of failed passes over the whole password list for one top-level file.
 const MAX_FAILED_SEARCHES: usize = 8;
-/// Number of password attempts allowed in addition to `MAX_FAILED_SEARCHES` passes over the password list. This
-/// allowance means that a short list practically never reaches the attempt limit.
+/// Number of extra password attempts. The attempt limit is `MAX_FAILED_SEARCHES` times the length of the password list,
+/// plus this number. With these extra attempts, a short list almost never reaches the limit.
 const EXTRA_ATTEMPTS: usize = 2_000;
 /// Maximum number of failed passes over the whole password list in one 7z or RAR archive. In these formats, trying one
 /// password takes about 20 ms.

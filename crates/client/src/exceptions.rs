@@ -32,7 +32,7 @@ pub struct FileException<'a> {
     pub storage_error: Option<&'a str>,
     /// The error of the last failed attempt on the whole segment.
     pub segment_error: Option<&'a str>,
-    /// The rules that failed on the file, if other rules produced a result for it.
+    /// The rules that failed on the file. Listed only if other rules produced a result for the file.
     pub rules: Vec<RuleFailure<'a>>,
     /// The reasons why the file was not fully scanned, if it is an archive.
     pub archive_problems: Vec<ArchiveProblem>,
@@ -158,8 +158,8 @@ pub fn files(details: &v1::ReadExceptionsResponse) -> Result<Vec<FileException<'
     Ok(files.collect())
 }
 
-/// Returns whether the failure of individual rules can give a file the outcome `reason`. A file gets such an outcome
-/// only if none of the other rules matched.
+/// Returns whether a rule failure can cause the exception `reason`. Rule failures cause an exception only if no other
+/// rule matched the file.
 fn can_result_from_rule_failure(reason: Exception) -> bool {
     matches!(reason, Exception::TimedOut | Exception::Crashed | Exception::Unreadable)
 }

@@ -5,7 +5,7 @@ use types::Digest;
 
 pub(crate) const FACTS_BYTES: usize = 49;
 const HEAD_BYTES: usize = 16;
-/// The offset at which an executable stores the offset of its PE signature.
+/// The offset of the DOS header field `e_lfanew`, which points to the PE signature.
 pub(crate) const POINTER_OFFSET: u64 = 0x3c;
 
 const IS_ARCHIVE: u8 = 1;

@@ -18,9 +18,9 @@ pub(crate) struct Window {
     bytes: [u8; WINDOW_BYTES],
     /// Number of positions at which a 4-gram starts.
     len: usize,
-    /// A bit for each position at which 4 printable characters start.
+    /// A bit mask of the positions that start a sequence of 4 printable characters.
     narrow: u64,
-    /// A bit for each position at which 4 printable UTF-16LE characters start.
+    /// A bit mask of the positions that start a sequence of 4 printable UTF-16LE characters.
     wide: u64,
 }
 

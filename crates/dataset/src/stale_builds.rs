@@ -1,4 +1,4 @@
-//! Cleans up the temporary directories that killed builds leave in a local dataset.
+//! Removes stale temporary directories from a local dataset. A build leaves its directory behind if it is killed.
 
 use std::{
     io,

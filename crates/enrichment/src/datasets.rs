@@ -25,15 +25,15 @@ pub struct Options {
     pub deadline: Duration,
     /// Maximum number of keys per batch.
     pub batch: usize,
-    /// Maximum value size in bytes. Larger values are reported as unavailable, because a value is stored with each
-    /// finding.
+    /// Maximum value size in bytes. Larger values are reported as unavailable. The size is limited because each finding
+    /// stores a copy of the value.
     pub max_value: usize,
     /// Maximum number of connections to each server. A lookup uses the least busy connection, to avoid waiting behind a
     /// large reply.
     pub connections: usize,
     pub breaker: Limits,
-    /// Size limit in bytes of each queue of answers awaiting a dark read comparison. A dataset has one queue per
-    /// source.
+    /// Maximum size of each comparison queue, in bytes. The queue holds lookup results until a dark read compares them.
+    /// A dataset has one queue per source.
     pub comparison_queue: usize,
 }
 

@@ -13,7 +13,7 @@ use crate::{
     TokenCommand,
 };
 
-/// Maximum number of grants per command. The limit keeps the lease IDs that one log entry creates from colliding.
+/// Maximum number of grants per command. The limit ensures that lease IDs are unique within a log entry.
 pub const MAX_GRANTS_PER_COMMAND: usize = 4096;
 
 /// The newest command format that this release can read. See [`Command::format`].
@@ -47,7 +47,7 @@ pub enum Command {
     DeleteCorpus {
         key: CorpusKey,
     },
-    /// Changes approvals, or a corpus that is subject to them. Added in log format 6.
+    /// Approves or revokes a corpus location, or changes a corpus whose location needs approval. Added in log format 6.
     Approvals(ApprovalCommand),
     /// Pushes a ruleset. If the sources equal the current version's, no version is created and only the settings
     /// change.
@@ -127,8 +127,8 @@ pub enum Command {
     RecordEnded {
         hunts: Vec<(CorpusId, RulesetId)>,
     },
-    /// Deletes hunts with a recorded end time, and superseded versions. Anything still referenced is kept. Added in log
-    /// format 3.
+    /// Deletes superseded ruleset versions and ended hunts. A hunt is deleted only if its end time was recorded.
+    /// Anything still referenced is kept. Added in log format 3.
     #[serde(rename = "Forget")]
     DeleteExpired {
         hunts: Vec<(CorpusId, RulesetId)>,
@@ -146,18 +146,18 @@ pub enum Command {
     RescanArchives {
         corpus: CorpusId,
         ruleset: RulesetId,
-        /// The archives to rescan, by segment. Already pending segments are ignored, as are files other than
-        /// incompletely scanned archives.
+        /// The archives to rescan, by segment. Segments that are already pending are ignored. A file is ignored unless
+        /// it is an incompletely scanned archive.
         segments: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     },
-    /// Changes which tenants the cluster serves, or where their corpora may be. Added in log format 8.
+    /// Changes the tenants that the cluster serves, or the allowed locations of their corpora. Added in log format 8.
     Cell(CellCommand),
-    /// Sets the state and the note of findings. Added in log format 9.
+    /// Sets the triage state and note on findings. Added in log format 9.
     SetTriage(SetTriage),
     /// Creates or revokes an API token. Added in log format 9.
     Tokens(TokenCommand),
     /// Records that every member supports log format 9, and changes nothing else. Required before importing a tenant
-    /// that has triage or tokens.
+    /// that has triage decisions or API tokens.
     EnableTriage,
     /// Changes an alert destination or records deliveries. Added in log format 10.
     Alerts(AlertCommand),
@@ -192,8 +192,8 @@ pub enum RescanScope {
         /// that detect the same problem.
         before: Timestamp,
     },
-    /// Selects the segments that have an exception of one of these kinds, and rescans all their files that have an
-    /// exception. Incompletely scanned archives and all other files keep their results.
+    /// Selects the segments that have an exception listed in `kinds`. In those segments, rescans every file that has
+    /// any exception. All other files keep their results, including incompletely scanned archives.
     Exceptions {
         kinds: Vec<Exception>,
         /// Whether this is an automatic retry rather than a user's request.
@@ -204,8 +204,10 @@ pub enum RescanScope {
     /// results are kept. Added in log format 5.
     #[serde(rename = "Unanswered")]
     Incomplete,
-    /// Selects the segments that have a missing file, and rescans all their files that have an exception. A missing
-    /// file was not found by a scan, but no listing has confirmed that it is gone. Added in log format 6.
+    /// Selects the segments that have a missing file. In those segments, rescans every file that has an exception.
+    /// Added in log format 6.
+    ///
+    /// A file is missing if a scan could not find it and no listing has confirmed that it is gone.
     Missing,
 }
 
@@ -461,7 +463,7 @@ pub enum Work {
     ListRange {
         corpus: CorpusId,
         start: Vec<u8>,
-        /// The first key that is not listed, or `None` for the end of the corpus.
+        /// The exclusive end of the key range, or `None` to list to the end of the corpus.
         end: Option<Vec<u8>>,
     },
     /// Checks the files that change notifications have named. The files' keys are not stored in the Raft log. Added in
@@ -517,7 +519,8 @@ pub enum AttemptResult {
     Failed {
         reason: String,
     },
-    /// A transient failure, such as a storage outage or a full disk. It is retried and never counts toward the limit.
+    /// A transient failure, such as a storage outage or a full disk. It is retried and never counts toward the attempt
+    /// limit.
     #[serde(rename = "Hindered")]
     TransientFailure {
         reason: String,
@@ -538,7 +541,7 @@ pub struct ScanDone {
     /// Files on which some rules failed. Added in log format 2.
     #[serde(rename = "gaps", default, skip_serializing_if = "RuleFailures::is_empty")]
     pub rule_failures: RuleFailures,
-    /// The reasons for the unreadable files in `excepted`. Added in log format 6.
+    /// The read errors of the files that `excepted` marks as unreadable. Added in log format 6.
     #[serde(default, skip_serializing_if = "Reasons::is_empty")]
     pub reasons: Reasons,
     /// The segment's archives, or `None` if archives were not opened. Added in log format 7.

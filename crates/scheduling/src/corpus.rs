@@ -69,7 +69,7 @@ pub struct Listing {
     /// Number of consecutive failed listings.
     pub failed: u32,
     pub last_error: Option<String>,
-    /// The root directory and the mount points below it. Empty for buckets, and until a listing reports them.
+    /// The root directory and the mount points below it. Empty until a listing reports them. Always empty for buckets.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mounts: Vec<Mount>,
 }

@@ -15,8 +15,8 @@ use crate::{
 
 /// Readahead in bytes for full scans. Large enough to keep reads sequential on a spinning or remote disk.
 const SCAN_READAHEAD: usize = 2 << 20;
-/// Size in bytes from which a value must be read on a thread that may block. The threshold matches the range of the
-/// 16-bit length field in a locator entry.
+/// Minimum size of a large value, in bytes. Large values must be read on a thread that may block. The threshold matches
+/// the range of the 16-bit length field in a locator entry.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
 /// Number of keys per call to RocksDB's MultiGet. RocksDB processes at most this many lookups together. Larger batches
 /// would also use more memory, because all values of a call stay in memory until they are read, even beyond the cache
@@ -253,8 +253,8 @@ impl Shard {
         self.keys
     }
 
-    /// Returns whether the key count is exact. The count is only an estimate for a RocksDB directory from another
-    /// program that may contain overwritten or deleted keys.
+    /// Returns whether the key count is exact. A RocksDB directory written by another program may contain overwritten
+    /// or deleted keys. In that case, the count is an estimate.
     pub fn keys_are_exact(&self) -> bool {
         self.keys_are_exact
     }

@@ -1,4 +1,4 @@
-//! Signed requests to other AWS services, with the credentials and CA certificates that `s3://` uses.
+//! Sends signed requests to AWS services other than S3. Uses the same credentials and CA certificates as the S3 client.
 
 use object_store::{
     Error,

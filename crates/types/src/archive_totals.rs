@@ -22,7 +22,7 @@ pub struct ArchiveTotals {
     pub expanded_bytes: u64,
     /// Number of files that were not fully scanned.
     pub incomplete: u64,
-    /// Number of files with each problem. A file can have several, and no entry is 0.
+    /// Number of files with each problem. A file can have several problems. Problems with a count of 0 are omitted.
     pub problems: BTreeMap<ArchiveProblem, u64>,
 }
 

@@ -42,7 +42,7 @@ const SWEEP: &str = "demo-sweep";
 /// Sweep progress at which the demo kills the leader, in thousandths of the total bytes. The value is low because the
 /// last part of the sweep may be assigned to the worker all at once.
 const KILL_AT_PER_MILLE: u64 = 250;
-/// Minimum amount of data that the demo expects to find on a typical machine. With less data to scan, the demo kills
+/// Minimum number of bytes that the demo expects to scan on a typical machine. If there is less data, the demo kills
 /// the leader as soon as the sweep starts.
 const TYPICAL_BYTES: u64 = 1 << 30;
 const TYPICAL_FILES: u64 = 5_000;

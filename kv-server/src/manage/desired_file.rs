@@ -18,7 +18,8 @@ use super::Datasets;
 /// Maximum size of the `--desired-file` in bytes. This is ample, because a ConfigMap holds at most 1 MiB.
 const MAX_BYTES: u64 = 4 << 20;
 
-/// Settings for reading the desired dataset versions from the server's owner, such as the operator.
+/// Settings for reading the `--desired-file`. The server's owner, such as the operator, uses that file to select
+/// dataset versions.
 #[derive(Clone, Debug)]
 pub struct OwnerConfig {
     pub file: PathBuf,

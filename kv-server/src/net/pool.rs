@@ -25,8 +25,8 @@ use crate::{
     shared::Shared,
 };
 
-/// A job for the read pool: all buffered requests of one connection. The first request is one that an event loop cannot
-/// run.
+/// A job for the read pool, which holds all buffered requests of one connection. The job starts with the request that
+/// the event loop could not run.
 pub(super) struct Job {
     pub(super) token: usize,
     pub(super) state: Box<ConnectionState>,

@@ -25,7 +25,8 @@ use tracing::info;
 use super::{Pki, random_token, workload_certs};
 use crate::runtime::{Error, apply::FIELD_MANAGER, pods};
 
-/// Name of the Secret in every namespace. The operator's Role grants access to it by name.
+/// Name of the keyring Secret, which is the same in every namespace. The operator's Role grants access to the Secret by
+/// name.
 const SECRET: &str = "dragnet-keyring";
 /// Name of the Secret entry with the current encryption key. All other `*.key` entries are used only for decryption.
 const CURRENT_KEY: &str = "current.key";

@@ -40,8 +40,10 @@ pub use ca::CaLocation;
 pub use workload_certs::METRICS_NAME;
 pub(crate) use workload_certs::{EntryGroup, SECRET, SecretEntry, Subject, files, secure_metrics, volume};
 
-/// Lifetime of a certificate. If the operator is down, a cluster keeps working for at least this lifetime minus
-/// [`RENEW_AFTER`], the age at which certificates are renewed.
+/// Lifetime of a certificate.
+///
+/// Certificates are renewed at the age [`RENEW_AFTER`]. If the operator goes down, a cluster therefore keeps working
+/// for at least `LIFETIME - RENEW_AFTER`.
 const LIFETIME: SignedDuration = SignedDuration::from_hours(14 * 24);
 /// Age at which a certificate is renewed.
 const RENEW_AFTER: SignedDuration = SignedDuration::from_hours(2 * 24);
@@ -72,7 +74,7 @@ impl Pki {
         Self { client, metrics, location, authority, own, verified, keyring_checks }
     }
 
-    /// Returns a dialer for the members of an Orchestrator with the authentication mode `access`.
+    /// Returns a dialer that connects to an Orchestrator's members. `access` is the Orchestrator's authentication mode.
     pub(crate) async fn dialer(&self, namespace: &str, orchestrator: &str, access: Access) -> Result<Dialer, Error> {
         if access == Access::Open {
             return Ok(Dialer::default());
@@ -140,10 +142,10 @@ pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
     readable.or_else(|_| short()).expect("an Orchestrator's name must have at most 39 characters")
 }
 
-/// Returns a program's certificate identity in the cluster of an Orchestrator.
+/// Returns the certificate identity of a program in an Orchestrator's cluster.
 ///
-/// A worker's identity is not limited to one tenant, because the cluster can have several. Besides the namespace's
-/// tenant, administrators may add others, such as `default`.
+/// A worker's identity is not limited to one tenant, because the cluster can have several. One tenant is named after
+/// the namespace, and administrators may add others, such as `default`.
 pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
     let tenant = Some(Tenant(parse_name(namespace)?)).filter(|_| role != Role::Worker);
     Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: parse_name(name)? })

@@ -114,7 +114,7 @@ impl Events {
         statuses.replace(with_events.map(|(id, _)| (id, status(id))).collect());
     }
 
-    /// Replies to the senders of change events whose requests have succeeded or failed.
+    /// Sends the result of each finished look-up request to its sender.
     pub(super) fn flush(&mut self, sessions: &mut Sessions) {
         for (sender, result) in self.hints.take_answers() {
             sender.answer(sessions, result);

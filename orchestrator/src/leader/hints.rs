@@ -19,8 +19,8 @@ const KEY_OVERHEAD: usize = 48;
 const REQUEST_OVERHEAD: usize = 256;
 /// Maximum total length of the file keys in one look-up job.
 const MAX_BATCH_BYTES: usize = 2 << 20;
-/// Number of failed look-up jobs after which the sender of a change event gets an error. The leader retries the jobs
-/// itself, because some senders never retry.
+/// Maximum number of look-up attempts for a change event. If all of them fail, the sender gets an error. The leader
+/// performs the retries, because some senders never retry.
 const MAX_ATTEMPTS: u32 = 3;
 
 /// The reason why the files named in change events were not looked up.
@@ -163,7 +163,7 @@ impl<S> Hints<S> {
         });
     }
 
-    /// Fails all requests of a corpus that no longer takes events.
+    /// Fails all look-up requests for a corpus. Called when the corpus no longer accepts change events.
     pub(super) fn cancel(&mut self, corpus: CorpusId) {
         self.leases.retain(|_, of| *of != corpus);
         self.answer_where(corpus, &mut |_| Some(Err(HintError::Inactive)));

@@ -25,8 +25,8 @@ const SUSPECTS_PER_TICK: usize = 32;
 /// Maximum number of verification steps per tick. The rate limit alone is not enough, because missing objects are cheap
 /// to check and do not count against that limit.
 const MAX_STEPS_PER_TICK: usize = 1_000;
-/// Size that counts as one extra object for the rate limit. The limit is in objects per second, so this makes large
-/// objects cost more.
+/// Number of bytes that the rate limit counts as one extra object. The limit is in objects per second, so large objects
+/// would otherwise cost no more than small ones.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
 
 /// Verifies and repairs objects while this node is the leader. `rate` is in objects per second. If the rate is 0, only

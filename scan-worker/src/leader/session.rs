@@ -63,8 +63,9 @@ pub enum Event {
     Opened {
         storage_url: String,
     },
-    /// The key of the marker object, whose presence shows that the storage is mounted. Sent for every new stream,
-    /// because the leader may gain marker support through an upgrade during the session.
+    /// The key of the marker object. If that object exists, the storage is mounted.
+    ///
+    /// Sent for every new stream, because the leader may be upgraded mid-session to a release that supports markers.
     StorageMarker(String),
     Granted(Box<v1::Grant>),
     /// The lease was revoked, so its job must stop.
@@ -225,8 +226,8 @@ pub struct Session {
     metrics: Metrics,
     dataset_report: watch::Receiver<Option<v1::SurveyedDatasets>>,
     passwords: CurrentPasswords,
-    /// The salt for deriving the ID of the archive password list. The key of the cluster's storage marker serves as the
-    /// salt. `None` before the first `Welcome`.
+    /// The salt used to derive an ID for the list of archive passwords. Its value is the object key of the cluster's
+    /// storage marker. `None` before the first `Welcome`.
     salt: Option<String>,
     /// The archive capabilities that were last announced on the current stream.
     announced: Option<Unpacker>,

@@ -33,7 +33,8 @@ pub struct SegmentFiles {
     pub unpack: Option<Unpack>,
     /// The ID of the passwords in `unpack`.
     pub password_id: u32,
-    /// Enrichment variables of each file's members, by their SHA-256. Members without an entry get the defaults.
+    /// Enrichment variables for archive members, keyed by file and then by the member's SHA-256. Members without an
+    /// entry get the defaults.
     pub member_enrichment: BTreeMap<FileOrdinal, BTreeMap<Digest, EnrichmentVars>>,
     /// Files that were removed from the corpus. The scan does not open these files. If such a file has been restored,
     /// it is also in a newer segment, so scanning it here would count it twice.
@@ -74,7 +75,7 @@ impl SegmentFiles {
         self.unpack.clone().map(|unpack| Unpack { member_enrichment, ..unpack })
     }
 
-    /// Returns whether a scan would open the file. Otherwise its outcome is `gone` or `too_large`.
+    /// Returns whether a scan would open the file. A file that is not opened has the outcome `gone` or `too_large`.
     pub fn is_opened(&self, file: FileOrdinal) -> bool {
         !self.gone.contains(&file) && self.size(file) <= self.max_file_bytes
     }

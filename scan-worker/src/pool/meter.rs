@@ -46,7 +46,8 @@ impl Meter {
     }
 }
 
-/// The meter of the job that a scanner thread is working for, and the time up to which that job has been charged.
+/// Tracks a scanner thread's uncharged time. Holds the current job's meter and the instant at which the uncharged time
+/// began.
 #[derive(Debug, Default)]
 pub(super) struct BillingInterval(Option<(Meter, Instant)>);
 

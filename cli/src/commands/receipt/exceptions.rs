@@ -1,4 +1,5 @@
-//! `dragnet receipt --exceptions`: lists files without a result, and matched files that were not fully scanned.
+//! `dragnet receipt --exceptions`: lists the files that have no result. Also lists files that matched a rule but were
+//! not fully scanned.
 
 use std::collections::BTreeSet;
 
@@ -37,7 +38,7 @@ struct Row<'a> {
     reason: &'a str,
     segment: u32,
     last_error: Option<&'a str>,
-    /// The rules that failed on the file, if other rules produced a result for it.
+    /// The rules that failed on the file. Listed only if other rules produced a result for the file.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     rules: Vec<RuleFailure<'a>>,
     /// The reasons why an archive was not fully scanned.

@@ -15,8 +15,8 @@ const MAIL_FIELDS: [&str; 2] = ["mime-version", "received"];
 /// Maximum number of header lines that are not valid fields. Real messages have a few, such as values that were folded
 /// without an indent.
 const MAX_INVALID_FIELDS: usize = 8;
-/// Header length from which a message is always unpacked. Detection sees only the start of a file, so with long headers
-/// it could miss the fields that describe the body.
+/// A message is always unpacked if its headers are at least this long. Detection sees only the start of a file, so it
+/// could miss later fields that describe the body.
 const LONG_HEADERS_BYTES: usize = 32 << 10;
 /// The fixed date that identifies the output of `git format-patch`, whose first line looks like an mbox separator.
 const GIT_SEPARATOR_END: &[u8] = b" Mon Sep 17 00:00:00 2001";
@@ -35,7 +35,7 @@ pub(crate) fn detect(head: &[u8]) -> bool {
     }
 }
 
-/// Skips a byte order mark, an empty line, or the line with the message's size that Apple Mail writes.
+/// Skips a byte order mark, an empty line, or a size line. Apple Mail writes the message's size on the first line.
 pub(super) fn skip_preamble(bytes: &[u8]) -> &[u8] {
     let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
     let length = bytes.iter().take(16).take_while(|byte| matches!(byte, b'0'..=b'9' | b' ' | b'\r')).count();

@@ -76,7 +76,7 @@ impl PutFeed {
 }
 
 impl Cluster {
-    /// Creates the feed of a ruleset, which need not exist, or replaces the feed's settings.
+    /// Creates a ruleset's feed, or replaces the feed's settings. The ruleset need not exist yet.
     pub async fn put_feed(&self, ruleset: &Name, put: PutFeed) -> Result<SavedFeed> {
         let request = v1::PutFeedRequest {
             key: Some(self.key(ruleset)),
@@ -129,9 +129,10 @@ impl Cluster {
         required(self.call_new_service(&format!("approve the feed of {ruleset}"), request, call).await?.feed)
     }
 
-    /// Polls an approved feed now, and returns the outcome and the feed after the poll. A failed fetch is an error.
+    /// Polls an approved feed now. Returns the outcome and the updated feed. A failed fetch is an error.
     ///
-    /// `accept` is a held revision to apply. It may be abbreviated to a prefix of at least 7 digits.
+    /// Set `accept` to apply a revision that is being held for review. The revision may be abbreviated to a prefix of
+    /// at least 7 digits.
     pub async fn poll_feed(&self, ruleset: &Name, accept: Option<&str>) -> Result<(PollOutcome, Feed)> {
         let accept_revision = accept.unwrap_or_default().to_owned();
         let request = v1::PollFeedRequest { key: Some(self.key(ruleset)), accept_revision };

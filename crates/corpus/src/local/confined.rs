@@ -1,4 +1,4 @@
-//! Opens a corpus's directory without leaving the approved directory that contains it.
+//! Opens a corpus's directory, ensuring that its path does not escape the approved directory.
 
 use std::{
     fs,

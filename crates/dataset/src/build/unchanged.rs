@@ -18,8 +18,8 @@ pub struct Unchanged {
     /// The newest version that is not marked bad.
     pub manifest: Manifest,
     pub is_announced: bool,
-    /// The rolled-back version that has the same input as this build, if that is why the build was skipped. This is not
-    /// the version in `manifest`.
+    /// Set if the build was skipped because a rolled-back version has the same input. Holds that version, which differs
+    /// from the version in `manifest`.
     pub rolled_back: Option<VersionId>,
 }
 
@@ -52,8 +52,8 @@ impl Build {
     }
 }
 
-/// Returns whether neither the version in `manifest` nor any newer version has been announced, and the version to serve
-/// is still the manifest's parent.
+/// Returns whether the version in `manifest` was never announced. Also requires that no newer version was announced,
+/// and that the version to serve is still the manifest's parent.
 ///
 /// Checking the currently announced version is not enough. A user may have announced the version in `manifest` and then
 /// returned to an older version. `announcement.previous` reveals that case.

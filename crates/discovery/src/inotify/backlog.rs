@@ -1,4 +1,5 @@
-//! Queues the keys of changed files between the inotify thread and their delivery to the cluster.
+//! Queues the keys of changed files. The inotify thread adds the keys, and they stay queued until they are sent to the
+//! cluster.
 
 use std::{
     collections::{HashSet, VecDeque},

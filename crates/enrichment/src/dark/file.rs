@@ -1,4 +1,4 @@
-//! Reads the dark-reads file: YAML or JSON with the percentages of each dataset.
+//! Reads the dark-reads file, which sets the `compare` and `live` percentages for each dataset in YAML or JSON.
 //!
 //! ```yaml
 //! packages: {compare: 10, live: 0.5}

@@ -105,8 +105,7 @@ impl RuleMatch {
     }
 }
 
-/// A filter's conditions on rule, corpus and triage state, which are the attributes that have facets. `Scan` applies
-/// the remaining conditions.
+/// The faceted conditions of a filter: rule, corpus and triage state. `Scan` applies the remaining conditions.
 pub(super) struct Conditions<'a> {
     /// The conditions that each rule meets, indexed like the snapshot's rules.
     pub(super) rules: Vec<RuleMatch>,

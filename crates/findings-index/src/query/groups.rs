@@ -12,7 +12,7 @@ pub enum GroupBy {
     File,
 }
 
-/// The findings of one rule or file that match a filter.
+/// A group of findings that match a filter and share the same rule or file.
 #[derive(Clone, Copy, Debug)]
 pub struct Group {
     pub latest: Hit,

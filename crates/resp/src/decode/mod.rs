@@ -48,7 +48,7 @@ pub struct Decoder {
 /// The result of decoding.
 #[derive(Debug)]
 pub enum Decoded<'a> {
-    /// The request is incomplete. Call again with the same bytes and more appended.
+    /// The request is incomplete. Append more bytes to the same input and call again.
     Incomplete,
     /// An empty line or array, which gets no reply.
     Empty { consumed: usize },

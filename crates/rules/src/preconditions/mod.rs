@@ -71,7 +71,7 @@ pub(crate) fn merge(
     own.into_iter().map(with_globals).collect()
 }
 
-/// Returns the precondition for at least one of several rules to match.
+/// Combines the preconditions of several rules with a logical OR. The result holds if any of the rules may match.
 pub(crate) fn any_of<'n>(preconditions: impl Iterator<Item = &'n Precondition>, budget: &StepBudget) -> Precondition {
     let analysis = Analysis::new(budget);
     Precondition::one_of(preconditions.map(|precondition| analysis.copy(precondition)))

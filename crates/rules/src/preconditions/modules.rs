@@ -1,4 +1,5 @@
-//! Derives preconditions from uses of the PE module that require certain bytes in the file.
+//! Derives preconditions from expressions that use the PE module. Some of these expressions can be true only if the
+//! file contains certain bytes.
 //!
 //! Based on `modules/pe/pe.c`, `pe_utils.c` and `authenticode-parser/certificate.c` in libyara 4.5.5.
 

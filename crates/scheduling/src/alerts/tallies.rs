@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use types::{Name, RulesetVersion, Timestamp};
 
-/// A destination's counts for the hourly per-rule cap, and for retrohunt summaries that have not been sent yet.
+/// A destination's alert counters. They enforce each rule's hourly cap, and hold the totals for unsent retrohunt
+/// summaries.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Tallies {
-    /// Each rule's counts for the hourly cap. Has at most [`Self::MAX_WINDOWS`] entries.
+    /// The counters that enforce each rule's hourly alert cap. Has at most [`Self::MAX_WINDOWS`] entries.
     pub windows: BTreeMap<RuleKey, CapWindow>,
     /// Each hunt's counts for its next summary. Has at most [`Self::MAX_HUNTS`] entries.
     pub hunts: BTreeMap<HuntKey, HuntTally>,

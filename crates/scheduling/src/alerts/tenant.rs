@@ -13,10 +13,10 @@ use crate::{Approval, FindingsObject, Rejection, cell::MAX_LEASE_FLOOR};
 /// Maximum value of the counters in an imported outbox. It leaves room to increment them without overflow.
 const MAX_IMPORTED_NUMBER: u64 = 1 << 62;
 
-/// The history of already reported findings and exceptions in one hunt, by segment. Never empty.
+/// The findings and exceptions that were already reported for one hunt, by segment. Never empty.
 type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
 
-/// A tenant's destinations, of which there is at least one, and its outbox.
+/// A tenant's alert destinations and outbox. There is always at least one destination.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alerts {
     destinations: BTreeMap<Name, Arc<Destination>>,
@@ -60,7 +60,8 @@ impl Alerts {
         self.outbox.entries().filter_map(OutboxEntry::needed_manifest)
     }
 
-    /// Returns the destinations as if nothing had been queued or delivered.
+    /// Returns a copy that keeps the destinations but resets their delivery state. The copy's outbox and history are
+    /// empty.
     pub(crate) fn without_deliveries(&self) -> Self {
         let reset = |it: &Destination| {
             let new = Destination::new(it.spec.clone(), it.updated_by.clone(), it.updated_at, it.generation);
@@ -182,7 +183,7 @@ impl Alerts {
         self.history.keys()
     }
 
-    /// Returns a corpus's segments that have a history of already reported alerts, possibly with duplicates.
+    /// Returns the segments of `corpus` that have an alert history. The result may contain duplicates.
     pub(crate) fn segments_with_history(&self, corpus: &Name) -> impl Iterator<Item = SegmentOrdinal> {
         let hunts = self.history.iter().filter(move |(hunt, _)| hunt.corpus == *corpus);
         hunts.flat_map(|(_, segments)| segments.keys().copied())

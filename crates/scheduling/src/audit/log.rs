@@ -21,10 +21,11 @@ const MAX_RECORDS: usize = 20_000;
 #[serde(transparent)]
 pub(crate) struct AuditLog(Arc<VecDeque<AuditRecord>>);
 
-/// The replicated state of the archive. Created with the first record that is written in log format 6.
+/// The replicated state of the audit archive. It is created when the first record is written in log format 6.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditArchive {
-    /// Separates this archive from those of other clusters in the same storage. A restored cluster inherits it.
+    /// The archive's name, which distinguishes it from other clusters' archives in the same storage. A restored cluster
+    /// inherits the name.
     pub name: String,
     /// Records up to this log index are archived. The leader may already have archived later records.
     pub archived_through: u64,

@@ -34,7 +34,7 @@ pub struct MergeTarget {
     pub ruleset: RulesetId,
     /// The ruleset version of the source segments' results. The merged results have the same version.
     pub version: RulesetVersion,
-    /// The sources that have findings or rule failures, in order. Never empty.
+    /// The source segments that have findings or rule failures, in order. Never empty.
     pub inputs: Vec<MergeInput>,
 }
 

@@ -24,7 +24,7 @@ pub(super) fn check(step: &Step<'_>) {
     }
 }
 
-/// Checks a step that rearranged a corpus and removed `removed` files from it.
+/// Checks a step that merged or dropped segments. `removed` is the number of files that left the corpus.
 fn check_removal(step: &Step<'_>, id: CorpusId, removed: u64) {
     let [before, after] = [step.before, step.after].map(|state| state.corpus(id).expect("the corpus exists"));
     assert_eq!(before.files - removed, after.files);

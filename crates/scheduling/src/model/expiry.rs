@@ -42,8 +42,11 @@ impl Model {
         Some(Event::SegmentsDropped { corpus, segments: count(segments.iter()), files })
     }
 
-    /// Expires a segment's timestamped files, and timestamps its other gone files. Does nothing if the current
-    /// timestamp is later than `before`. Returns whether the call expired the segment's last file.
+    /// Advances the retention of a segment's gone files. Files that already have a timestamp expire, and newly gone
+    /// files get a timestamp.
+    ///
+    /// Does nothing if the existing timestamp is later than `before`. Returns whether this call expired the segment's
+    /// last file.
     fn advance_stamp(&mut self, corpus: CorpusId, segment: SegmentOrdinal, before: Timestamp) -> bool {
         let gone: BTreeSet<_> = self.gone_of(corpus, segment).collect();
         if gone.is_empty() {

@@ -13,7 +13,7 @@ use crate::{Backoff, Event, ListingResult, Rejection, Work};
 type Result<T> = std::result::Result<T, Rejection>;
 
 impl Model {
-    /// Returns the work of a live lease that may add files.
+    /// Returns a lease's work. Fails unless the lease is live and belongs to a listing or a look-up.
     fn listing_work(&self, lease: LeaseId) -> Result<Work> {
         match &self.leases.get(&lease).ok_or(Rejection::LeaseNotLive)?.work {
             work @ (Work::List { .. } | Work::ListRange { .. } | Work::LookUp { .. }) => Ok(work.clone()),
@@ -117,7 +117,8 @@ impl CorpusRow {
         })
     }
 
-    /// Adds the cost of a successful job, and completes the full listing if no range is pending.
+    /// Adds a successful job's duration to the cost of the full listing. Completes the listing if no key range is
+    /// pending.
     fn advance(&mut self, cost_ms: u64, now: Timestamp) -> bool {
         self.discovery.running_cost_ms = self.discovery.running_cost_ms.saturating_add(cost_ms);
         if self.has_pending_ranges() {

@@ -68,7 +68,8 @@ impl CorpusBacklog {
         Self::deferring(state, now, id, corpus, &Selectivity::default())
     }
 
-    /// Like [`Self::new`], but defers the sweeps of weak rulesets, for which the content index excludes few files.
+    /// Like [`Self::new`], but defers the sweeps of weak rulesets. A ruleset is weak if the content index lets it skip
+    /// only a few files.
     fn deferring(state: &State, now: Timestamp, id: CorpusId, corpus: &Corpus, selectivity: &Selectivity) -> Self {
         let mut pending = Self {
             corpus: id,
@@ -123,8 +124,8 @@ impl CorpusBacklog {
         pending
     }
 
-    /// Adds the pending sweep segments of weak rulesets. While any other sweep is pending, the segments that have a
-    /// content index are demoted to the background class.
+    /// Adds the segments that weak rulesets still need to sweep. If any other sweep is pending, segments with a content
+    /// index are demoted to the background class.
     fn add_weak_sweep(&mut self, mut segments: RoaringBitmap, corpus: &Corpus) {
         if !segments.is_empty() && !self.class_mut(WorkClass::Sweep).is_empty() {
             let deferred = &segments & corpus.index.at_least(0);
@@ -176,7 +177,7 @@ impl CorpusBacklog {
 struct Cursor {
     /// The next ordinal to examine among the regular segments.
     ordinal: u32,
-    /// The next index to examine among the segments that go last.
+    /// The next index to examine in `CorpusBacklog::last`, which lists the segments that a sweep scans last.
     last: usize,
 }
 
@@ -190,7 +191,7 @@ pub(super) struct Candidates<'a> {
     backlog: &'a mut CorpusBacklog,
     cursors: [Cursor; CLASSES],
     next: [Option<SegmentOrdinal>; CLASSES],
-    /// Whether to hide the corpus from the worker whose slot is being filled.
+    /// Whether to skip this corpus when choosing a job for the current worker.
     pub(super) is_hidden: bool,
 }
 

@@ -7,8 +7,8 @@ use types::{CorpusId, FileOrdinal, LeaseId, RulesetId, SegmentDescriptor, Segmen
 use super::State;
 use crate::{Event, ScanDone, Work, coverage::ArchiveRescan};
 
-/// The error for a result that ignores the corpus's archive setting, as workers of older releases do. The text is
-/// replicated state, so it must not change.
+/// The error for a scan result that does not follow the corpus's archive setting. Workers from older releases ignore
+/// that setting. The text is stored in the replicated state, so it must not change.
 pub(super) const WRONG_SETTING: &str = "the worker did not follow the corpus's archive setting; upgrade the worker";
 
 impl State {
@@ -43,10 +43,11 @@ impl State {
         scans.collect()
     }
 
-    /// Ends each running scan whose archive rescan covers more files now than in `before`.
+    /// Ends a hunt's running scans if they have gained archives to rescan. `before` holds each scan's previous set of
+    /// archives.
     ///
-    /// The worker does not know about the added files. Its result would mark the rescan as complete although those
-    /// files were never scanned.
+    /// The worker does not know about the added archives. Its result would mark the rescan as complete although they
+    /// were never scanned.
     pub(super) fn end_widened_scans(
         &mut self,
         hunt: (CorpusId, RulesetId),

@@ -47,8 +47,8 @@ impl Growth {
     }
 }
 
-/// Starts a move for each pinned tenant that is on the wrong cell. A pinned tenant stays on the wrong cell if its first
-/// move was aborted.
+/// Starts a move for each pinned tenant that is on the wrong cell. This happens if an earlier move to the pinned cell
+/// was aborted.
 pub(super) fn follow_pins(placement: &mut Placement, file: &SiteFile, survey: &Survey, now_ms: u64) {
     let misplaced = placement.tenants.iter().filter_map(|(tenant, placed)| {
         let pin = placed.pinned_to.as_ref().filter(|pin| **pin != placed.cell && survey.cells.contains_key(*pin))?;

@@ -1,4 +1,5 @@
-//! Decides which clusters may join the site, and which site the cells belong to.
+//! Decides which clusters may join the site as cells. Also recovers the site's ID from the cells that have already
+//! joined.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,7 @@
-//! Drives one move from its opening to its outcome.
+//! Runs one tenant move from start to finish.
 //!
-//! Each attempt reads both cells, lets [`decide`] choose an action, and performs it. After a failure it starts over.
+//! Each attempt reads the source and target cells, calls [`decide`] to choose an action, and performs that action.
+//! After a failure, a new attempt starts.
 
 mod cut_over;
 mod decide;
@@ -52,7 +53,7 @@ struct Observation {
 }
 
 impl Driver<'_> {
-    /// Drives the move, or stands by while another controller does, until the move is closed.
+    /// Runs the move until it ends. Waits on standby while another controller is running the move.
     pub(crate) async fn run(&self) {
         while self.stand_by().await {
             race(Box::pin(self.drive()), self.report_until_replaced()).await;

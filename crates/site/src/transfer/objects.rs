@@ -63,7 +63,8 @@ pub(super) fn key(object: &TenantObject) -> String {
     }
 }
 
-/// Returns whether workers rewrite the object: a segment's hashes or change times.
+/// Returns whether workers may overwrite the object. This is true for objects that hold a segment's hashes or change
+/// times.
 pub(super) fn is_mutable(key: &str) -> bool {
     keys::parse_manifest(key).is_some_and(|digest| keys::manifest(&digest) != key)
 }

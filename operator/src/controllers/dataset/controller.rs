@@ -153,8 +153,9 @@ async fn reconcile(
     outcome
 }
 
-/// Returns the status conditions for an error, and whether the API server rejected a write. A rejected write is worth
-/// retrying soon. Other errors do not affect the `Ready` condition.
+/// Converts an error to status conditions. Also returns whether the error is a write that the API server rejected.
+///
+/// A rejected write sets `Ready` to false and should be retried soon. Other errors leave `Ready` unchanged.
 fn failure_conditions(error: &Error) -> (Vec<ConditionUpdate>, bool) {
     let is_taken = matches!(error, Error::NameTaken { .. });
     let reason = if is_taken { reason::NAME_TAKEN } else { reason::API_REFUSED };
@@ -263,7 +264,7 @@ async fn sync(
     Ok((status, updates, Outcome::After(wait.min(until_build.unwrap_or(wait)))))
 }
 
-/// Returns the first pod that the StatefulSet should have but does not.
+/// Returns the name of the StatefulSet's first missing pod.
 fn missing_server(ctx: &Context, (namespace, name): &(String, String), pods: &[Arc<Pod>]) -> Option<String> {
     let set = ctx.children.stateful_sets.get(namespace, &names::servers(name))?;
     let wanted = set.spec.as_ref()?.replicas.filter(|_| set.metadata.deletion_timestamp.is_none())?;

@@ -94,7 +94,8 @@ async fn report_scaling(ctx: &Context, orchestrator: &Orchestrator, before: Opti
     }
 }
 
-/// Executes a step. Returns the new status if the step changes it, and whether anything was done.
+/// Executes a step. Returns the new status and a flag that is true if the step did anything. The status is `None` if it
+/// is unchanged.
 pub(crate) async fn step(
     ctx: &Context,
     dialer: &Dialer,
@@ -295,7 +296,7 @@ async fn find_backup(
     Err(remedy(last.message()))
 }
 
-/// Makes the pod `first` restore the backup that `url` refers to. Returns the backup's full URL.
+/// Restores the backup at `url` on the member that `first` is connected to. Returns the backup's full URL.
 async fn restore(
     first: &mut MemberClient,
     orchestrator: &Orchestrator,

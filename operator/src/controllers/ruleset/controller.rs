@@ -46,7 +46,7 @@ const FINALIZER: &str = "dragnet.dev/retire";
 const PENDING_REQUEUE_DELAY: Duration = Duration::from_secs(2);
 /// Requeue delay while waiting for a missing dependency that the operator does not watch.
 const MISSING_REQUEUE_DELAY: Duration = Duration::from_secs(15);
-/// Requeue delay while other rules of the namespace are being compiled.
+/// Requeue delay while another ruleset in the namespace is being compiled.
 const SLOT_BUSY_REQUEUE_DELAY: Duration = Duration::from_secs(10);
 
 /// State shared by all reconciles.

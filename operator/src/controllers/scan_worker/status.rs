@@ -25,7 +25,7 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) sessions: Option<(i32, i64)>,
     pub(crate) backlog: Option<i64>,
     pub(crate) recommendation: Option<Recommendation>,
-    /// Field manager that set the number of pods manually, if autoscaling is keeping that number.
+    /// The field manager that manually set the replica count. Set only while the autoscaler preserves that count.
     pub(crate) scaled_by: Option<&'a str>,
     /// References that could not be resolved.
     pub(crate) unresolved: Vec<Unresolved>,

@@ -22,8 +22,8 @@ const MAX_CORPORA: usize = 64;
 const FILES_PER_SECOND: u32 = 5_000;
 const SMALL_SEGMENTS_PER_SECOND: u32 = 400;
 const BYTES_PER_SECOND: u64 = 1 << 30;
-/// Extra time that a worker gets beyond a rule test's time limit, to compile thousands of rules and finish its last
-/// files.
+/// Extra time that is added to a rule test's time limit. It lets the worker compile thousands of rules and finish
+/// scanning its last files.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(crate) struct Service(pub(crate) Arc<Node>);

@@ -23,10 +23,10 @@ pub(super) fn missing<'a>(events: &[&'a str]) -> Vec<&'a str> {
     COUNTS.with_borrow(|counts| events.iter().copied().filter(|event| !counts.contains_key(*event)).collect())
 }
 
-/// Runs seeds until each of the events has occurred.
+/// Runs the simulation with successive seeds until every event in `events` has occurred.
 ///
 /// # Panics
-/// If the usual seeds are not enough.
+/// Panics if an event is still missing after `SEEDS` seeds.
 pub(super) fn assert_all_occur(events: &[&'static str]) {
     assert_all_occur_in(|_| true, events);
 }

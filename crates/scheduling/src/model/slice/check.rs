@@ -38,10 +38,11 @@ impl SliceCheck {
         matches!(command, Command::Compaction(CompactionCommand::Settle { result: CompactionResult::Done { .. }, .. }))
     }
 
-    /// Replays a command on the slice and on its model. Returns a description if their events differ.
+    /// Replays a command on the slice and on its reference model. If they produce different events, returns a
+    /// description of the difference.
     ///
-    /// `events` holds the events that the command produced in the whole state. `whole` is that state after the
-    /// command's log entry.
+    /// `whole` is the whole state after the command's log entry was applied. `events` holds the events that the command
+    /// produced in that state.
     pub fn apply(&mut self, stamp: Stamp, command: &Command, events: &[Event], whole: &State) -> Option<String> {
         let command = match self.slice {
             Slice::WHOLE => command.clone(),
@@ -89,7 +90,8 @@ fn comparable(corpus: &Corpus) -> Corpus {
     corpus
 }
 
-/// Describes the parts in which a slice of the whole state differs from the slice that was replayed on its own.
+/// Compares two copies of a slice, and names the parts that differ. `whole` was extracted from the whole state.
+/// `replayed` was computed by replaying commands on the slice alone.
 fn diverging_parts(whole: &State, replayed: &State) -> Vec<String> {
     let mut parts = Vec::new();
     for (id, corpus) in whole.corpora() {

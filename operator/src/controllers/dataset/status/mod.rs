@@ -33,13 +33,13 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) topology_epoch: Option<u64>,
     /// Kubernetes' reason why server pods do not start.
     pub(crate) problem: Option<&'a str>,
-    /// Kubernetes' reason why the pods of a running build do not start.
+    /// The reason why the current build's pods cannot start, as reported by Kubernetes.
     pub(crate) build_problem: Option<&'a str>,
     /// Errors of servers that failed to switch, by pod name.
     pub(crate) switch_errors: &'a BTreeMap<String, String>,
     /// Whether an operator upgrade changed the pod template and the update is queued.
     pub(crate) staged: bool,
-    /// Reason and message of a change to the server pods that is in progress.
+    /// The reason and message to report while the server pods are being changed.
     pub(crate) in_progress: Option<(&'static str, &'static str)>,
     /// The API server's reason why the volumes cannot be expanded.
     pub(crate) resize_error: Option<&'a str>,
@@ -109,8 +109,8 @@ fn server_status(server: &Server) -> ServerStatus {
     }
 }
 
-/// Sums a value over one server per shard. Returns `None` unless every shard has a server that serves `version` and
-/// reports the value.
+/// Sums a value across shards, taking each shard's value from one of its servers. Returns `None` unless every shard has
+/// a server that serves `version` and reports the value.
 fn sum(
     servers: &[Server],
     version: Option<&str>,
@@ -276,7 +276,8 @@ fn rejected_version<'a>(inputs: &'a StatusInputs<'_>) -> Option<&'a BadVersion> 
     inputs.decision.bad.iter().find(|bad| bad.version == wanted)
 }
 
-/// Returns the condition reason for a Kubernetes error, and the error with a hint about the field to check.
+/// Returns a status condition's reason and message for a Kubernetes error. The message includes a hint about which
+/// field to check.
 fn explain_problem(inputs: &StatusInputs<'_>, cause: &str) -> (&'static str, String) {
     let BatchDatasetSpec { versions, source, volume, .. } = inputs.spec;
     let secret = |location: &StorageLocation| location.credentials_secret.as_ref().map(|secret| secret.name.clone());
@@ -289,8 +290,8 @@ fn explain_problem(inputs: &StatusInputs<'_>, cause: &str) -> (&'static str, Str
     (pods::problem_reason(cause), format!("{cause}{remedy}"))
 }
 
-/// Returns a message suffix that names a server which delays the rollout, or an empty string if there is none. A server
-/// delays the rollout while it is terminating, unresponsive or not ready.
+/// Returns a message suffix that names a blocking server, or an empty string if there is none. A server blocks the
+/// rollout while it is terminating, unresponsive or not ready.
 fn blocking_server(inputs: &StatusInputs<'_>) -> String {
     let deleted = inputs.servers.iter().find_map(|server| match server {
         Server { terminating: true, pod, .. } => Some(format!("; waiting for {pod}, which is being replaced")),

@@ -33,8 +33,8 @@ pub(crate) struct Candidate {
     pub(crate) dataset: String,
     /// Name of the BatchDataset that is tested as a replacement for `dataset`.
     pub(crate) name: String,
-    /// The replacement dataset, formatted as for the worker's `--kv` flag. The value uses `name` rather than `dataset`
-    /// as the dataset's name.
+    /// The value of the worker's `--kv` flag for the replacement dataset. The dataset name in this value is `name`, not
+    /// `dataset`.
     pub(crate) source: String,
     pub(crate) access: Option<DatasetAccess>,
 }

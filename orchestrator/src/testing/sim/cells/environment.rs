@@ -1,4 +1,4 @@
-//! The clock and the site's storage, as controllers and routers see them.
+//! The simulated clock and site storage that controllers and routers use.
 
 use std::{collections::BTreeMap, sync::Mutex, time::Duration};
 

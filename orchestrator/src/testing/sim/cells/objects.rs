@@ -18,8 +18,8 @@ pub(super) struct Objects {
     uncommitted: BTreeMap<(usize, LeaseId), Vec<(String, u64)>>,
     /// The newest generation of each object that a committed job wrote.
     committed: BTreeMap<String, u64>,
-    /// The storage keys of committed rule failure objects, indexed by the part of the key before the lease ID. The
-    /// state does not record the lease ID, so the full key cannot be derived.
+    /// The storage keys of committed objects that list rule failures. Each key is indexed by its prefix before the
+    /// lease ID. The full key cannot be derived from the state, which does not record the lease ID.
     rule_failures: BTreeMap<String, String>,
 }
 

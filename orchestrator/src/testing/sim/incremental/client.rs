@@ -1,4 +1,5 @@
-//! Changes the corpus's files, sends their events, and keeps the hunt and its retention running.
+//! A simulated client that changes the corpus's files and sends change events. It also keeps the hunt running and
+//! expires the records of deleted files.
 
 use std::{sync::Arc, time::Duration};
 
@@ -51,7 +52,8 @@ pub(in crate::testing::sim) async fn run(cluster: Arc<Cluster>, bucket: Arc<Buck
 }
 
 impl Contents {
-    /// Creates, replaces or deletes a file, and returns its key. Occasionally also loses all catalogs.
+    /// Creates, replaces or deletes a file, and returns its key. Occasionally also deletes all catalogs to simulate
+    /// data loss.
     fn change(&mut self, rng: &mut Rng) -> Vec<u8> {
         let key = format!("{:02}", rng.below(KEYS)).into_bytes();
         if rng.one_in(4) {
@@ -67,7 +69,7 @@ impl Contents {
     }
 }
 
-/// Sends an event after `delay`, and retries like a webhook's sender.
+/// Sends a change event after `delay`. Retries on failure, as a real webhook sender would.
 async fn notify(cluster: Arc<Cluster>, bucket: Arc<Bucket>, key: Vec<u8>, delay: Duration) {
     let current = || lock(&bucket.0).files.get(&key).copied();
     let original = current();

@@ -6,7 +6,8 @@ use anyhow::{Context as _, Result};
 use authoring::examples::files;
 pub use authoring::examples::{masked, unmasked};
 
-/// Writes all examples in the layout of `examples`. Overwrites existing files.
+/// Writes all examples to `dir`, with the same layout as the repository's `examples` directory. Overwrites existing
+/// files.
 pub fn write_all(dir: &Path) -> Result<()> {
     write("", dir)
 }

@@ -20,14 +20,15 @@ use crate::{
     server::Router,
 };
 
-/// Maximum time that a call waits for a moving tenant to switch cells. After that, the client is told to retry. This is
-/// longer than the base limit of 2 s for which a move may freeze a tenant.
+/// Maximum time that a call waits for a moving tenant to switch cells. After that, the client is told to retry.
+///
+/// A move freezes the tenant, with a base time limit of 2 s. This wait is longer than that limit.
 pub(crate) const HOLD: Duration = Duration::from_secs(3);
-/// Maximum time that a call waits for a moving tenant if clients do not retry that call. This is shorter than the
+/// Maximum time to wait for a moving tenant. Applies only to calls that clients do not retry. It is shorter than the
 /// client's 10 s timeout for reading tables.
 pub(crate) const LONG_HOLD: Duration = Duration::from_secs(9);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-/// Interval at which a call that waits for a moving tenant checks whether another cell now serves the tenant.
+/// Poll interval while a call waits for a tenant to move. Each poll checks whether another cell now serves the tenant.
 const RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(500);
 const PLACE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -25,10 +25,12 @@ use crate::{ApiError, ErrorCode, login::Grant};
 const MAX_CLIENTS: usize = 128;
 /// The trust domain in users' identities if the cluster does not use certificates.
 const LOCAL_DOMAIN: &str = "local";
-/// Minimum Raft log format version that the leader must support. The version identifies the releases that honor the
-/// `dragnet-caller` header, which names the user behind a request.
+/// Minimum Raft log format that the leader must support.
+///
+/// Releases that support this format also honor the `dragnet-caller` header. That header names the user on whose behalf
+/// a request is made.
 const FORWARDING_FORMAT: u32 = 8;
-/// Time for which the server caches a successful check that the leader's release can enforce users' roles.
+/// How long to cache a successful release check. The check verifies that the leader's release can enforce user roles.
 const RELEASE_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const ROUTER_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 const RELEASE_CHECK_TIMEOUT: Duration = Duration::from_secs(10);

@@ -49,7 +49,7 @@ impl Database {
         Ok(Self(connection))
     }
 
-    /// Runs the statements to completion, and returns the number that the first one selects.
+    /// Runs the statements to completion. The first statement must select an integer, which is returned.
     pub(super) fn run(&self, statements: &[String]) -> Result<u64> {
         let (first, others) = statements.split_first().context("a query has no statements")?;
         let total: i64 = self.0.query_row(first, [], |row| row.get(0))?;

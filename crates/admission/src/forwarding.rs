@@ -117,7 +117,7 @@ impl Caller {
         if let Self::Forwarded(caller) = self { &caller.peer } else { self }
     }
 
-    /// Returns the value of [`CALLER_METADATA`] with which a router forwards this caller's calls.
+    /// Encodes this caller as a [`CALLER_METADATA`] value. A router attaches the value to each call that it forwards.
     pub fn to_metadata(&self) -> Result<AsciiMetadataValue, Status> {
         let name = match self {
             Self::Certified(caller) if caller.identity.role.is_program() => return Err(not_a_user(&caller.identity)),

@@ -167,8 +167,8 @@ impl Engine {
     }
 }
 
-/// Returns each destination's generation number and the values that its tasks watch for new work. Omits the
-/// destinations of tenants that this cell does not serve.
+/// Returns each destination's generation number and `Signal`. Delivery tasks watch the signal to detect new work. Skips
+/// tenants that this cell does not serve.
 fn signals(state: &State) -> BTreeMap<DestinationKey, (u64, Signal)> {
     let served = state.destinations().filter(|(key, _)| state.check_write(&key.tenant).is_ok());
     let signals = served.filter_map(|(key, destination)| {

@@ -14,7 +14,7 @@ pub struct Status {
     pub failed: u64,
     /// Outbox entries that the leader has not read yet. Their alerts are not included in `pending`.
     pub uncounted_entries: u64,
-    /// The time of the oldest scan result whose alerts are not all handled.
+    /// The time of the oldest scan result that still has pending alerts.
     pub oldest_pending: Option<Timestamp>,
     /// The time at which an alert was last delivered.
     pub last_success: Option<Timestamp>,

@@ -95,7 +95,9 @@ impl Builder {
     }
 }
 
-/// Records every 4-gram of `content` in `tiers`, by setting the flag of the gram's tier at the gram's bitmap positions.
+/// Records every 4-gram of `content` in `tiers`. Each 4-gram maps to a tier and to positions in the bitmap. The flag
+/// for that tier is set at those positions.
+///
 /// Returns `false` if the deadline passes first.
 fn mark(content: &[u8], tiers: &mut [u8], is_expired: &dyn Fn() -> bool) -> bool {
     let bits = tiers.len();

@@ -28,7 +28,8 @@ pub struct Message {
     pub text: String,
 }
 
-/// Returns the variables that a ruleset is checked with: the built-in ones with empty values, and `definitions`.
+/// Returns the external variables to use when checking a ruleset. These are the built-in variables, set to empty
+/// values, and the variables in `definitions`.
 pub fn variables(definitions: &[Definition]) -> Vec<(String, Variable)> {
     let built_in = EXTERNALS.iter().map(|external| {
         let value = match external.kind {

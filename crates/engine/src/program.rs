@@ -3,7 +3,7 @@
 //! ```text
 //! file ──prefilter──► no candidates: nothing to report
 //!                     a few: small programs compiled on demand, and one for the hot units
-//!                     many: the full program, or one program for them until the full program is compiled
+//!                     many: the full program; until it is compiled, one program with all the candidates
 //! ```
 
 use std::{collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
@@ -24,11 +24,13 @@ use crate::{
     self_check::SelfCheck,
 };
 
-/// If more than this many units pass the prefilter for a file, not counting hot units, the program of all units is
-/// faster than small programs, once it is compiled.
+/// Maximum number of candidate units to run as small programs once the full program is compiled. With more candidates,
+/// the full program is faster.
+///
+/// A candidate is a unit that passes the prefilter for a file. Hot units are not counted.
 const MAX_CANDIDATES: usize = 16;
-/// If more than 1 in `FULL_SCAN_RATIO` units pass the prefilter for a file, not counting hot units, running the program
-/// of all units is faster than running small programs.
+/// Threshold for running the full program, relative to the total number of units. If more than 1 in `FULL_SCAN_RATIO`
+/// units are candidates, the full program is faster than small programs. Hot units do not count as candidates.
 const FULL_SCAN_RATIO: usize = 4;
 
 /// The units of one ruleset.
@@ -42,7 +44,8 @@ pub struct ProgramPart {
 /// The prefilter mode.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub enum PrefilterMode {
-    /// Use the prefilter. As a self-check, about 1% of the time is spent on also scanning files with all units.
+    /// Use the prefilter. As a self-check, some files are also scanned with all units. These checks take about 1% of
+    /// the time.
     #[default]
     Paced,
     /// Use the prefilter. As a self-check, 1 in N files is also scanned with all units, where N is `check_every`.

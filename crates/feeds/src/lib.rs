@@ -6,7 +6,7 @@
 //!  URL ────────────┘
 //! ```
 //!
-//! This crate neither compiles rules nor opens archives. The orchestrator sends both to a worker.
+//! This crate neither compiles rules nor opens archives. The orchestrator delegates both tasks to a worker.
 
 mod download;
 mod error;

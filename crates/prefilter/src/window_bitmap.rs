@@ -40,8 +40,10 @@ pub(crate) const WILDCARD: u8 = b'A';
 /// Common padding bytes, which the bitmap should reject. A false positive on such a byte would make the search stop at
 /// every position in a run of padding.
 const PADDING_BYTES: [u8; 3] = [0, 0xff, b' '];
-/// Maximum number of hash seeds to try when building the bitmap. A seed is accepted if the bitmap rejects runs of
-/// padding bytes. No seed can achieve that if a literal's window itself consists of padding.
+/// Maximum number of hash seeds to try when building the bitmap.
+///
+/// The search stops at the first seed for which runs of padding bytes do not match. No such seed exists if a literal's
+/// window consists of padding.
 const SEEDS: u32 = 3;
 
 #[derive(Debug)]

@@ -89,7 +89,8 @@ pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     artifact
 }
 
-/// Returns the origin of each rule from a shared file, keyed by namespace and rule name.
+/// Returns the origins of the rules that are defined in `shared` files. Each origin is keyed by namespace and rule
+/// name.
 fn rule_origins<'a>(
     source: &'a LoadedSource,
     shared: &BTreeSet<&str>,

@@ -232,8 +232,8 @@ pub fn mentions(text: &str, words: &[&str]) -> bool {
     words.iter().any(|word| occurrences(text, word).next().is_some())
 }
 
-/// Returns the rule and pattern names of all patterns with the `xor` modifier. Anonymous patterns are included only if
-/// every anonymous pattern in the rule has the modifier.
+/// Returns a `(rule name, pattern name)` pair for each pattern with the `xor` modifier. A rule's anonymous patterns are
+/// included only if all of them have the modifier.
 pub fn xor_patterns(text: &str) -> BTreeSet<(&str, &str)> {
     let (mut with, mut without) = (BTreeSet::new(), BTreeSet::new());
     if !mentions(text, &["xor"]) {

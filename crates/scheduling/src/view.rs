@@ -52,7 +52,7 @@ pub struct HuntView {
     pub listing_error: Option<String>,
     pub started_at: Timestamp,
     pub caught_up_at: Option<Timestamp>,
-    /// None of the ruleset's current results in this corpus is older than this time.
+    /// A lower bound on the timestamps of the ruleset's current results in this corpus.
     pub results_since: Timestamp,
 }
 
@@ -275,7 +275,8 @@ impl State {
         })
     }
 
-    /// Sums the rule failures of all hunts at their current version, optionally for one tenant.
+    /// Sums the rule failures of all hunts that use the current version of their ruleset. If `tenant` is given, counts
+    /// only that tenant's hunts.
     pub fn rule_failures(&self, tenant: Option<&Tenant>) -> RuleFailures {
         let mut rule_failures = RuleFailures::default();
         for (corpus, _) in self.corpora().filter(|(_, corpus)| tenant.is_none_or(|own| corpus.key.tenant == *own)) {
@@ -326,7 +327,7 @@ impl State {
         corpora.map(|(_, corpus)| corpus.scan_jobs()).sum()
     }
 
-    /// Counts running jobs, and the pending segments of the tenants whose jobs may start.
+    /// Counts running jobs and pending segments. Pending segments count only if their tenant may start jobs.
     pub fn backlog(&self) -> Backlog {
         let mut backlog = Backlog::default();
         for (id, corpus) in self.corpora() {

@@ -15,9 +15,9 @@ pub trait Cells: Send + Sync {
     fn cell(&self, name: &Name) -> Result<Arc<dyn Cell>, Status>;
 }
 
-/// A client of one cell's `Tenancies` service, whose definition documents the calls.
+/// A client of one cell's `Tenancies` service. See the service's Protobuf definition for details of each call.
 ///
-/// An implementation finds the leader and limits the duration of each call. A call that fails may have taken effect.
+/// Implementations must find the leader and apply a timeout to each call. A failed call may still have taken effect.
 pub trait Cell: Send + Sync {
     fn join_site(&self, request: v1::JoinSiteRequest) -> Reply<'_, ()>;
     fn list_tenancies(&self, request: v1::ListTenanciesRequest) -> Reply<'_, v1::ListTenanciesResponse>;

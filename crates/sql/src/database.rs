@@ -46,7 +46,8 @@ impl Reads {
     }
 }
 
-/// Extends the members' schema with the data from object storage: `exceptions.name` and the `findings` table.
+/// Adds the `exceptions.name` column and the `findings` table to the schema reported by the cluster. The data for both
+/// comes from object storage.
 pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
     let column = |name: &str, integer| v1::Column { name: name.to_owned(), integer };
     if let Some(exceptions) = tables.iter_mut().find(|table| table.name == "exceptions") {
@@ -127,11 +128,11 @@ impl Database {
         self.compiled_reads(query)
     }
 
-    /// Extracts the tables and columns that a query reads from its bytecode (<https://sqlite.org/opcode.html>). The
-    /// bytecode does not depend on the tables' rows.
+    /// Returns the tables and columns that a query reads. They are found in the query's bytecode
+    /// (<https://sqlite.org/opcode.html>), which does not depend on the tables' rows.
     ///
     /// SQLite's authorizer callback is not enough, because it misses USING and NATURAL joins. It also reports some
-    /// table names with the query's spelling instead of the schema's.
+    /// table names as they are spelled in the query rather than in the schema.
     fn compiled_reads(&self, query: &str) -> Result<Reads> {
         let mut explain = self.connection.prepare(&format!("explain {}", skip_blank(query)))?;
         let program = explain
@@ -253,7 +254,8 @@ impl Database {
         Ok(transaction.commit()?)
     }
 
-    /// Returns the manifests that rows of `exceptions` refer to, and prepares for [`Database::set_exception_names`].
+    /// Returns the digests of the manifests referenced by the `exceptions` table. Also indexes that table for
+    /// [`Database::set_exception_names`].
     pub(crate) fn exception_manifests(&self) -> Result<BTreeSet<Digest>> {
         self.index_exceptions()?;
         let mut select =
@@ -280,7 +282,8 @@ impl Database {
         Ok(self.connection.execute_batch("create index exceptions_by_manifest on exceptions (manifest, file)")?)
     }
 
-    /// Fills in the names of the exceptions in one segment. `key_of` returns a file's path by its index in the segment.
+    /// Fills in the file names in the `exceptions` table for one segment. `key_of` maps a file's index in the segment
+    /// to its path.
     pub(crate) fn set_exception_names<'a>(
         &mut self,
         manifest: &Digest,

@@ -195,7 +195,8 @@ fn open_source(path: &Path) -> io::Result<File> {
     File::options().read(true).custom_flags(nix::libc::O_NOATIME).open(path).or_else(|_| File::open(path))
 }
 
-/// Copies a file with default permissions instead of the source's, so that all objects are equally readable.
+/// Copies a file's content but not its permissions. The copy gets the default permissions, so the same users can read
+/// every object.
 fn copy(file: &Path, staged: &Path) -> io::Result<u64> {
     io::copy(&mut open_source(file)?, &mut File::create(staged)?)
 }

@@ -95,7 +95,7 @@ stringData: {{AWS_ACCESS_KEY_ID: {S3_ACCESS_KEY}, AWS_SECRET_ACCESS_KEY: {S3_SEC
     )
 }
 
-/// Returns the object storage settings for the S3 prefix `dir` of the test in `namespace`, as a YAML flow mapping.
+/// Returns a test's object storage settings as a YAML flow mapping. The S3 prefix is `{namespace}/{dir}`.
 #[must_use]
 pub fn storage(namespace: &str, dir: &str) -> String {
     format!("{{url: 's3://dragnet/{namespace}/{dir}', {}}}", s3_connection("s3"))
@@ -202,8 +202,8 @@ rule numbered {
   condition: $number
 }";
 
-/// Writes `count` deterministic files of about `kilobytes` KiB each, and marks every tenth. Returns the number of
-/// marked files.
+/// Writes `count` deterministic files of about `kilobytes` KiB each. Every tenth file contains a marker string.
+/// Returns the number of files with the marker.
 ///
 /// # Errors
 /// If a file cannot be written.

@@ -18,9 +18,9 @@ pub const ARCHIVE_FORMATS_VERSION: u32 = 1;
 /// A file inside an archive.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 pub struct Member {
-    /// The member's name in each nested archive, outermost first. Never empty.
+    /// The path to the member, with one name per level of archive nesting, outermost first. Never empty.
     ///
-    /// Names are untrusted text. They need not be unique or valid paths.
+    /// Names are untrusted text. They may be duplicated, and may not be valid paths.
     pub path: Vec<String>,
     /// Unpacked size in bytes.
     pub size: u64,
@@ -78,7 +78,7 @@ pub enum ArchiveProblem {
     MemoryLimit,
     /// The scan timeout for the outermost archive has expired.
     TimeLimit,
-    /// The members have more findings than can be reported for one stored file.
+    /// The archive's members together exceed the limit on findings for one stored file.
     FindingsLimit,
     /// The engine failed on a member.
     ScanFailed,
@@ -158,7 +158,7 @@ pub struct Unopened {
     pub problem: ArchiveProblem,
     /// See [`Member::path`]. Empty if the problem concerns the stored file as a whole.
     pub member: Vec<String>,
-    /// A short explanation for people, which may be empty. It never contains a password.
+    /// A short, human-readable explanation. It may be empty, and never contains a password.
     pub detail: String,
 }
 

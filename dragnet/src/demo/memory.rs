@@ -18,7 +18,8 @@ pub(super) struct MemoryTracker {
 
 #[derive(Debug, Default)]
 struct State {
-    /// For each program, the highest peak memory of any one process, and the largest number of concurrent processes.
+    /// Two values for each program: the peak memory of its largest process, and its highest number of concurrent
+    /// processes.
     by_program: BTreeMap<&'static str, (u64, usize)>,
     /// An upper bound on total memory use. Each sample adds up the peaks of all running processes; this is the largest
     /// sum.
@@ -57,8 +58,8 @@ impl MemoryTracker {
         }
     }
 
-    /// Returns, for each program, the highest peak memory of any one process and the largest number of concurrent
-    /// processes.
+    /// Returns two values for each program: the peak memory of its largest process, and its highest number of
+    /// concurrent processes.
     pub(super) fn by_program(&self) -> BTreeMap<&'static str, (u64, usize)> {
         self.state.borrow().by_program.clone()
     }

@@ -307,8 +307,8 @@ mod tests {
         assert!(broken.contains("Secret a/b"), "{broken}");
     }
 
-    /// Returns whether a client with a certificate from one CA can connect to a member with a certificate from the
-    /// other.
+    /// Returns whether a client can connect to a member. The CA `caller` issues the client's certificate, and the CA
+    /// `member` issues the member's.
     async fn can_connect(caller: &Authority, member: &Authority) -> bool {
         let credentials = |authority: &Authority, identity: &str| {
             let issued = authority.issue(&identity.parse().unwrap(), Timestamp::now(), LIFETIME).unwrap();

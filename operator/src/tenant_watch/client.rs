@@ -26,16 +26,17 @@ use crate::runtime::{
 
 /// Request timeout, longer than a leader election. A reconcile that times out is retried with backoff.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(8);
-/// Request timeout after a recent failure, so that 1,000 rulesets do not each wait for the full timeout in turn.
+/// Request timeout to use after a recent failure. Without it, the requests for 1,000 rulesets would each wait for the
+/// full timeout, one after another.
 const SHORT_REQUEST_TIMEOUT: Duration = Duration::from_millis(500);
 const RECENT_FAILURE_WINDOW: Duration = Duration::from_secs(10);
-/// Lifetime of the cached ruleset list. The cache reduces 1,000 concurrent reconciles to one request per second.
+/// Lifetime of the cached ruleset list. With the cache, 1,000 concurrent reconciles make only one request per second.
 const RULESET_CACHE_TTL: Duration = Duration::from_secs(1);
 
 /// Maximum number of members in a cluster.
 const MAX_MEMBERS: i32 = 5;
 
-/// Identifies a tenant, which is a namespace, in an Orchestrator or a Site.
+/// Identifies a tenant of an Orchestrator or a Site. Each tenant is a Kubernetes namespace.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct TenantKey {
     pub(crate) namespace: String,

@@ -141,8 +141,8 @@ impl AuditLog {
         true
     }
 
-    /// Makes one last attempt to write the queued audit records. Includes summaries of the denied calls that so far
-    /// were only counted.
+    /// Makes one last attempt to write the queued audit records. Also writes summaries of denied calls that have been
+    /// counted but not yet recorded.
     pub(crate) async fn flush(&self) {
         self.backlog().close_all_windows();
         // A failure is tolerable, because the records were already written to this process's log output.

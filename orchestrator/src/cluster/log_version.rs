@@ -26,7 +26,7 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 const OPTIONAL_FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Log format required for results that list failed rules.
 const RULE_FAILURES_FORMAT: u32 = 2;
-/// Log format required for results that give reasons for unreadable files.
+/// Minimum log format in which a scan result can record why a file was unreadable.
 const REASONS_FORMAT: u32 = 6;
 /// Interval between polls of the members' supported log formats. Any member may be upgraded or rolled back at any time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

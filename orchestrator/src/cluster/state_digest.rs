@@ -13,7 +13,7 @@ use types::Digest;
 
 use crate::raft::codec;
 
-/// Threshold for rate limiting. If computing the state digest takes no longer than this, no pause follows.
+/// Longest time that a digest computation may take without triggering the rate limit.
 const UNTHROTTLED_DURATION: Duration = Duration::from_millis(50);
 /// Length of the pause after a slow digest computation, as a multiple of the time that the computation took.
 const COOLDOWN_FACTOR: u32 = 9;

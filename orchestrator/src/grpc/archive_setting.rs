@@ -25,8 +25,8 @@ pub(super) async fn resolve(
     }
 }
 
-/// Adds the name of the rejected `change` to an error message. `status` is the error for a member that cannot read the
-/// required log format.
+/// Prefixes the error message with "cannot `change`" if a member cannot read the required log format. Redirects and
+/// errors other than `FailedPrecondition` are returned unchanged.
 pub(super) fn explain(change: &str, status: Status) -> Status {
     let is_redirect = status.metadata().contains_key(protocol::LEADER_METADATA);
     if status.code() != Code::FailedPrecondition || is_redirect {

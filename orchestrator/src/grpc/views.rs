@@ -355,7 +355,7 @@ impl HuntFilter<'_> {
     }
 }
 
-/// Describes a segment's findings object, for the latest ruleset version that has finished scanning the segment.
+/// Describes a segment's findings object. Uses the latest ruleset version that has finished scanning the segment.
 pub(crate) fn findings(state: &State, storage_url: &str, result_id: ResultId) -> Option<v1::FindingsObject> {
     let (corpus_id, segment, ruleset_id) = result_id;
     let (corpus, ruleset) = (state.corpus(corpus_id)?, state.ruleset(ruleset_id)?);

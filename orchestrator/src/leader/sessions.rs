@@ -137,7 +137,7 @@ impl Sessions {
         }
     }
 
-    /// Returns the sessions without contact for longer than `limit`, except those already ending.
+    /// Returns the sessions whose last contact was more than `limit` ago. Skips sessions that are already ending.
     pub(super) fn expired(&self, now: Instant, limit: Duration) -> Vec<SessionId> {
         let expired = self.live.iter().filter(|(_, live)| now.saturating_duration_since(live.last_contact) > limit);
         expired.map(|(session, _)| *session).filter(|session| !self.ending.contains(session)).collect()

@@ -7,7 +7,8 @@ use scheduling::State;
 use super::exposition::{MetricWriter, limit_names};
 use crate::node::Node;
 
-/// The metric values of one feed, or the worst values among all feeds labelled `other`.
+/// The metric values of one feed. Feeds that share the label `other` also share one sample, which holds their worst
+/// values.
 struct Sample {
     failures: u64,
     is_blocked: bool,

@@ -112,8 +112,8 @@ fn hunts_with(state: &State, digest: Digest) -> Vec<(CorpusId, RulesetId)> {
 
 /// Returns whether a ruleset's stored units are equivalent to the units recomputed from its sources.
 ///
-/// One harmless difference is allowed: a stored unit may lack the recomputed unit's restriction to certain file types.
-/// Earlier releases stored such units.
+/// A stored unit may accept any file type even if the recomputed unit accepts only some. This difference is harmless,
+/// and occurs in units stored by earlier releases.
 fn are_equivalent(received: &[UnitSource], recomputed: &[UnitSource]) -> bool {
     let is_same = |(received, recomputed): (&UnitSource, &UnitSource)| {
         let file_types =

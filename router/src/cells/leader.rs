@@ -10,8 +10,10 @@ use tokio::{
 /// How long the router may have no contact with a leader before the cell counts as down. This is long enough for an
 /// election. It is also short enough that a read across all cells finishes within the client's 5 s timeout.
 pub(super) const DOWN_AFTER: Duration = Duration::from_secs(3);
-/// How long after the last contact with a leader the router rejects leaders with an older Raft term. Afterwards it
-/// accepts older terms, because the cell may have been restored from a backup.
+/// How long a Raft term stays valid after the last contact with a leader.
+///
+/// During this time, the router rejects leaders with an older term. Afterwards it accepts them, because the cell may
+/// have been restored from a backup.
 const TERM_VALIDITY: Duration = Duration::from_secs(1);
 
 pub(super) struct Leader(watch::Sender<State>);

@@ -11,9 +11,10 @@ use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
 /// Maximum number of distinct segment sizes (file counts) to search for. This bounds the work per listed file.
 const MAX_LENGTHS: usize = 256;
-/// Amount by which each listed file raises the limit on manifest entries to hash. The limit starts at `INITIAL_BUDGET`.
+/// Amount added to the hashing budget for each listed file. The budget limits how many manifest entries are hashed, and
+/// starts at `INITIAL_BUDGET`.
 ///
-/// The limit matters when all files have the same size. Every run of files then matches a lost segment's total size,
+/// The budget matters when all files have the same size. Every run of files then matches a lost segment's total size,
 /// and would have to be hashed.
 const BUDGET_PER_FILE: usize = 64;
 const INITIAL_BUDGET: usize = 1 << 20;
@@ -45,8 +46,9 @@ impl Rebuilder {
         Self { wanted, window: VecDeque::new(), bytes: 0, budget: INITIAL_BUDGET }
     }
 
-    /// Adds the next file that belongs to no readable manifest. If the file is the last file of a lost manifest,
-    /// returns the rebuilt manifest.
+    /// Adds the next listed file. The caller must skip files that belong to a readable manifest.
+    ///
+    /// If this file completes a lost manifest, returns the rebuilt manifest.
     pub(super) fn push(&mut self, entry: FileEntry, ctime_ns: Option<i64>) -> Option<Manifest> {
         if self.window.len() == MAX_SEGMENT_FILES {
             self.window.pop_front();

@@ -24,7 +24,7 @@ const MAX_CACHED_BYTES: usize = 48 << 20;
 /// Time after which an unused summary is evicted from a full cache.
 const MAX_UNUSED: Duration = Duration::from_secs(600);
 
-/// The keys for which a job needs to find the stored files.
+/// The file keys that a job searches for in the stored segments.
 pub(super) enum Wanted<'a> {
     Span(&'a KeySpan),
     /// Sorted keys, and the hash of each.

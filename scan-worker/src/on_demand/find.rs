@@ -18,7 +18,7 @@ use crate::{
 
 /// Number of concurrent object reads, which hides the bucket's latency.
 const CONCURRENT_READS: usize = 32;
-/// Maximum number of unreadable segments to skip while searching for a file. A higher number indicates a storage
+/// Maximum number of unreadable segments to skip while searching for a file. Exceeding this limit indicates a storage
 /// failure.
 const MAX_UNREADABLE_SEGMENTS: usize = 64;
 const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);

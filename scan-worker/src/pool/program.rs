@@ -27,7 +27,7 @@ pub struct Part {
     pub failure: OnceLock<String>,
     /// Whether the rules may use enrichment variables.
     pub uses_enrichment: bool,
-    /// Set only for a rule test, whose costs are collected here instead of in the stored statistics.
+    /// Collects the scan costs of a rule test, which are kept out of the stored statistics. `None` outside rule tests.
     pub draft_costs: Option<DraftCosts>,
 }
 

@@ -6,12 +6,12 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Total memory use in bytes above which the proxy starts to save memory. The proxy then skips comparisons for keys
-/// that the `--current` server answers, and stops batching reads from the candidate server.
+/// Soft limit on total memory use, in bytes. Above it, the proxy saves memory in two ways. It skips comparisons for
+/// keys served by the `--current` server, and it stops batching reads from the candidate server.
 const SOFT_LIMIT: usize = 64 << 20;
 
-/// Total memory use in bytes above which the proxy stops reading from clients that already have queued requests. This
-/// allows about 900,000 queued `GET` requests of about 300 bytes each.
+/// Limit on total memory use, in bytes. Above it, the proxy stops reading from clients that already have queued
+/// requests. The limit allows about 900,000 queued `GET` requests of about 300 bytes each.
 const MAX_BYTES: usize = 256 << 20;
 
 #[derive(Debug, Default)]

@@ -80,8 +80,10 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Moves reads that only the candidate server answers to the reply queue. To keep replies in order, a read moves
-    /// only after all earlier replies from the `--current` server have arrived.
+    /// Moves live reads to the reply queue. A live read is answered by the candidate server alone.
+    ///
+    /// To keep replies in order, a read is moved only after all earlier replies from the `--current` server have
+    /// arrived.
     pub(super) fn release_live_reads(&mut self) {
         // Wait for a reply boundary, so that nothing is inserted into a partly forwarded push message.
         while self.reply_scanner.framer.is_between_replies()

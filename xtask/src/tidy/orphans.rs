@@ -28,8 +28,8 @@ pub(super) fn check(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(orphans.iter().map(|file| format!("no `mod` declaration includes {}", file.display())).collect())
 }
 
-/// Returns the `sources` that no chain of `mod` declarations reaches from `roots`. The roots are the top-level files of
-/// libraries, binaries, tests and build scripts.
+/// Follows `mod` declarations from `roots`, and returns the files in `sources` that are never reached. The roots are
+/// the top-level files of libraries, binaries, tests and build scripts.
 fn orphans(roots: Vec<PathBuf>, sources: &BTreeMap<PathBuf, String>) -> Vec<&Path> {
     let mut reached = BTreeSet::new();
     let mut next: Vec<(PathBuf, bool)> = roots.into_iter().map(|root| (root, true)).collect();

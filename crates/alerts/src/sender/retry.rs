@@ -1,4 +1,4 @@
-//! Reports a failed round, and waits before the next one.
+//! Records a failed delivery attempt, and backs off before retrying.
 
 use std::{
     hash::{BuildHasher as _, RandomState},

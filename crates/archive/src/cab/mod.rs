@@ -22,7 +22,8 @@ const HEADER_BYTES: usize = 36;
 const HAS_PREVIOUS_CABINET: u16 = 1;
 const HAS_NEXT_CABINET: u16 = 2;
 const HAS_RESERVED_AREAS: u16 = 4;
-/// The lowest of the special folder numbers that mark a file as partly stored in another cabinet.
+/// The lowest reserved folder number. A file with this folder number or a higher one is partly stored in another
+/// cabinet.
 const FIRST_CONTINUED_FOLDER: u16 = 0xfffd;
 const MAX_STRING_BYTES: u64 = 1024;
 

@@ -24,7 +24,7 @@ pub struct FeedSettings {
     /// Maximum percentage of the rules that an update may remove. An update that removes more is held until a user
     /// accepts it. `None` means 50. The cluster always returns `Some`.
     pub max_loss_percent: Option<u32>,
-    /// Whether rules that do not compile are skipped, instead of rejecting the update.
+    /// Whether to skip rules that do not compile. If `false`, such a rule causes the whole update to be rejected.
     pub skip_invalid: bool,
     /// External variables, each as `NAME=VALUE`.
     pub definitions: Vec<String>,

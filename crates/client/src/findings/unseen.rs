@@ -18,7 +18,7 @@ use crate::{Error, Result};
 /// cursor marks as fully printed.
 pub struct Unseen<'a> {
     filter: &'a Filter,
-    /// A description of the filters that select which findings in each object are printed.
+    /// A description of the filters in use. They select the findings to print from each object.
     selection: String,
     objects: Streaming<v1::FindingsObject>,
     listed: HashSet<ObjectId>,

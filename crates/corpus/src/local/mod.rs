@@ -54,8 +54,8 @@ impl LocalDir {
         self.open_root().map(Root::new).map_err(|error| OpenError::Transient(error.to_string()))
     }
 
-    /// Returns whether the corpus's volume seems to be unmounted: the root directory now has no files and is not the
-    /// directory in `recorded`.
+    /// Returns whether the corpus's volume seems to be unmounted. This is the case if the root directory has no files
+    /// and differs from the directory that `recorded` identifies.
     pub(crate) fn seems_unmounted(&self, recorded: &types::Mount) -> bool {
         self.open_root().is_ok_and(|root| !mounts::is_recorded_root(&root, recorded)) && self.walk().next().is_none()
     }
@@ -164,7 +164,7 @@ fn etag(stat: &Stat) -> String {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 struct Etag {
     inode: u64,
-    /// Nanoseconds since 1970. Negative ones are written as their two's complement.
+    /// Modification time in nanoseconds since 1970. Negative values are written in two's complement.
     modified_ns: i128,
     size: u64,
 }
@@ -175,8 +175,10 @@ impl Etag {
         Self { inode: stat.st_ino, modified_ns, size: size(stat) }
     }
 
-    /// Parses an etag that the function `etag` formatted, or returns `None`. Etags are compared twice per scanned file,
-    /// and parsing the listed etag is cheaper than formatting the current one.
+    /// Parses the output of the `etag` function. Returns `None` if `text` is malformed.
+    ///
+    /// Each scanned file is compared twice with the etag from its listing. Parsing that etag is cheaper than formatting
+    /// the file's current etag.
     fn parse(text: &str) -> Option<Self> {
         let mut numbers = text.split('-').map(parse_hex);
         let (inode, modified_ns, size) = (numbers.next()??, numbers.next()??, numbers.next()??);

@@ -160,8 +160,10 @@ impl SpanWalk<'_> {
         }
     }
 
-    /// Records a directory that was not read. A directory can overlap several key ranges. To count the directory as
-    /// skipped only once, only the range that contains `prefix` counts it.
+    /// Records a directory that was not read.
+    ///
+    /// A directory can overlap several key ranges, but must be counted once. Only the range that contains `prefix`
+    /// counts it as skipped.
     fn skip_directory(&mut self, prefix: &[u8], reason: NotEntered) {
         let (summary, count) = (&mut self.listing.summary, u64::from(self.span.contains(prefix)));
         match reason {

@@ -46,7 +46,7 @@ impl Series {
     }
 }
 
-/// Cumulative counts of the keys that were sampled for comparison in one dataset, by comparison result.
+/// Cumulative comparison results for one dataset. Each field counts the sampled keys with that result.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Counts {
     pub equal: u64,

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! Numbers are `u32`, little endian. The records are read on the first lookup. Values are read one at a time at first,
-//! because an unchanged ruleset needs only a few of them, and then all at once.
+//! because an unchanged ruleset needs only a few of them. After `SINGLE_READS` reads, all values are read at once.
 
 use std::{
     collections::BTreeMap,
@@ -55,7 +55,7 @@ struct Record {
     value: Range<usize>,
     checksum: u32,
     is_used: AtomicBool,
-    /// The entry's value, if it was read individually instead of together with all other values.
+    /// Caches the entry's value when it is read on its own. Values that are read in bulk are not stored here.
     single: OnceLock<Option<Vec<u8>>>,
 }
 
@@ -108,11 +108,11 @@ impl Pack {
         self.used().filter_map(|record| Some((record.key, self.value(record)?)))
     }
 
-    /// Returns the path of this cache file (pack) if the file can be deleted.
+    /// Returns the path of this pack if the pack can be deleted.
     ///
-    /// A pack can be deleted if this run used at least 90% of its entries, because all used entries are copied to the
-    /// new pack. Examples are the pack for the previous version of an edited ruleset, and a pack without readable
-    /// entries.
+    /// All entries that this run used are copied to a new pack. The old pack is therefore obsolete if at least 90% of
+    /// its entries were used. This typically happens after a ruleset is edited. A pack with no readable entries is also
+    /// obsolete.
     pub(super) fn path_if_obsolete(&self) -> Option<&Path> {
         let Storage::File { path, .. } = &self.storage else { return None };
         (self.used().count() * 10 >= self.records().len() * 9).then_some(path)

@@ -26,8 +26,8 @@ pub struct CompiledRules {
     pub max_strings_per_rule: Option<i64>,
     #[serde(default)]
     pub strict_escape: bool,
-    /// The version of the analyzer that produced the cached rule analysis, which follows the JSON in the file. Empty if
-    /// the file has no analysis.
+    /// The version of the analyzer that produced the cached rule analysis. The analysis itself is stored after the
+    /// JSON. Empty if the file has no analysis.
     #[serde(default)]
     analyzer: String,
 }
@@ -95,7 +95,7 @@ impl CompiledRules {
         Some((rules, cache))
     }
 
-    /// Returns the sources as rule files. Messages about them will name `path`.
+    /// Returns the sources as rule files. Diagnostics show `path` as the name of each file.
     pub fn files(&self, path: &str) -> Vec<RuleFile> {
         let file = |Source { namespace, text }: &Source| RuleFile {
             namespace: namespace.clone(),

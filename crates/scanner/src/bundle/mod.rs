@@ -30,7 +30,7 @@ pub struct Bundle {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum Files {
-    /// Rule files, and other files that are loaded only where they are included.
+    /// Individual files. The files in `includes` are loaded only through an `include` directive.
     Plain { rules: Contents, includes: Contents },
     /// A ZIP archive.
     Zip(Vec<u8>),

@@ -44,13 +44,13 @@ pub struct OutboxEntry {
     /// The files to report as unscanned, sorted. Except in a replay, files that were already reported are left out.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unscanned: Vec<(FileOrdinal, Exception)>,
-    /// The corpus's location, which the paths in the manifest are relative to. Empty without `unscanned`.
+    /// The corpus's location. Paths in the manifest are relative to it. Empty if the entry has no unscanned files.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub corpus_url: String,
     /// Whether the result is live rather than retroactive. A result is live if it is the segment's first, and the
     /// segment arrived after the hunt began.
     pub live: bool,
-    /// If the entry is part of a replay, the destination that it is for. Other destinations skip the entry.
+    /// The destination of the replay, if this entry is part of one. Other destinations skip the entry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replay_for: Option<Name>,
 }
@@ -79,7 +79,7 @@ impl OutboxEntry {
         self.findings.map_or(0, |object| u64::from(object.findings)) + unscanned
     }
 
-    /// Returns the entry's size in memory, in multiples of an entry without unscanned files.
+    /// Returns the entry's relative size in memory. An entry without unscanned files has weight 1.
     pub(crate) fn weight(&self) -> u64 {
         1 + ((self.unscanned.len() * 8 + self.corpus_url.len()) / BYTES_PER_WEIGHT) as u64
     }

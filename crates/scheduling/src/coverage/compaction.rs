@@ -1,6 +1,6 @@
-//! Merges the results of segments, and removes those of dropped segments.
+//! Updates scan results when segments are merged or dropped.
 //!
-//! Only the hunt of the current version is adjusted. A superseded hunt keeps its receipt.
+//! Only the hunt of the current ruleset version is adjusted. A superseded hunt keeps its receipt.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -34,8 +34,10 @@ impl Coverage {
         parts
     }
 
-    /// Returns whether the totals that a worker reported for a merge are consistent with the sources. If no files are
-    /// omitted, the totals must equal the sums over the sources.
+    /// Checks the totals that a worker reported for a merge. Returns `true` if they are consistent with the source
+    /// segments.
+    ///
+    /// If the merge omits no files, each total must equal the sum over the source segments.
     pub(crate) fn accepts_merge(&self, layout: &Layout, reported: &MergedResult) -> bool {
         let (mut matched, mut findings, mut rule_failures) = (0, 0, 0);
         // These two counts cover only the files that the merge keeps. An incomplete archive is never clean, so if it
@@ -150,7 +152,8 @@ impl Coverage {
         }
     }
 
-    /// Records files that retention removed from the corpus, so that the receipts of superseded hunts still count them.
+    /// Records the number and size of files removed by the retention policy. The receipts of superseded hunts must
+    /// still count these files.
     pub(crate) fn record_expired(&mut self, files: u64, bytes: u64, current: RulesetVersion) {
         for (_, hunt) in self.hunts.iter_mut().filter(|(version, _)| **version != current) {
             hunt.expired_files = hunt.expired_files.saturating_add(files);

@@ -24,7 +24,8 @@ impl Coverage {
         self.missing.contains_key(&segment)
     }
 
-    /// Recounts a segment's missing files after its exceptions or its gone files changed.
+    /// Recounts a segment's missing files. Call this after a change to the segment's exceptions or to its list of files
+    /// that are gone.
     pub(crate) fn count_missing(&mut self, segment: SegmentOrdinal, corpus: &Corpus) {
         let files = self.missing_of(segment, corpus).count();
         if files == 0 {

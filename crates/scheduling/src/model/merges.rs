@@ -54,7 +54,7 @@ impl Model {
         self.leases_in(corpus).find(|(_, work)| matches!(work, Work::Compact { .. })).map(|(id, _)| id)
     }
 
-    /// Computes the files of a merge, or returns `None` if the source segments cannot be merged.
+    /// Determines which files a merge keeps. Returns `None` if the source segments cannot be merged.
     fn plan_merge(&self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Option<Merge> {
         let mut merge = Merge { corpus, sources: sources.to_vec(), kept: BTreeMap::new(), omitted: 0, bytes: 0 };
         for source in sources.iter().copied() {
@@ -78,7 +78,8 @@ impl Model {
         (is_useful && agree && !merge.kept.is_empty()).then_some(merge)
     }
 
-    /// Returns whether all sources have settled results of the same version, or none has a result.
+    /// Returns whether the source segments' results can be merged. Either every segment must have a valid result for
+    /// the same ruleset version, or no segment may have a result.
     fn results_agree(&self, merge: &Merge, ruleset: RulesetId) -> bool {
         let keys = || merge.sources.iter().map(|source| (merge.corpus, ruleset, *source));
         let is_settled = |key: SegmentKey| match self.result_row(key) {
@@ -125,7 +126,7 @@ impl Model {
         Event::CompactionFailed { corpus }
     }
 
-    /// Returns how a worker's report contradicts the sources, if it does.
+    /// Compares a worker's merge report with the source segments. Returns a description of the first mismatch, if any.
     fn mismatch(&self, merge: &Merge, segment: SegmentDescriptor, results: &[MergedResult]) -> Option<&'static str> {
         let has_size = segment.bytes == merge.bytes || (merge.omitted > 0 && segment.bytes < merge.bytes);
         let is_sorted = results.windows(2).all(|pair| pair[0].ruleset < pair[1].ruleset);
@@ -141,7 +142,8 @@ impl Model {
         }
     }
 
-    /// Returns whether the reported totals equal the sums over the sources, allowing for omitted files.
+    /// Returns whether the reported totals match the sums over the source segments. The totals may be lower if the
+    /// merge omits files.
     fn is_plausible(&self, merge: &Merge, reported: MergedResult) -> bool {
         let Some(sum) = self.concatenate(merge, reported.ruleset) else { return true };
         let (files, omitted) = (u64::from(merge.files()), u64::from(merge.omitted));
@@ -158,7 +160,8 @@ impl Model {
             && reported.rule_failures <= files
     }
 
-    /// Joins a ruleset's results for the sources. The counts still include the omitted files.
+    /// Concatenates a ruleset's results for the source segments. The counts still include the files that the merge
+    /// omits.
     fn concatenate(&self, merge: &Merge, ruleset: RulesetId) -> Option<ScanDone> {
         let (mut sum, mut archives) = (ScanDone::default(), SegmentArchives::default());
         let mut reasons = Reasons::default();

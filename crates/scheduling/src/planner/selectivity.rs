@@ -1,8 +1,9 @@
 //! Detects *weak* rulesets, for which the content index excludes few files.
 //!
-//! A job reads every file that any of its rulesets may match, so one weak ruleset would slow down all the others. The
-//! planner therefore defers weak rulesets while others have indexed segments left. These statistics are not replicated,
-//! so a new leader collects them again.
+//! A job reads a file if any of the job's rulesets may match it, so one weak ruleset would slow down all the others.
+//! The planner therefore defers weak rulesets while other rulesets still have indexed segments to scan.
+//!
+//! The statistics that identify weak rulesets are not replicated. A new leader collects them again.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +29,8 @@ impl Sample {
 }
 
 impl Selectivity {
-    /// Returns whether the hunt has read most files of the indexed segments that it has scanned.
+    /// Returns whether the hunt is weak. A weak hunt has had to read most files despite the content index. Only the
+    /// indexed segments scanned so far are considered.
     pub(super) fn is_weak(&self, corpus: CorpusId, ruleset: RulesetId, version: RulesetVersion) -> bool {
         self.0.get(&(corpus, ruleset)).is_some_and(|sample| sample.version == version && sample.is_weak())
     }

@@ -15,8 +15,8 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub(super) struct Approvals {
     pub(super) locations: Arc<BTreeMap<ApprovalKey, Approval>>,
-    /// Whether workers may read each corpus, and within which location. A corpus whose author is not recorded has no
-    /// entry.
+    /// The clearance of each corpus. It determines whether workers may read the corpus, and which location they are
+    /// confined to. A corpus with no recorded author has no entry.
     pub(super) clearances: Arc<BTreeMap<CorpusId, Clearance>>,
 }
 
@@ -198,8 +198,10 @@ impl State {
         self.resume_with(id, if self.is_outside_prefixes(id) { OUTSIDE_PREFIXES } else { RESUMED }, events);
     }
 
-    /// Resumes a corpus and makes its listing due. Stores `error` as the corpus's listing error. `error` is normally
-    /// `RESUMED`, but describes the remaining cause if the corpus is still suspended for another reason.
+    /// Resumes a corpus and schedules an immediate listing.
+    ///
+    /// `error` is stored as the corpus's listing error, and is normally `RESUMED`. If the corpus is still suspended for
+    /// another reason, pass that reason instead.
     pub(super) fn resume_with(&mut self, id: CorpusId, error: &str, events: &mut Vec<Event>) {
         let now = self.now;
         if let Some(corpus) = self.corpus_mut(id) {

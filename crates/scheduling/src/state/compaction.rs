@@ -138,8 +138,8 @@ impl State {
         Ok(merged)
     }
 
-    /// Counts the loss of a compaction's worker as a failure, because the job may have crashed the worker. The lease
-    /// must have ended.
+    /// Records that a worker was lost during a compaction. This counts as a failure, because the job may have crashed
+    /// the worker. The lease must already have ended.
     pub(super) fn lose_compaction(&mut self, id: CorpusId, sources: &[SegmentOrdinal], events: &mut Vec<Event>) {
         self.fail_compaction(id, sources, "the worker was lost", events);
     }

@@ -18,7 +18,7 @@ use crate::{
     discovery::{RangeJob, contains},
 };
 
-/// The backoff after a failed look-up doubles up to 8 s.
+/// Maximum number of times that the backoff doubles after failed look-ups. This caps the backoff at 8 s.
 const MAX_LOOK_UP_DOUBLINGS: u32 = 3;
 
 impl Corpus {

@@ -1,10 +1,10 @@
-//! The gate: checks for every command that this cell may act on the command's tenants.
+//! The gate that every command passes through. It checks whether this cell may act on the command's tenants.
 //!
 //! A tenant is *fenced* if it is frozen, suspended, or not served by this cell. The gate rejects changes and job grants
 //! for fenced tenants.
 //!
-//! The `match` over commands has no wildcard arm, so every new command must declare its tenants here in order to
-//! compile.
+//! The `match` over commands has no wildcard arm, so a new command does not compile until its tenants are declared
+//! here.
 
 use types::{CorpusId, CorpusKey, RulesetId, RulesetKey, Tenant};
 
@@ -12,7 +12,8 @@ use super::State;
 use crate::{ApprovalCommand, CellCommand, Command, Event, Rejection, SetTriage, Tenancy};
 
 impl State {
-    /// Checks that reads about a tenant may be answered. A tenant that the cell has never heard of reads as empty.
+    /// Checks that this cell may serve reads for a tenant. Reads for an unknown tenant are allowed and return empty
+    /// results.
     pub fn check_read(&self, tenant: &Tenant) -> Result<(), Rejection> {
         if self.tenancy(tenant).is_none_or(Tenancy::allows_reads) { Ok(()) } else { Err(self.not_here(tenant)) }
     }
@@ -123,8 +124,8 @@ impl State {
         tenant.map_or(Ok(()), |tenant| self.check_write(tenant))
     }
 
-    /// Removes the items that belong to fenced tenants. A rejection is reported only for the first such tenant in a
-    /// command.
+    /// Removes the items of fenced tenants, for which this cell rejects writes. Reports at most one rejection per
+    /// command, for the first such tenant.
     fn remove_fenced<'a, T>(
         &self,
         items: &mut Vec<T>,

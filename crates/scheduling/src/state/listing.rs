@@ -124,8 +124,9 @@ impl Corpus {
         }
     }
 
-    /// Applies a job's result, which must be of the right kind for the job. Returns whether a full listing completed or
-    /// one of its jobs failed.
+    /// Applies a job's result. The kind of result must match the kind of job.
+    ///
+    /// Returns `true` if a full listing has completed, or if a job of a full listing has failed.
     fn settle(&mut self, lease: LeaseId, result: ListingResult, cost_ms: u64, now: Timestamp) -> bool {
         let checked = match result {
             ListingResult::Done { skipped } => return self.complete_listing(skipped, cost_ms, now),

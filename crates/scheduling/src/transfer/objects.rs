@@ -22,8 +22,8 @@ pub enum TenantObject {
     Findings(ScanAttempt),
     /// The list of rules that failed in a scan.
     ///
-    /// Only the lists of scans with findings are covered. A list's storage key includes the scan's lease ID, and the
-    /// state records that ID only for scans with findings.
+    /// The list is copied only if the scan had findings. Its storage key includes the scan's lease ID, which the state
+    /// does not record for other scans.
     RuleFailures(ScanAttempt),
     /// The catalog of a key range.
     Catalog(Digest),

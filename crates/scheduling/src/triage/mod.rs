@@ -73,7 +73,7 @@ impl SetTriage {
 }
 
 impl Decision {
-    /// Returns whether the decision makes its findings look as if they had never been triaged.
+    /// Returns whether the decision resets its findings to the untriaged state: `New`, with no note.
     fn is_reset(&self) -> bool {
         self.state == TriageState::New && self.note.is_empty()
     }

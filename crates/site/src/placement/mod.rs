@@ -1,4 +1,4 @@
-//! The placement: each tenant's cell, pin and move. All functions here are pure.
+//! Records which cell serves each tenant, and whether the tenant is pinned or moving. All functions here are pure.
 
 mod moves;
 #[cfg(test)]

@@ -148,7 +148,7 @@ pub struct Attempt {
 }
 
 impl Attempt {
-    /// Parses a key. Returns `None` for any other kind of object.
+    /// Parses the key of a scan attempt's output. Returns `None` for any other key.
     pub fn parse(key: &str) -> Option<Self> {
         let ["findings", tenant, ruleset, version, corpus, name] = *key.split('/').collect::<Vec<_>>() else {
             return None;
@@ -176,7 +176,8 @@ pub fn parse_manifest(key: &str) -> Option<Digest> {
     (manifest(&digest) == key || hashes(&digest) == key || ctimes(&digest) == key).then_some(digest)
 }
 
-/// Returns the key prefix for the output of all scan attempts with one ruleset version on one corpus.
+/// Returns the key prefix under which scan attempts store their output. There is one prefix per ruleset version and
+/// corpus.
 pub fn attempts(ruleset: &RulesetKey, version: RulesetVersion, corpus: &CorpusKey) -> String {
     assert_eq!(ruleset.tenant, corpus.tenant, "a ruleset and its corpus must have the same tenant");
     let RulesetKey { tenant, name } = ruleset;

@@ -1,4 +1,4 @@
-//! Pure functions that compute the request for a Corpus and its status.
+//! Pure planning functions for a Corpus. They build the request to the orchestrator and compute the resource's status.
 
 use crd::{
     Archives,
@@ -91,8 +91,10 @@ pub(crate) fn is_same(wanted: &v1::PutCorpusRequest, existing: &v1::Corpus) -> b
             )
 }
 
-/// Returns whether the request must be sent. `existing` is the cluster's copy of the corpus. If the cluster was
-/// recreated or restored, that copy can be missing or outdated even though the request was already sent (`was_sent`).
+/// Returns whether the request must be sent. `existing` is the cluster's copy of the corpus.
+///
+/// The request may be needed even if `was_sent` is true. A cluster that was recreated or restored may have an outdated
+/// copy, or none.
 pub(crate) fn needs_update(wanted: &v1::PutCorpusRequest, existing: Option<&v1::Corpus>, was_sent: bool) -> bool {
     !was_sent || !existing.is_some_and(|existing| is_same(wanted, existing))
 }

@@ -28,7 +28,8 @@ use crate::runtime::{
     volumes,
 };
 
-/// Returns the current state. `may_upgrade` is whether this cluster may be updated after an operator upgrade.
+/// Returns the cluster's current state. `may_upgrade` allows this cluster to be updated after the operator itself has
+/// been upgraded.
 pub(crate) async fn observe(
     ctx: &Context,
     orchestrator: &Orchestrator,

@@ -80,7 +80,7 @@ pub(super) fn cell_names(site: &Site) -> Vec<String> {
     names
 }
 
-/// Returns the cells whose certificates a pod or a pod template mounts.
+/// Returns the names of the cells whose certificates are mounted in a pod or pod template.
 pub(super) fn mounted_cells(pod: &ObjectMeta) -> Vec<String> {
     let list = pod.annotations.as_ref().and_then(|annotations| annotations.get(CELLS));
     list.into_iter().flat_map(|list| list.split(',')).map(str::to_owned).collect()

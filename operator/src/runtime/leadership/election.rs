@@ -41,7 +41,7 @@ pub(crate) struct LeaseState {
     pub(crate) transitions: i32,
 }
 
-/// Election state of one replica. Times are on its own clock, from an arbitrary origin.
+/// Election state of one replica. Times are measured on the replica's own clock, from an arbitrary starting point.
 #[derive(Clone, Debug)]
 pub(crate) struct Election {
     identity: String,

@@ -31,7 +31,7 @@ const MAX_BUFFERED_KIB: u32 = 1 << 20;
 /// Maximum number of objects that one call writes at a time.
 const CONCURRENT_WRITES: usize = 16;
 
-/// Limits the memory of received objects. A permit stands for 1 KiB.
+/// Limits the memory used to buffer received objects. Each semaphore permit represents 1 KiB.
 pub(in crate::cell) struct WriteBudget(Semaphore);
 
 impl Default for WriteBudget {

@@ -2,8 +2,8 @@
 //!
 //! The source bypasses the prefilter for the affected rule units, and the target must do the same.
 //!
-//! The tenant's results are unreliable up to the time at which the source detected a false negative. The target must
-//! redo those scans, even if its own detection of the same false negative was earlier.
+//! Scans that ran before the source detected a false negative are unreliable. The target must redo them, even if it
+//! detected the same false negative earlier than the source did.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,10 +85,11 @@ impl MissTracker {
     }
 }
 
-/// Returns the detection time of a false negative, to be sent to the cell that tenants are moving to.
+/// Returns the time at which a false negative was detected. This time is sent to the destination cell when tenants
+/// move.
 ///
-/// A departing tenant may have its own detection time from a previous cell. The result is the latest of these times and
-/// this cell's detection time.
+/// Each departing tenant may have brought a detection time from a previous cell. This cell also has its own. The latest
+/// of them all is returned.
 fn for_departing_tenants(state: &State, detection: &Detection) -> Timestamp {
     let departing = state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_owner() && tenancy.move_epoch > 0);
     departing.map(|(tenant, _)| detection.noticed_for(tenant)).fold(detection.noticed_at, Timestamp::max)

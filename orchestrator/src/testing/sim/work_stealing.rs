@@ -29,10 +29,10 @@ impl WorkStealing {
         if self.worker == WITHOUT_FORMAT { String::new() } else { "simulated".to_owned() }
     }
 
-    /// Returns the worker's reply to a message about pieces.
+    /// Returns the worker's reply to a work-stealing message.
     ///
     /// # Panics
-    /// If the leader should not have sent it to this worker.
+    /// If the leader should not have sent the message to this worker.
     pub(super) fn handle(
         &mut self,
         message: LeaderMessage,

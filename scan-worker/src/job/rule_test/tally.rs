@@ -22,7 +22,7 @@ type RuleId = (String, String);
 
 #[derive(Default)]
 pub(super) struct Tally {
-    /// The result of the corpus that is being scanned, and its findings by rule.
+    /// The result so far for the corpus being scanned. The `findings` field counts that corpus's findings by rule.
     current: v1::SampleResult,
     findings: BTreeMap<RuleId, u64>,
     matches: Listed,

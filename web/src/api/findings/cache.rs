@@ -81,8 +81,8 @@ struct Listing {
     check: Timer,
     relist: Timer,
     retry: Timer,
-    /// The time at which each user's next read of findings must be audited. Contains only users with a recent audit
-    /// record.
+    /// A timer for each user with a recent audit record. Once the timer expires, the user's next read of findings is
+    /// audited.
     readers: HashMap<String, Timer>,
 }
 

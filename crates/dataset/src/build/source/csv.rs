@@ -129,7 +129,7 @@ fn normalized(context: &ReadContext<'_>, text: Text) -> (Dialect, impl Read + us
     (dialect, Normalized::new(Cursor::new(head).chain(text), dialect))
 }
 
-/// Returns whether a line that has the wrong number of columns is a comment.
+/// Returns whether `line` is a comment. Used for lines that have the wrong number of columns.
 fn is_comment(line: &ByteRecord, dialect: Dialect) -> bool {
     let first = &line[0];
     let is_divider = first.starts_with(b"#") && first.iter().all(|byte| *byte == b'#');

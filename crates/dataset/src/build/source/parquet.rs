@@ -95,8 +95,9 @@ enum ValueSource {
     /// The value of a partition column, or `None` for null.
     Partition(Option<String>),
     /// A JSON object built from several columns. Holds the order of the object's fields, and the values of the
-    /// partition columns. `FieldOrder` numbers the columns that are read from the file first, and the partition columns
-    /// after them.
+    /// partition columns.
+    ///
+    /// In `FieldOrder`, the file's columns are numbered before the partition columns.
     Json(FieldOrder, Vec<Option<String>>),
 }
 

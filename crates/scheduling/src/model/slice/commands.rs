@@ -106,8 +106,9 @@ impl Slice {
     }
 }
 
-/// Returns a command that deletes exactly the hunts and versions that the whole state deleted. A slice cannot decide
-/// this itself, because another slice may still refer to them.
+/// Returns a command that deletes exactly the hunts and versions that were deleted from the whole state.
+///
+/// A slice cannot decide on its own what to delete. Another slice may still refer to a hunt or version.
 fn deletions(events: &[Event]) -> Command {
     let (mut hunts, mut versions) = (Vec::new(), Vec::new());
     for event in events {

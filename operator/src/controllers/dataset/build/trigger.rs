@@ -14,7 +14,7 @@ pub(crate) fn schedule_of(spec: &BatchDatasetSpec) -> Result<Option<Schedule>, S
     spec.build.as_ref().and_then(|build| build.schedule.as_deref()).map(str::parse).transpose()
 }
 
-/// Returns the time at which the scheduled build after `build` is due.
+/// Returns the time at which the next scheduled build is due. `build` is the previous build.
 pub(crate) fn next_build_time(spec: &BatchDatasetSpec, build: &BuildStatus) -> Option<Timestamp> {
     // An older operator recorded no start time, so the next build is due immediately.
     let started = build.start_time.as_ref().and_then(|time| time.parse().ok()).unwrap_or(Timestamp::UNIX_EPOCH);
@@ -79,7 +79,8 @@ mod tests {
         BatchDataset::new("packages", serde_json::from_value(spec).unwrap())
     }
 
-    /// Returns the build that starts at `time` in January 2027, if any, and records it with the given phase.
+    /// Checks whether a new build starts at `time`, a day and time in January 2027. If so, records the build with the
+    /// given phase and returns it.
     fn start(dataset: &mut BatchDataset, time: &str, phase: &str) -> Option<BuildStatus> {
         let now = format!("2027-01-{time}:00Z").parse().unwrap();
         let build = current_build(dataset, dataset.spec.source.as_ref().unwrap(), now);

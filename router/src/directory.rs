@@ -89,8 +89,8 @@ impl Directory {
         by_cell
     }
 
-    /// Rereads the tenant placement while a client's call waits. Fails immediately if the site's storage is known to be
-    /// down.
+    /// Rereads the tenant placement on behalf of a waiting client. Fails immediately if the site's storage is known to
+    /// be down.
     pub(crate) async fn refresh(&self) -> Result<(), Status> {
         let known_error = self.read().error.clone();
         match known_error {

@@ -7,8 +7,8 @@
 //!                                         directory: the cached placement
 //! ```
 //!
-//! The router keeps nothing that it cannot read again. It forwards messages as bytes, so fields that it does not know
-//! pass through, and it names the caller to the cell, which checks the call again.
+//! The router holds only state that it can reload. It forwards messages as bytes, so unknown fields are preserved. It
+//! passes the caller's identity to the cell, which checks the call again.
 
 mod calls;
 mod cells;

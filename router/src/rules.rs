@@ -34,7 +34,7 @@ pub(crate) enum Rule {
 /// The effect of a call on a tenant that does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// The call reads the tenant as if it existed and were empty.
+    /// Responds as if the tenant existed but had no data.
     Read,
     /// Creates the tenant.
     Create,
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
     use crate::codec::encode;
 
-    /// Relies on the permission table to list every RPC, which a test in `auth` checks.
+    /// Assumes that the permission table lists every RPC. A test in `auth` checks that it does.
     #[test]
     fn every_rpc_has_a_routing_rule() {
         for rpc in RPC_RULES {

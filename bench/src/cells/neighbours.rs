@@ -1,5 +1,5 @@
-//! Measures how much the throttled backfill of a tenant move delays job grants for other tenants, in both the source
-//! cell and the target cell.
+//! Measures how much a tenant move delays job grants for other tenants. The delay is measured during the throttled
+//! backfill, in both the source cell and the target cell.
 
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ async fn await_backfill(site: &Site) -> Result<u64> {
     }
 }
 
-/// Runs the load of `bench scheduler` in a cell, and returns the p95 of its latency in milliseconds.
+/// Runs the `bench scheduler` workload in a cell, and returns the p95 latency in milliseconds.
 async fn grant_p95(cell: &Cell, plan: Plan) -> Result<f64> {
     let leader = LeaderTracker::follow(cell.members.addresses.clone(), cell.leader().await?);
     let outcome = spawn_blocking(move || load::run(plan, leader, None)).await.context("the load panicked")??;

@@ -1,8 +1,8 @@
 //! Generates rules with the same mix of features as public collections.
 //!
-//! The proportions were counted in two collections of 7,000 rules. Most rules look for all or some of their text or hex
-//! patterns in files of one type and limited size, and 1 in 30 reads PE headers. Most strings are unique to their rule,
-//! but some occur in ordinary programs.
+//! The proportions were counted in two collections of 7,000 rules. Most rules apply only to files of one type and
+//! limited size. They require all or some of their text or hex patterns to match. 1 rule in 30 reads PE headers. Most
+//! strings are unique to their rule, but some occur in ordinary programs.
 
 use std::fmt::Write;
 use std::fs;

@@ -100,7 +100,8 @@ impl Amount {
         Self { files: files.len() as u64, bytes: files.iter().map(|(_, size)| size).sum() }
     }
 
-    /// Returns the amount and the throughput unit: files for 4 KiB samples, otherwise MB.
+    /// Returns the amount and its throughput unit. A sample of 4 KiB files is measured in files. Other samples are
+    /// measured in MB.
     #[expect(clippy::cast_precision_loss, reason = "byte counts stay far below 2^53")]
     pub(super) fn with_unit(self) -> (f64, &'static str) {
         if self.bytes == self.files * SMALL_FILE_BYTES as u64 {

@@ -116,8 +116,10 @@ impl WholeCommand {
         Ok(Self { dragnet, rules, control_rules, caches, rounds: options.rounds, cores: options.cores })
     }
 
-    /// Runs the commands in turn until each has completed its rounds or used up its time budget. Then runs each command
-    /// once with the control rules, untimed, and adds those findings to each of its rounds.
+    /// Runs the commands in turn until each has completed its rounds or used up its time budget.
+    ///
+    /// Each command then runs once more, untimed, with the control rules. The findings of this run are added to each of
+    /// the command's rounds.
     ///
     /// In `sides`, a command's empty-cache run must precede its warm-cache run, because the first populates the cache
     /// for the second.
@@ -144,7 +146,7 @@ impl WholeCommand {
         Ok(results)
     }
 
-    /// Runs `work` on as many cores as the commands have threads.
+    /// Runs `work` pinned to a fixed set of cores. There is one core for each thread that a benchmarked command uses.
     pub(super) fn pinned<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         machine::pinned_to(&machine::first_cores(self.cores)?, work)?
     }
@@ -209,8 +211,10 @@ pub(super) fn run_timed(command: &mut Command) -> Result<(f64, String)> {
     Ok((time.as_secs_f64(), String::from_utf8_lossy(&output.stdout).into_owned()))
 }
 
-/// Returns the report rows for one input. The rows compare the time of `dragnet yara` with the faster baseline program,
-/// the time of `dragnet scan` with `dragnet yara`, and Dragnet's findings with those of each baseline program.
+/// Returns the report rows for one input.
+///
+/// The timing rows compare `dragnet yara` with the faster baseline program, and `dragnet scan` with `dragnet yara`. The
+/// other rows compare Dragnet's findings with each baseline program's findings.
 fn compare(input: &str, kind: InputKind, results: &[Rounds]) -> Vec<Row> {
     let (peers, ours): (Vec<_>, Vec<_>) = results.iter().partition(|it| matches!(it.side, Side::Yara | Side::Yr));
     let seconds = |side| median(&results.iter().find(|it| it.side == side).expect("every side has run").seconds);

@@ -23,9 +23,10 @@ use crate::report::Row;
 const TENANTS: u32 = 50;
 const WORKERS: u32 = 100;
 const MEASURED: Duration = Duration::from_secs(20);
-/// Scanner time that a heavy tenant's jobs need: 3 times an equal share of all workers' capacity.
+/// Scanner time needed for all jobs of a heavy tenant. This is 3 times what a tenant would get if the workers' capacity
+/// were split equally.
 const HEAVY_DEMAND: Duration = Duration::from_secs(120);
-/// Scanner time that a light tenant's jobs need. Every fifth tenant is light.
+/// Scanner time needed for all jobs of a light tenant. Every fifth tenant is light.
 const LIGHT_DEMAND: Duration = Duration::from_secs(10);
 
 struct Tenant {

@@ -32,8 +32,8 @@ const AUTHENTICATION_TIMEOUT: Duration = Duration::from_secs(5);
 const QUEUE_CAPACITY: usize = 16;
 /// Maximum number of concurrent calls per connection. A worker needs only a few. Further calls wait.
 const MAX_STREAMS: u32 = 256;
-/// Maximum number of streams reset for errors before a connection is closed. This is hyper's default, which tonic would
-/// disable.
+/// Maximum number of stream resets caused by errors. A connection that exceeds the limit is closed. This is hyper's
+/// default limit, which tonic would otherwise disable.
 const MAX_RESET_STREAMS: usize = 1024;
 
 /// The first byte of a TLS handshake. Plaintext HTTP/2 starts with a letter.

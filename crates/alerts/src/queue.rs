@@ -27,7 +27,7 @@ impl Queue {
         self.end = self.end.max(cursor);
     }
 
-    /// Appends the items that were read from [`Self::end`] up to `end`.
+    /// Appends newly read items. They cover the outbox positions between the current [`Self::end`] and the new `end`.
     pub(crate) fn extend(&mut self, items: Vec<Item>, end: Cursor) {
         self.items.extend(items);
         self.end = end;

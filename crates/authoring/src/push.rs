@@ -20,8 +20,9 @@ pub async fn missing_corpora<'a>(cluster: &Cluster, corpora: &'a [Name]) -> clie
     Ok(corpora.iter().filter(missing).collect())
 }
 
-/// Removes duplicate rules from the units of `edited`, if the same duplicates were removed from `base`. `base` is the
-/// ruleset version before the edit. A rule is kept if it is no longer an exact duplicate.
+/// Preserves the deduplication of rules after an edit. `base` is the ruleset version before the edit. Duplicates that
+/// were removed from `base` are also removed from the units of `edited`. A rule is kept if it is no longer an exact
+/// duplicate.
 ///
 /// When several sources include the same file, each rule in that file is reported only once. But sources are stored
 /// with their includes expanded, so each source has its own copy of the rule. Without this step, every copy would

@@ -1,4 +1,4 @@
-//! Reports changed files to a corpus that takes webhook events.
+//! Notifies the cluster of changed files in a corpus that accepts webhook events.
 
 use protocol::{
     Channel, MAX_CHANGES, MAX_KEY_BYTES,

@@ -35,8 +35,8 @@ impl Cluster {
     }
 }
 
-/// Returns the cell's hint about where the tenant has moved. Only a rejection by a cell that does not serve the tenant
-/// has such a hint.
+/// Returns the hint in `error` about where the tenant has moved, if any. A cell includes the hint only when it rejects
+/// a call for a tenant that it does not serve.
 pub(crate) fn whereabouts(error: &CallError) -> Option<Moved> {
     let CallError::Rejected(status) = error else { return None };
     moved_hint(status)

@@ -20,7 +20,8 @@ const WATCH_INTERVAL_MS: u64 = 250;
 /// cannot be told apart from a dead one.
 const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A watch on hunts that reconnects after connection failures, elections and moves of the tenant.
+/// Watches hunts for changes. Reconnects after a connection failure, a leader election or the tenant's move to another
+/// cell.
 #[derive(Debug)]
 pub struct HuntWatch<'a> {
     cluster: &'a Cluster,
@@ -87,8 +88,10 @@ impl<'a> HuntWatch<'a> {
         }
     }
 
-    /// Returns whether the error may be transient, as during startup or an election. Other failures of the first
-    /// connection, such as an untrusted certificate, are permanent.
+    /// Returns whether the error may be transient, as during startup or an election.
+    ///
+    /// Until the watch has connected once, other errors are treated as permanent. An untrusted certificate is an
+    /// example.
     fn may_recover(&self, error: &Error) -> bool {
         if error.tenant_whereabouts() == Some(Moved::Pending) {
             return true;

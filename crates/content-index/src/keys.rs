@@ -30,8 +30,8 @@ const MAX_LITERAL_BYTES: usize = 512;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct Key {
     pub(crate) tier: u8,
-    /// Two bit positions in the same row, scaled so that 2^32 is the length of the bitmap. They are equal for a binary
-    /// gram.
+    /// Two bit positions in the same row of the bitmap. They are scaled so that 2^32 represents the bitmap's length.
+    /// For a binary gram, both positions are the same.
     pub(crate) positions: [u32; 2],
 }
 
@@ -67,8 +67,9 @@ fn hash(gram: u32) -> (u32, u32) {
     ((hash >> 32) as u32, hash as u32)
 }
 
-/// Returns the bitmap keys of the literal's 4-grams, lowest tier first. If a file contains the literal, the file's
-/// bitmap has all of these keys, except in omitted tiers.
+/// Returns the bitmap keys of the literal's 4-grams, lowest tier first.
+///
+/// If a file contains the literal, each key is set in the file's bitmap, unless the bitmap omits that key's tier.
 pub(crate) fn of_literal(literal: &Literal) -> Vec<Key> {
     let folded = literal.bytes.iter().zip(&literal.mask).map(|(byte, mask)| fold(*byte, *mask));
     let folded: Vec<_> = folded.take(MAX_LITERAL_BYTES).collect();
@@ -87,7 +88,8 @@ pub(crate) fn of_literal(literal: &Literal) -> Vec<Key> {
     keys
 }
 
-/// Returns the lower-case form of a masked byte, or `None` if the mask leaves more than the letter case unknown.
+/// Returns `byte` in lower case, or `None` if `mask` marks any bit as unknown. An unknown case bit is allowed for
+/// letters.
 fn fold(byte: u8, mask: u8) -> Option<u8> {
     let is_known = mask == 0xff || (mask == 0xdf && byte.is_ascii_alphabetic());
     is_known.then_some(byte.to_ascii_lowercase())

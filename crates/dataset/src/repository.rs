@@ -76,8 +76,10 @@ impl Repository {
         Ok(Self { store, name: Name::new(last).ok() })
     }
 
-    /// Returns the last path segment of the URL, if that segment is a valid dataset name. Each manifest separately
-    /// records the dataset name that its build used.
+    /// Returns the dataset name, which is the last path segment of the URL. Returns `None` if that segment is not a
+    /// valid name.
+    ///
+    /// The name used at build time is recorded separately in each manifest.
     pub fn name(&self) -> Option<&Name> {
         self.name.as_ref()
     }

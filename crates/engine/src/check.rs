@@ -26,8 +26,8 @@ use crate::{
 /// The built-in modules, listed in the hint for an unknown module.
 const MODULES: &str = "pe, elf, macho, dex, dotnet, hash, math, time, string, console, magic, cuckoo";
 
-/// Number of source lines to search backwards for the identifier that an error message names. The search is needed
-/// because libyara often reports a line after the actual error.
+/// Maximum number of lines to search backwards for an identifier mentioned in an error message. The line number that
+/// libyara reports is often past the actual error.
 const MAX_LOOKBACK_LINES: usize = 200;
 /// Stack size of compiler threads, equal to that of a main thread.
 const STACK_BYTES: usize = 8 << 20;
@@ -232,7 +232,7 @@ fn errors(source: &LoadedSource, definitions: &[Definition]) -> Vec<Problem> {
 
 struct InjectedErrorResult {
     warnings: Vec<Problem>,
-    /// Whether the source compiles, meaning that the only error was the one that `collect_warnings` added on purpose.
+    /// Whether the source compiles. The error that `collect_warnings` injects does not count.
     compiles: bool,
 }
 

@@ -19,7 +19,7 @@ pub enum Lookup {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Answer {
     pub lookup: Lookup,
-    /// The source that answered, or `None` if the dataset has no candidate source.
+    /// Whether the current or the candidate source answered. `None` if the dataset has no candidate source.
     pub source: Option<Side>,
 }
 

@@ -162,8 +162,8 @@ impl Node {
         Ok(self.call(&commands, 0).await?.pop().unwrap_or_default())
     }
 
-    /// Scans for about `count` keys that start with `prefix`, and returns the first non-empty page. Returns no keys if
-    /// the page limit `steps` is reached first.
+    /// Runs `SCAN` for keys that start with `prefix`, and returns the first non-empty page. `count` is the approximate
+    /// page size. Returns no keys if the first `steps` pages are all empty.
     pub(crate) async fn scan_keys(&self, prefix: &str, count: usize, steps: usize) -> Result<Vec<Vec<u8>>, Reason> {
         let mut cursor = b"0".to_vec();
         for _ in 0..steps {

@@ -1,4 +1,4 @@
-//! The version manager's report on object storage and on its own work.
+//! The version manager's status report. It covers the state of object storage and the manager's progress.
 
 use std::collections::BTreeSet;
 
@@ -20,8 +20,8 @@ pub struct Report {
     /// Time at which the version manager last read the announcement from object storage, or `None` if no read has
     /// succeeded since startup.
     pub announcement_read_at_ms: Option<Millis>,
-    /// Start time of the version manager. Before the manager's first report, holds the time at which the server began
-    /// waiting for that report.
+    /// The time at which the version manager started. Until the manager first reports, this is the time at which the
+    /// server began waiting for it.
     pub managed_since_ms: Option<Millis>,
     /// Progress of the current download.
     pub progress: Option<Progress>,
@@ -37,8 +37,9 @@ pub struct Report {
 #[serde(default)]
 pub struct Announcement {
     pub epoch: u64,
-    /// A random ID that changes when the announcement is lost and recreated. A recreated announcement and a stale copy
-    /// can both have a lower epoch, and this ID tells them apart.
+    /// A random ID that changes when the announcement is lost and recreated.
+    ///
+    /// A lower epoch can mean either a recreated announcement or a stale copy. This ID distinguishes the two cases.
     pub lineage: Option<String>,
     pub announced: Option<VersionId>,
     pub announced_previous: Option<VersionId>,

@@ -13,8 +13,8 @@ pub struct FileReport {
     /// The path as it was listed.
     pub path: PathBuf,
     pub outcome: Outcome,
-    /// Rules that match the file although the prefilter skipped them. The prefilter's self-check detects these rules.
-    /// This file's outcome includes their matches, but their matches in other files may have been missed.
+    /// Rules that the prefilter wrongly skipped, as detected by its self-check. Their matches are included in this
+    /// file's outcome, but may have been missed in other files.
     pub false_negatives: Vec<String>,
 }
 

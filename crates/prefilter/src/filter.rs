@@ -69,8 +69,8 @@ const HASH_MULTIPLIER: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Entry {
-    /// A case-folded copy of the 8 bytes of the literal around the window. Comparing this copy rejects most false
-    /// positives without the cache miss of loading the literal.
+    /// A case-folded, 8-byte excerpt of the literal that includes the window. Comparing this excerpt rejects most false
+    /// positives, and avoids the cache miss of loading the literal.
     bytes: u64,
     literal: u32,
     /// Offset of the window in the literal.
@@ -237,9 +237,9 @@ impl Table {
 
     /// Checks which literals really occur at the positions in `candidates`, and adds those literals to `found`.
     ///
-    /// To collect statistics, set `hits` to an output list and the bit mask that covers one window. A literal is
-    /// appended if its window matches, even if the whole literal does not. For a 3-byte window, the next byte must
-    /// match too. The list holds at most `MAX_HITS` entries.
+    /// `hits` collects statistics. It consists of an output list and a bit mask that covers one window. A literal is
+    /// appended to the list if its window matches, even if the whole literal does not. For a 3-byte window, the next
+    /// byte must match too. The list holds at most `MAX_HITS` entries.
     fn verify(
         &self,
         chunk: &Chunk<'_>,

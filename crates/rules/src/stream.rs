@@ -24,7 +24,7 @@ pub fn is_stream(path: &Path) -> bool {
     metadata.file_type().is_fifo() || (metadata.is_file() && path.canonicalize().is_err())
 }
 
-/// The content read from a pipe, with the paths under which it is loaded as a rule file.
+/// Rule text that was read from a pipe. It is assigned a path so that it can be loaded like a rule file.
 pub(crate) struct Stream {
     /// The pipe's path, for messages.
     pub(crate) display_path: String,

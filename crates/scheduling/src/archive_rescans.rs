@@ -29,8 +29,9 @@ const SEGMENTS_PER_COMMAND: usize = 256;
 /// One request is not always enough: a request has no effect if another rescan of the segment commits first.
 const MAX_REQUESTS: u8 = 2;
 
-/// Finds the incomplete archives that are worth rescanning, by comparing scan results with the current limits and with
-/// the formats and passwords that workers support.
+/// Finds the incompletely scanned archives that are worth rescanning.
+///
+/// Scan results are compared with the current archive limits, and with the workers' formats and passwords.
 #[derive(Debug, Default)]
 pub struct ArchiveRescans {
     workers: BTreeMap<SessionId, Worker>,
@@ -105,11 +106,11 @@ impl ArchiveRescans {
         }
     }
 
-    /// Returns the rescans that are due, each only once. Examines only new results, unless the archive limits or worker
-    /// capabilities have changed.
+    /// Returns the rescans that are due. Each rescan is returned only once. Examines only new results, unless the
+    /// archive limits or worker capabilities have changed.
     ///
-    /// Returns nothing while any session's worker has yet to connect, for example after a change of leader. A password
-    /// list could otherwise appear to have been replaced while that worker still uses it.
+    /// Returns nothing until every session's worker has connected, for example after a change of leader. Otherwise a
+    /// password list could appear to have been replaced, although a disconnected worker still uses it.
     pub fn take_due(&mut self, state: &State) -> Vec<Command> {
         if !self.is_current {
             if state.sessions().any(|(session, _)| !self.workers.contains_key(&session)) {

@@ -1,4 +1,4 @@
-//! A handle to a site's file, cells and storage, and access to the placement.
+//! Provides access to a site's configuration file, cells, storage and tenant placement.
 
 use std::{
     path::{Path, PathBuf},

@@ -50,7 +50,7 @@ pub struct Query {
     /// Findings objects that could not be read. The query's result omits their findings, so the caller must check this
     /// field.
     pub skipped: SkippedObjects,
-    /// The reason why some values of `exceptions.name` are NULL, if any are.
+    /// Explains why some values of `exceptions.name` are NULL. `None` if no names are missing.
     pub missing_names: Option<String>,
 }
 

@@ -1,4 +1,4 @@
-//! Queries about Redis modules, functions and scripts. This server has none.
+//! Handles commands that query Redis modules, functions and scripts. This server has none of these.
 
 use resp::Request;
 

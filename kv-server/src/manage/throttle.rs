@@ -18,7 +18,7 @@ pub(crate) struct Throttle {
 }
 
 impl Throttle {
-    /// Creates a low-priority, rate-limited throttle for use while a version is served.
+    /// Creates a low-priority, rate-limited throttle. It is used while the server is serving a dataset version.
     pub(crate) fn background(rate: RateLimit) -> Self {
         Self { low_priority: true, rate }
     }

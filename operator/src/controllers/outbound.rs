@@ -38,7 +38,8 @@ impl Problem {
         Self { reason, message: message.into() }
     }
 
-    /// Describes a failed call about `subject`, such as `alerts` or `feeds`.
+    /// Converts the error of a failed call to a problem. `subject` names the feature that the call uses, such as
+    /// `alerts` or `feeds`.
     pub(super) fn of_call(error: &tenant_watch::Error, target: &Target, subject: &str) -> Self {
         let (reason, message) = match error.transient_reason(target) {
             None => (reason::INVALID_SPEC, format!("{target} rejected the spec: {error}")),
@@ -103,8 +104,8 @@ impl UserSecret {
 
 /// The last request sent for each resource, and the settings that the orchestrator reported afterwards.
 ///
-/// These records reveal changes to the spec or to the orchestrator's copy. A request cannot be compared directly with
-/// that copy, because the orchestrator fills in defaults and never returns secrets.
+/// These records are used to detect changes in the spec or in the orchestrator's settings. A request cannot be compared
+/// directly with those settings, because the orchestrator fills in defaults and never returns secrets.
 pub(crate) struct SentRequests<Request, Settings>(Mutex<BTreeMap<Key, (Request, Settings, Instant)>>);
 
 impl<Request: PartialEq, Settings: PartialEq> SentRequests<Request, Settings> {

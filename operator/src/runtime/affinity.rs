@@ -50,7 +50,8 @@ fn sibling_selector(component: Component, instance: &str) -> Option<LabelSelecto
     Some(LabelSelector { match_labels: Some(labels::selector(component, instance)), ..LabelSelector::default() })
 }
 
-/// Returns the resource's topology spread constraints, or by default a preference for different nodes.
+/// Returns the resource's topology spread constraints. If it sets none, returns a constraint that prefers to place pods
+/// on different nodes.
 pub(super) fn spread(overrides: &PodOverrides, component: Component, instance: &str) -> Vec<TopologySpreadConstraint> {
     if overrides.topology_spread_constraints.is_empty() {
         return vec![TopologySpreadConstraint {

@@ -43,11 +43,11 @@ pub(crate) struct Cleanup<'a> {
     pub(crate) was_registered: bool,
 }
 
-/// Interprets the result of removing a deleted resource from the orchestrator. Returns `None` if the finalizer can be
-/// removed.
+/// Checks whether cleanup on the orchestrator succeeded for a resource that is being deleted. Returns `None` if the
+/// finalizer can be removed.
 ///
 /// The orchestrator must confirm the removal or report that the object does not exist. Otherwise, scanning could
-/// continue with no Kubernetes resource to show it.
+/// continue unnoticed after the Kubernetes resource is gone.
 pub(crate) fn check_cleanup(result: Result<(), tenant_watch::Error>, cleanup: &Cleanup<'_>) -> Option<DeletionBlocked> {
     let Cleanup { failure, target, finalizer, was_registered } = *cleanup;
     let error = result.err()?;

@@ -22,7 +22,7 @@ pub(crate) struct Reference<'a> {
     pub(crate) namespace: &'a str,
     pub(crate) orchestrator: Option<&'a OrchestratorRef>,
     pub(crate) site: Option<&'a SiteRef>,
-    /// The Orchestrator in the status, which is used if the spec has no reference.
+    /// The Orchestrator named in the resource's status. It is used if the spec has no reference.
     pub(crate) previous: Option<&'a str>,
     /// Whether the resource is registered with a Site and is being deleted. Cleanup is allowed even if the Site no
     /// longer lists the resource's namespace.

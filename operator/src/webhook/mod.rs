@@ -31,7 +31,8 @@ pub use serve::{Server, serve};
 /// Source of the webhook's certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Issued by the operator, stored in a Secret, and trusted through the webhook configuration.
+    /// The operator issues the certificate and stores it in a Secret. The API server trusts it through the CA bundle in
+    /// the webhook configuration.
     Own {
         /// The operator's namespace, which holds the Secret.
         namespace: String,

@@ -1,4 +1,5 @@
-//! Joins a site, lists and claims tenants, and restricts the locations of their corpora.
+//! Handles requests for this cell to join a site, list or claim tenants, and restrict where a tenant's corpora may be
+//! located.
 
 use std::collections::BTreeSet;
 

@@ -9,7 +9,7 @@ use types::Tenant;
 
 use crate::{leader::rejection_status, node::Node};
 
-/// Returns the leader's current state and its log index, if this cell serves reads of `tenant`.
+/// Returns the leader's current state and its log index. Fails unless this cell serves reads for `tenant`.
 pub(super) async fn read_snapshot(node: &Node, tenant: &str) -> Result<(u64, State), Status> {
     node.replica.ensure_leader().await?;
     let (index, state) = node.replica.view.freeze();
@@ -28,8 +28,8 @@ pub(super) fn check_read(state: &State, tenant: &str) -> Result<(), Status> {
 
 /// Checks that this cell accepts writes for `tenant`.
 ///
-/// The state machine repeats the check. Checking early avoids validating the request against a state that lacks the
-/// tenant, and keeps rejected retries out of the log.
+/// The state machine repeats the check, but checking early has two benefits. The request is not validated against a
+/// state that lacks the tenant. Rejected retries also stay out of the Raft log.
 pub(super) fn check_write(state: &State, tenant: &Tenant) -> Result<(), Status> {
     state.check_write(tenant).map_err(|rejection| rejection_status(&rejection))
 }

@@ -28,7 +28,7 @@ pub(super) fn sees_details(caller: &Caller) -> bool {
     caller.role() != Some(Role::Viewer)
 }
 
-/// Returns the leader's current state, if this cell accepts writes of `tenant`.
+/// Returns the leader's current state. Fails unless this cell accepts writes for `tenant`.
 pub(super) async fn writable_state(node: &Node, tenant: &Tenant) -> Result<State, Status> {
     node.replica.ensure_leader().await?;
     let (_, state) = node.replica.view.freeze();

@@ -99,8 +99,8 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
 
 /// Returns the unexpired tokens that the caller may list and revoke.
 ///
-/// Two users with different roles can have the same name. If a token has a higher role than the caller, it is therefore
-/// assumed to belong to another user.
+/// A token with a higher role than the caller's is assumed to belong to another user, because users with different
+/// roles can have the same name.
 fn managed_by<'a>(
     caller: &'a Caller,
     state: &'a State,

@@ -6,7 +6,7 @@
 //! scrub    ──► reads each object in turn ──► damage: missing or corrupt ──► repair: list or scan again
 //! ```
 //!
-//! Only repairs enter the Raft log. A new leader finds the damage again.
+//! The Raft log records repairs but not damage, so a new leader must detect the damage again.
 
 mod adoption;
 pub(crate) mod artifacts;

@@ -46,7 +46,7 @@ fn assert_receipts(state: &State, recorded: &str) {
     }
 }
 
-/// Checks the audit records and failed rules, where the fixture has them.
+/// Checks that the audit records and rule failures match the fixture. Does nothing if the fixture has no audit records.
 fn assert_audit_and_failed_rules(state: &State, release: &Path) {
     let Ok(audit) = fs::read_to_string(release.join("audit.ndjson")) else { return };
     let objects = |text: &str| text.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<Value>>();

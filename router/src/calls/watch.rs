@@ -59,7 +59,7 @@ impl Call {
         Ok(response.map(|messages| messages.take_until(stop).boxed()))
     }
 
-    /// Returns the hunts of all tenants, as a watch reports them.
+    /// Returns the hunts of all tenants in the form used by `WatchHunts`, which omits `retries` and `worker_share`.
     async fn poll_hunts(&self, request: &v1::WatchHuntsRequest) -> Result<(Bytes, Missing), Status> {
         let include_superseded = request.include_superseded;
         let request =

@@ -131,7 +131,7 @@ async fn fetch(datasets: &Datasets, names: &[Name], hashes: &[Digest]) -> Vec<Ve
     results
 }
 
-/// Returns the memory taken by the results that have a value.
+/// Returns the memory used by `results`, in bytes. Counts only the lookups that found a value.
 fn found_bytes(results: &[Enrichment]) -> usize {
     let bytes = |Enrichment { dataset, version, result, source }: &Enrichment| match result {
         LookupResult::Found(value) => {

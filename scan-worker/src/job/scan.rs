@@ -149,8 +149,8 @@ impl ScannedSegment {
         reports
     }
 
-    /// Merges the scan results with each ruleset's earlier findings. If a ruleset fails, its error is the verdict to
-    /// report to the leader.
+    /// Merges the scan results with each ruleset's earlier findings. For a ruleset that fails, returns an `Err` with
+    /// the verdict to report to the leader.
     pub(super) fn merge(
         mut self,
         corpus: &str,

@@ -1,7 +1,7 @@
 //! Repairs segments whose manifest is missing or corrupt.
 //!
 //! If the segment's files are unchanged, the manifest is rebuilt and the segment's results stay valid. Otherwise the
-//! listing stores the files that still exist as new segments, and reports every file of the old segment as gone.
+//! listing creates new segments for the files that still exist. It reports every file of the old segment as gone.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -51,8 +51,10 @@ impl Lister {
     /// Rebuilds a key range's lost manifests from the catalog entries in `known`.
     ///
     /// If a manifest cannot be rebuilt, its files are removed from `known`. The listing then treats those files as new,
-    /// and stores them in new segments. Returns the files' positions in the old segments, which the caller must
-    /// afterwards report as gone.
+    /// and stores them in new segments.
+    ///
+    /// Returns the positions of the removed files in their old segments. The caller must afterwards report these
+    /// positions as gone.
     pub(super) async fn repair_lost(
         &self,
         job: &Job<'_>,

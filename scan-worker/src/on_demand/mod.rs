@@ -87,8 +87,8 @@ struct Work {
 }
 
 impl Work {
-    /// Cancels the current request and starts `task` for the new one. An error from `task` means that the environment
-    /// failed.
+    /// Cancels the current request and starts `task` for the new one. An error from `task` is reported to the leader as
+    /// a transient failure.
     fn start(&mut self, order: u64, task: impl Future<Output = Result<Outcome, String>> + Send + 'static) {
         self.tasks.abort_all();
         self.order = order;
@@ -210,7 +210,7 @@ impl Server {
     }
 }
 
-/// Executes one scan request. An error means that the environment failed.
+/// Executes one scan request. An error is treated as a transient failure, so another worker may succeed.
 async fn execute(
     runner: &Runner,
     leader: &LeaderClient,

@@ -21,7 +21,8 @@ pub(super) struct Read<'a> {
     is_mget: bool,
     /// Number of keys in the request.
     key_count: usize,
-    /// The keys that the candidate server answers or that are compared between the two servers, in request order.
+    /// The selected keys, in request order. Each key is read from the candidate server, compared between the two
+    /// servers, or both.
     selected: Vec<Key>,
     _memory: Reservation<'a>,
 }
@@ -102,8 +103,8 @@ impl<'a> Read<'a> {
         shared.dataset.compare(Side::Candidate, compared.map(|(key, result)| (&*key.name, result)));
     }
 
-    /// Appends the reply to the client. Keys that were routed to the candidate server get the candidate's values. The
-    /// other keys get the values from the `--current` server.
+    /// Appends the client's reply to `out`. Keys that were routed to the candidate server get the candidate's values.
+    /// The other keys get the values from the `--current` server.
     ///
     /// If the candidate is unavailable for any key, appends an error reply and returns `false`.
     pub(super) fn write_reply(

@@ -211,10 +211,9 @@ fn report_response(
     reporter.scanned(response.bytes, &findings)
 }
 
-/// Clears the exceptions in `answers` that stem from the archive problems in `report`. The caller reports those
-/// problems separately.
+/// Clears the exceptions caused by the archive problems in `report`. The caller reports those problems separately.
 ///
-/// `answers` has one result per ruleset. A result has such an exception only if it has no finding.
+/// `answers` holds one answer per ruleset. Only answers without findings can have such an exception.
 fn clear_archive_exceptions(answers: &mut [v1::FileAnswer], report: &ArchiveReport) {
     for unopened in &report.problems {
         let v1::ExceptedFile { exception, .. } = (FileOrdinal(0), unopened.problem.exception()).into();

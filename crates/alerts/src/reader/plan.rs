@@ -5,15 +5,15 @@ use std::sync::Arc;
 use scheduling::{Cursor, Outbox, OutboxEntry};
 use types::{AlertFilter, DestinationKey, DestinationSpec, Tenant};
 
-/// Maximum number of outbox entries in one read plan. A plan ends earlier if its entries may already hold `MAX_ALERTS`
-/// alerts.
+/// Maximum number of outbox entries in one read plan. A plan also stops growing once its entries could produce
+/// `MAX_ALERTS` alerts.
 const MAX_ENTRIES: usize = 64;
 const MAX_ALERTS: u64 = 4_000;
 /// Maximum number of outbox entries to examine per read plan. This bounds how long the replicated state is locked.
 const MAX_VISITED: usize = 4_096;
 
-/// The outbox entries to read next for one destination. Holds copies of a range of entries, omitting entries that
-/// cannot have alerts for the destination.
+/// A copy of the outbox entries to read next for one destination. Entries that cannot have alerts for the destination
+/// are omitted.
 pub(crate) struct ReadPlan {
     pub(super) tenant: Tenant,
     pub(super) filter: Arc<AlertFilter>,

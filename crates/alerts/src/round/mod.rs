@@ -66,8 +66,8 @@ impl Round {
         self.notices.iter().map(|(key, _)| *key).collect()
     }
 
-    /// Ends the round before the first alert that must be preceded by a notice about its rule's hourly cap. The next
-    /// round sends the notice.
+    /// Shortens the round if an alert has to wait for a notice about its rule's hourly cap. The round ends just before
+    /// the first such alert, and the next round sends the notice.
     pub(crate) fn end_before_next_notice(&mut self, window: &[Item]) {
         let mut tallies = self.tallies.clone();
         let must_wait = |(index, item): (usize, &Item)| {

@@ -39,7 +39,7 @@ pub(super) struct Scope<'s> {
     pub(super) patterns: &'s [Pattern<'s>],
     /// Returns the precondition of an earlier rule in the source.
     pub(super) rule: &'s dyn Fn(&str) -> Precondition,
-    /// Returns the preconditions of the earlier rules with the given name prefix.
+    /// Takes a name prefix, and returns the preconditions of all earlier rules whose names start with it.
     pub(super) rules: &'s dyn Fn(&str) -> Vec<Precondition>,
     /// The pattern that `$` refers to inside a loop over patterns.
     pub(super) loop_pattern: Option<&'s Pattern<'s>>,
@@ -91,7 +91,8 @@ fn analyze_operand(operand: &[Word<'_>], scope: Scope<'_>) -> Precondition {
     }
 }
 
-/// Analyses an operand with patterns, modules or string variables. Returns `None` if it is not recognised.
+/// Analyses an operand that uses patterns, modules or string variables. Returns `None` if the operand is not
+/// recognised.
 fn analyze_term(operand: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     match operand {
         [pattern] if pattern.kind == SyntaxKind::PATTERN_IDENT => Some(scope.pattern(pattern.text, None)),
@@ -329,8 +330,8 @@ fn analyze_loop(words: &[Word<'_>], scope: Scope<'_>) -> Option<Precondition> {
     Some(quantified(quantifier, patterns.iter().map(analyze_body).collect()))
 }
 
-/// Returns whether a condition is a boolean expression, whose true value is always exactly 1. A bare term such as `@a`
-/// is not boolean.
+/// Returns whether a condition is a boolean expression. Such an expression evaluates to exactly 1 when it is true. A
+/// bare term such as `@a` is not boolean.
 fn is_boolean(condition: &[Word<'_>]) -> bool {
     const BOOLEAN_KEYWORDS: &str = " not defined for of true false == != < <= > >= contains icontains startswith istartswith endswith iendswith \
         iequals matches ";
@@ -403,8 +404,10 @@ impl<'s> Scope<'s> {
         }
     }
 
-    /// Handles a comparison of match counts such as `#a > #b`. The left side can be greater only if the file contains a
-    /// literal that counts more on the left than on the right. Returns `None` if the patterns' literals are unknown.
+    /// Handles a comparison of match counts such as `#a > #b`. Returns `None` if the patterns' literals are unknown.
+    ///
+    /// Each occurrence of a literal can add to the count on either side. The left side can be greater only if the file
+    /// contains a literal that adds more to the left than to the right.
     fn count_comparison(&self, left: &[String], right: &[String]) -> Option<Precondition> {
         let places = |name: &String| {
             // `$` is ambiguous: it may be the loop's pattern or any anonymous one.

@@ -103,7 +103,7 @@ impl Precondition {
         Self::at_least(1, preconditions)
     }
 
-    /// Calls `visit` for each literal that may be searched for in the whole file.
+    /// Calls `visit` for each literal that may require a search of the whole file.
     pub fn for_each_literal(&self, visit: &mut dyn FnMut(u32)) {
         match self {
             Self::Contains(literal) => visit(*literal),

@@ -75,7 +75,7 @@ impl Grammar<'_> {
         Some(())
     }
 
-    /// Consumes one or more members that each start with a token of the kind `first`.
+    /// Calls `member` to parse one or more items. Continues while the next token has the kind `first`.
     fn repeated(&mut self, first: SyntaxKind, member: fn(&mut Self) -> Option<()>) -> Option<()> {
         member(self)?;
         while self.continues_with(&[first]) {

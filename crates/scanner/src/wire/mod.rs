@@ -166,8 +166,8 @@ pub enum Reply {
         program: ProgramId,
         failures: Vec<CompileFailure>,
     },
-    /// Results for the files of one message, with their total scan time in microseconds, any prefilter false negatives,
-    /// and the cost of each unit that ran.
+    /// The results for one batch of files. Also reports the total scan time in microseconds, any prefilter false
+    /// negatives, and the cost of each unit that ran.
     Scanned {
         results: Vec<FileResult>,
         engine_us: u64,
@@ -202,7 +202,7 @@ pub struct FalseNegative {
     pub sequence: u64,
 }
 
-/// A ruleset (part) that failed to compile. The program's other parts can be compiled without this part.
+/// A compile error in one part of a program. Each part is a ruleset. The other parts can still be compiled.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct CompileFailure {
     pub part: usize,

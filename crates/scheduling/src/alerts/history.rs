@@ -22,8 +22,8 @@ pub(crate) struct SegmentHistory {
     pub(crate) replaced: Vec<ReplacedFindings>,
 }
 
-/// An earlier findings object of a segment. It is kept because it holds the last successful result of some files, whose
-/// later scans have all failed.
+/// A segment's earlier findings object. It is kept because some files have failed every scan since, so it still holds
+/// their last successful result.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct ReplacedFindings {
     pub(crate) object: FindingsObject,
@@ -40,10 +40,10 @@ impl SegmentHistory {
         self.replaced.iter().map(|replaced| replaced.object)
     }
 
-    /// Returns the history after a new result, which replaces the findings in `object`.
+    /// Returns the updated history when the segment gets a new result. `object` is the findings object being replaced.
     ///
-    /// `excepted` holds the existing files that now have no result. `lost` is the subset of those files that had a
-    /// result before.
+    /// `excepted` holds the files that still exist but now have no result. `lost` is the subset of those files that had
+    /// a result before.
     pub(crate) fn after(
         mut self,
         object: Option<FindingsObject>,

@@ -1,8 +1,8 @@
 //! Tracks the archives in each segment, and which archives are due for a rescan.
 //!
-//! An archive that was not fully scanned would fail again in the same way. Ordinary retries of failed files therefore
-//! skip it. At the same ruleset version, such an archive is rescanned only if a command selects it. The leader also
-//! issues such commands automatically, for example after a limit is raised.
+//! Ordinary retries skip incompletely scanned archives, because they would fail again in the same way. Until the
+//! ruleset version changes, such an archive is rescanned only if a command selects it. The leader can issue these
+//! commands automatically, for example after a limit is raised.
 
 use std::collections::BTreeSet;
 
@@ -38,8 +38,8 @@ impl Coverage {
         self.archives.get(&segment)
     }
 
-    /// Returns the files that a job must scan with all rules, instead of reusing their result from version
-    /// `target.from`.
+    /// Returns the files that a job must rescan with all rules. Their results from version `target.from` are not
+    /// reused.
     pub fn files_to_repeat(&self, segment: SegmentOrdinal, target: &Target, corpus: &Corpus) -> BTreeSet<FileOrdinal> {
         let files = |(file, _)| file;
         let excepted: BTreeSet<_> = self.excepted_of(segment).map(files).collect();
@@ -67,7 +67,8 @@ impl Coverage {
         self.excepted_of(segment).filter(move |(file, _)| !archives.is_some_and(|it| it.is_incomplete(*file)))
     }
 
-    /// Returns the segments that have an exception of one of these kinds, except those of incomplete archives.
+    /// Returns the segments that have any exception listed in `kinds`. Exceptions for incompletely scanned archives are
+    /// ignored.
     pub(crate) fn segments_with(&self, kinds: &[Exception]) -> impl Iterator<Item = SegmentOrdinal> {
         let segments = self.excepted.keys().copied();
         segments.filter(|segment| self.plain_exceptions_of(*segment).any(|(_, exception)| kinds.contains(&exception)))
@@ -82,8 +83,9 @@ impl Coverage {
         self.opens_archives = opens_archives;
     }
 
-    /// Marks the given incompletely scanned archives for a rescan, and returns the number of segments marked. Ignores
-    /// pending segments, and files that are not such archives.
+    /// Marks the `requested` archives for a rescan, and returns the number of segments marked.
+    ///
+    /// A file is marked only if it is an incompletely scanned archive. Pending segments are ignored.
     pub(crate) fn rescan_archives(
         &mut self,
         requested: &[(SegmentOrdinal, Vec<FileOrdinal>)],
@@ -104,8 +106,8 @@ impl Coverage {
         marked
     }
 
-    /// Adds every incomplete archive at `version` to its segment's rescan. Returns the affected segments, which the
-    /// caller must mark for a rescan.
+    /// Selects all incompletely scanned archives for a rescan. Considers only segments whose latest result is for
+    /// `version`. Returns the affected segments, which the caller must mark for a rescan.
     pub(super) fn include_all_archives(&mut self, version: RulesetVersion) -> RoaringBitmap {
         let mut segments = RoaringBitmap::new();
         let Some(done) = self.done.get(&version) else { return segments };
@@ -119,7 +121,8 @@ impl Coverage {
         segments
     }
 
-    /// Widens the pending archive rescans of `segments`, so that they also cover each segment's other exceptions.
+    /// Extends the pending archive rescans of `segments`. Besides the selected archives, each rescan then retries the
+    /// files that failed for other reasons.
     pub(super) fn include_exceptions(&mut self, segments: &RoaringBitmap) {
         for segment in segments {
             if let Some(rescan) = self.archive_rescans.get_mut(&SegmentOrdinal(segment)) {

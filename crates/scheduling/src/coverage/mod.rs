@@ -31,40 +31,40 @@ pub struct Coverage {
     pub(crate) first_fresh: SegmentOrdinal,
     /// The findings object of each segment that has findings.
     ///
-    /// The coverage is copied on write while a snapshot shares the state. Like `excepted`, this map has its own `Arc`,
-    /// so that committing a clean segment does not copy the map.
+    /// While a snapshot shares the state, modifying the coverage clones it. Like `excepted`, this map has its own
+    /// `Arc`, so that committing a clean segment does not also clone the map.
     findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
     /// The files that have an exception in each segment's latest result.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
     /// Attempts for each segment since it was last done.
     pub(crate) attempts: AttemptTable,
-    /// The reason for each segment whose latest result is that it was abandoned.
+    /// The segments whose latest scan was abandoned, each with the reason.
     abandoned: BTreeMap<SegmentOrdinal, String>,
     hunts: BTreeMap<RulesetVersion, Hunt>,
     /// Scanned segments whose failed files await a rescan with the same ruleset version. These segments are excluded
     /// from the hunt's totals in the meantime.
     #[serde(rename = "asked_again", default, skip_serializing_if = "RoaringBitmap::is_empty")]
     marked_for_rescan: RoaringBitmap,
-    /// Results from before this time were discarded by a full rescan. 0 if there was none.
+    /// The time of the last full rescan, which discarded all earlier results. 0 if there has been no full rescan.
     #[serde(rename = "forgot_at", default, skip_serializing_if = "is_never")]
     reset_at: Timestamp,
     /// Number of consecutive automatic retries of exceptions.
     #[serde(rename = "asked_by_itself", default, skip_serializing_if = "is_zero")]
     automatic_retries: u32,
-    /// Number of files with failed rules, for each segment that has any.
+    /// For each segment, the number of files on which a rule failed. Segments without failures have no entry.
     #[serde(rename = "gaps", default, skip_serializing_if = "BTreeMap::is_empty")]
     rule_failures: BTreeMap<SegmentOrdinal, u64>,
     /// Start time of the first hunt, set when that hunt is deleted. The time is still needed, because later versions
     /// reuse that hunt's results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_started_at: Option<Timestamp>,
-    /// Number of missing files in each segment. A missing file was not found by a scan, but no listing has confirmed
-    /// that it is gone. No entry is 0.
+    /// Number of missing files in each segment. Zero counts are omitted. A file is missing if a scan did not find it,
+    /// but no listing has yet confirmed that it is gone.
     ///
     /// Derived from `excepted` and the corpus, and rebuilt when the state is loaded.
     #[serde(skip)]
     missing: BTreeMap<SegmentOrdinal, usize>,
-    /// The reasons for the unreadable files in `excepted`. No entry is empty.
+    /// The error messages for the unreadable files in `excepted`. Segments without messages have no entry.
     #[serde(default, skip_serializing_if = "is_empty")]
     reasons: Arc<BTreeMap<SegmentOrdinal, Reasons>>,
     /// Whether the results were produced with archive scanning enabled.
@@ -73,15 +73,17 @@ pub struct Coverage {
     /// The archives in each segment's latest result. Segments without archives have no entry.
     #[serde(default, skip_serializing_if = "is_empty")]
     archives: Arc<BTreeMap<SegmentOrdinal, SegmentArchives>>,
-    /// The incomplete archives to rescan, for some of the segments in `marked_for_rescan`.
+    /// The incompletely scanned archives to rescan, by segment. The keys are a subset of `marked_for_rescan`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     archive_rescans: BTreeMap<SegmentOrdinal, ArchiveRescan>,
-    /// Merged, unscanned segments whose files predate the hunt. A merge assigns a new ordinal of at least
-    /// `first_fresh`, so without this set they would be scheduled as new arrivals. Added in log format 11.
+    /// Unscanned segments that were created by a merge, but whose files predate the hunt.
+    ///
+    /// A merged segment gets a new ordinal of at least `first_fresh`. Without this set, it would be scheduled as a new
+    /// arrival. Added in log format 11.
     #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
     backdated: RoaringBitmap,
-    /// For each segment, the number of clean files that the content index excluded. No entry is 0. Added in log format
-    /// 11.
+    /// For each segment, the number of files that count as clean because the content index ruled out a match. Zero
+    /// counts are omitted. Added in log format 11.
     #[serde(default, skip_serializing_if = "PagedMap::is_empty")]
     index_excluded: PagedMap<SegmentOrdinal, u32>,
 }
@@ -96,12 +98,13 @@ pub struct FindingsObject {
     pub findings: u32,
 }
 
-/// Running totals of one ruleset version over one corpus. Each segment is added once, when it is done at this version.
+/// Running totals for the scan of one corpus with one ruleset version. Each segment is counted once, when it gets its
+/// result for this version.
 #[derive(Clone, Debug, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Hunt {
     pub started_at: Timestamp,
-    /// When the last file got its outcome. `None` while files are pending or before the first listing completes. A
-    /// superseded hunt keeps its value when new files arrive.
+    /// The time at which the last file got its outcome. `None` while files are pending or before the first listing
+    /// completes. Once a hunt is superseded, new files no longer reset this time.
     pub caught_up_at: Option<Timestamp>,
     pub outcomes: OutcomeCounts,
     pub segments: u32,
@@ -114,8 +117,8 @@ pub struct Hunt {
     pub rule_failures: RuleFailures,
     #[serde(default, skip_serializing_if = "is_off")]
     pub archives: ArchiveTotals,
-    /// Files among `outcomes.clean` that were not read, because the content index excluded them. Added in log format
-    /// 11.
+    /// Number of files that were not read because the content index ruled out a match. They are included in
+    /// `outcomes.clean`. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub index_excluded: u64,
     /// Number of files that retention removed from the corpus after this hunt was superseded.
@@ -229,7 +232,8 @@ impl Coverage {
         done == u64::from(corpus.segment_count()) && self.marked_for_rescan.is_empty()
     }
 
-    /// Returns whether a segment's files arrived after the hunt started, and the ruleset has never scanned them.
+    /// Returns whether a segment is fresh. A segment is fresh if its files arrived after the hunt started and have
+    /// never been scanned with this ruleset.
     pub fn is_fresh(&self, segment: SegmentOrdinal) -> bool {
         segment >= self.first_fresh && !self.backdated.contains(segment.0) && self.done_version(segment).is_none()
     }
@@ -244,7 +248,7 @@ impl Coverage {
         self.done.values().fold(fresh, |fresh, done| fresh - done)
     }
 
-    /// Returns the number of the segment's clean files that the content index excluded.
+    /// Returns how many of the segment's files count as clean because the content index ruled out a match.
     pub fn index_excluded_of(&self, segment: SegmentOrdinal) -> u32 {
         self.index_excluded.get(segment).copied().unwrap_or_default()
     }
@@ -263,7 +267,7 @@ impl Coverage {
             || !self.done.get(&version).is_some_and(|done| done.contains(segment.0))
     }
 
-    /// Returns whether the segment is done but its exceptions are pending a rescan.
+    /// Returns whether the segment has been scanned, but has failed files that await a rescan.
     pub(crate) fn is_marked_for_rescan(&self, segment: SegmentOrdinal) -> bool {
         self.marked_for_rescan.contains(segment.0)
     }
@@ -279,7 +283,7 @@ impl Coverage {
         self.first_started_at
     }
 
-    /// Returns the time before which results were discarded by a full rescan.
+    /// Returns the time of the last full rescan, which discarded all earlier results.
     pub(crate) fn reset_at(&self) -> Timestamp {
         self.reset_at
     }
@@ -293,7 +297,7 @@ impl Coverage {
         self.automatic_retries
     }
 
-    /// Returns the reason if the segment's most recent result is that it was abandoned.
+    /// Returns the reason why the segment's latest scan was abandoned, or `None` if it was not.
     pub fn abandon_reason(&self, segment: SegmentOrdinal) -> Option<&str> {
         self.abandoned.get(&segment).map(String::as_str)
     }
@@ -364,14 +368,14 @@ impl Coverage {
         u32::try_from(done_segments.len()).unwrap_or(u32::MAX)
     }
 
-    /// Marks the segments with an exception of one of these kinds for a rescan. Returns the number of segments marked.
+    /// Marks a segment for a rescan if it has any exception listed in `kinds`. Returns the number of segments marked.
     pub(crate) fn rescan_excepted(&mut self, version: RulesetVersion, corpus: &Corpus, kinds: &[Exception]) -> u32 {
         let segments = self.segments_with(kinds).map(|segment| segment.0).collect();
         self.mark_for_rescan(segments, version, corpus)
     }
 
-    /// Marks the segments with an exception, a failed rule or an incomplete archive for a rescan. Returns the number of
-    /// segments marked.
+    /// Marks a segment for a rescan if it has an exception, a failed rule or an incompletely scanned archive. Returns
+    /// the number of segments marked.
     pub(crate) fn rescan_incomplete(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
         let mut segments = self.include_all_archives(version);
         segments.extend(self.excepted.keys().chain(self.rule_failures.keys()).map(|segment| segment.0));

@@ -9,7 +9,7 @@ use super::{Coverage, Hunt};
 use crate::{Corpus, FAILED_ATTEMPTS_LIMIT, LOST_ATTEMPTS_LIMIT, Ruleset, cell::MAX_LEASE_FLOOR};
 
 impl Coverage {
-    /// Returns the segments that have a different result than in an earlier copy.
+    /// Returns the segments whose results have changed since `earlier`, an older copy of this coverage.
     pub(crate) fn changed_since(&self, earlier: &Self) -> RoaringBitmap {
         let mut changed = &earlier.marked_for_rescan - &self.marked_for_rescan;
         for (version, done) in &self.done {
@@ -27,7 +27,8 @@ impl Coverage {
             || self.hunts.values().any(|hunt| hunt.index_excluded > 0 || hunt.expired_files > 0)
     }
 
-    /// Checks that the results fit the corpus and the ruleset, and that the receipts add up.
+    /// Checks that the results are consistent with the corpus and the ruleset, and that the receipts have the correct
+    /// totals.
     pub(crate) fn check(&self, corpus: &Corpus, ruleset: &Ruleset) -> Result<(), &'static str> {
         self.check_segments(corpus)?;
         let mut versions = self.referenced_versions().chain(self.hunts.keys().copied());

@@ -9,7 +9,8 @@ use crate::{Corpus, SCALE_FORMAT, Work};
 /// The optional features of a worker. The default has none, like a worker of an older release.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Capabilities {
-    /// The worker lists corpora that have dropped segments, and runs range listings, look-ups and compactions.
+    /// Whether the worker can run range listings, look-ups and compactions. Such a worker can also list a corpus from
+    /// which segments were dropped.
     pub incremental: bool,
     /// The content index format that the worker writes, or 0 for none.
     pub index_format: u32,

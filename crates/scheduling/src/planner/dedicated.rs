@@ -35,8 +35,8 @@ impl Planner {
     /// Fills the slots of single-tenant workers. As on shared workers, listings come first, and scans have a minimum
     /// share.
     ///
-    /// `tenant_work` is sorted by tenant. The callback `avoids` returns whether a corpus's scans, or the given job,
-    /// should go to another worker.
+    /// `tenant_work` is sorted by tenant. The callback `avoids` returns whether a job should go to another worker. If
+    /// no job is passed, its result applies to the corpus's scans.
     pub(super) fn plan_dedicated(
         &mut self,
         state: &State,

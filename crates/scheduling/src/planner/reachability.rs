@@ -70,10 +70,13 @@ impl Reachability {
 
     /// Returns whether the jobs of a corpus should go to a worker other than `session`.
     ///
-    /// This is the case if `session` failed to reach the corpus, and another worker with a free slot either has not
-    /// failed or failed longer ago. While `session` is in backoff, the jobs also wait for a busy worker that has not
-    /// failed. If there is no such other worker, `session` still gets the jobs. `can_serve` returns whether a worker
-    /// may get jobs of the corpus at all.
+    /// A worker is avoided if it failed to reach the corpus and a better worker has a free slot. A better worker is one
+    /// that has not failed, or that failed less recently.
+    ///
+    /// During its backoff, `session` is also avoided in favour of a busy worker that has not failed. The jobs then wait
+    /// for that worker. If there is no alternative, `session` still gets the jobs.
+    ///
+    /// `can_serve` returns whether a worker is eligible for the corpus's jobs at all.
     pub(super) fn avoids(
         &self,
         state: &State,

@@ -93,7 +93,7 @@ impl State {
         Arc::make_mut(alerts).put(&key.name, spec, by, self.now, generation)
     }
 
-    /// Returns the alerts of a destination's tenant, provided that the destination exists.
+    /// Returns the alert state of the tenant that owns the destination `key`. Fails if the destination does not exist.
     fn alerts_with(&mut self, key: &DestinationKey) -> Result<&mut Alerts, Rejection> {
         let alerts = self.alerts.get_mut(&key.tenant).filter(|alerts| alerts.destination(&key.name).is_some());
         alerts.map(Arc::make_mut).ok_or(Rejection::UnknownDestination)

@@ -70,8 +70,8 @@ impl State {
         }
     }
 
-    /// Deletes a hunt's history of already reported alerts, before the hunt itself is deleted. If `ruleset` is `None`,
-    /// applies to all hunts in the corpus.
+    /// Deletes a hunt's alert history, which records what has already been reported. Call this before deleting the hunt
+    /// itself. If `ruleset` is `None`, deletes the history of every hunt in the corpus.
     pub(super) fn forget_alert_history(&mut self, corpus: CorpusId, ruleset: Option<RulesetId>) {
         let Some(corpus) = self.corpus(corpus).map(|corpus| corpus.key.clone()) else { return };
         let ruleset = ruleset.and_then(|id| self.ruleset(id)).map(|ruleset| ruleset.key.name.clone());
@@ -81,7 +81,8 @@ impl State {
         }
     }
 
-    /// Returns a corpus's segments that have a history of already reported alerts in any hunt.
+    /// Returns the segments of `corpus` that have an alert history in any hunt. The history records what has already
+    /// been reported.
     pub(crate) fn segments_with_alert_history(&self, corpus: &Corpus) -> RoaringBitmap {
         let alerts = self.alerts(&corpus.key.tenant).into_iter();
         alerts.flat_map(|alerts| alerts.segments_with_history(&corpus.key.name)).map(|segment| segment.0).collect()

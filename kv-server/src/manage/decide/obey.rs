@@ -6,8 +6,8 @@ use kv_admin::{Observed, Selection};
 
 use super::model::{Goal, Local};
 
-/// Returns the dataset versions to serve and prepare according to the server's owner, such as the operator. If the
-/// owner has not sent a desired state, the result changes nothing.
+/// Returns the dataset versions to serve and prepare, as requested by the server's owner (such as the operator).
+/// Returns an empty goal, which changes nothing, if the owner has not sent a desired state.
 pub(super) fn obey(observed: &Observed, local: &Local) -> Goal {
     let Some(desired) = &observed.desired else { return Goal::default() };
     let Selection { serve, prepare, fallback } = desired.selection;

@@ -1,4 +1,4 @@
-//! Checks that the Orchestrators which a Site lists can be its cells.
+//! Checks that each Orchestrator listed in a Site is suitable as a cell.
 
 use crd::{Access, Orchestrator, Site, reason};
 use kube::ResourceExt as _;

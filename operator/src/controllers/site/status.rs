@@ -17,8 +17,8 @@ use crate::runtime::{
     stateless::Workload,
 };
 
-/// Maximum number of tenants in a Site's status. The tenants in `spec.tenants` always fit: they are listed first, and
-/// that field allows fewer entries.
+/// Maximum number of tenants in a Site's status. The tenants in `spec.tenants` are listed first. They always fit,
+/// because `spec.tenants` has a lower limit.
 const MAX_TENANTS: usize = 1000;
 
 /// The results of one reconcile.

@@ -167,8 +167,8 @@ impl<K: Resource<DynamicType = ()> + Debug> Server<'_, K> {
     }
 }
 
-/// Returns a hint about which field to check for a pod that does not start. Field paths in the hint are adjusted to
-/// point into `spec.web`.
+/// Returns a hint that names the field to check when a pod fails to start. Field paths in the hint are rewritten to
+/// start with `spec.web`.
 fn remedy(problem: &str) -> String {
     let fields = [("pods", "pods"), ("resources", "resources"), ("storage", "uploads")];
     fields.iter().fold(pods::remedy(problem, None, &[]), |hint, (general, own)| {

@@ -1,4 +1,4 @@
-//! Parses the storage keys of a moving tenant's objects, and finds out which tenants use each object.
+//! Parses the storage keys of a tenant that is moving between cells. Also determines which tenants use each object.
 
 use scheduling::State;
 use store::keys;

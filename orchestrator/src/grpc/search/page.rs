@@ -34,7 +34,8 @@ impl Cursor {
         }
     }
 
-    /// Returns the index of the segment's first file at or after the cursor, or `None` if there is none.
+    /// Returns the index of the first file to search in a segment, or `None` if the cursor is already past that
+    /// segment.
     fn first_file(self, corpus: CorpusId, ordinal: SegmentOrdinal) -> Option<u32> {
         match (corpus.0, ordinal.0).cmp(&(self.corpus, self.segment)) {
             std::cmp::Ordering::Less => None,

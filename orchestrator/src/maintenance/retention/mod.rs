@@ -1,5 +1,6 @@
-//! Retention: removes expired hunts, ruleset versions and records of deleted or changed (gone) files from the state.
-//! Then garbage-collects their stored objects.
+//! Removes expired data from the state, and then garbage-collects its stored objects.
+//!
+//! This applies to hunts, ruleset versions and the records of gone files. A file is gone if it was deleted or changed.
 //!
 //! A dry run works on a copy of the state and only counts objects.
 
@@ -218,8 +219,10 @@ fn record_deletion(before: &State, event: &Event, response: &mut v1::ForgetRespo
     }
 }
 
-/// Counts the ended hunts that remain in `state`, by the reason why they are not deleted yet. `already_ended` holds the
-/// hunts that an earlier garbage collection recorded as ended.
+/// Counts the hunts that have ended but are still in `state`. The counts are grouped by the reason for keeping the
+/// hunt.
+///
+/// `already_ended` holds the hunts that an earlier garbage collection recorded as ended.
 fn count_waiting(
     state: &State,
     already_ended: &BTreeSet<(CorpusId, RulesetId)>,

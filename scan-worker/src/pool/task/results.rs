@@ -17,8 +17,8 @@ use crate::{
 
 const TOO_MANY_FINDINGS: &str =
     "the ruleset has too many findings in one segment; remove the rules that match nearly every file";
-/// Number of collected archive member hashes at which a task starts no more files. Looking up this many hashes in
-/// datasets takes about 40 MB.
+/// Soft limit on the number of archive member hashes that a task collects. Once it is reached, the task starts no more
+/// scans. Looking up this many hashes in datasets takes about 40 MB.
 const ENOUGH_MEMBER_HASHES: usize = 100_000;
 
 /// The result of scanning a segment's files in the scanner pool.
@@ -27,7 +27,8 @@ const ENOUGH_MEMBER_HASHES: usize = 100_000;
 #[derive(Debug, Default)]
 pub struct TaskResult {
     pub results: Vec<FileResult>,
-    /// The reason why each failed ruleset failed, such as a compile error. Keyed by the ruleset's index in the job.
+    /// The error message for each ruleset that failed, such as a compile error. Keyed by the ruleset's index in the
+    /// job.
     pub failed: BTreeMap<usize, String>,
     /// The rulesets that failed only because the combined findings of all rulesets exceeded the memory budget. These
     /// rulesets should be retried.
@@ -81,7 +82,8 @@ pub enum FileOutcome {
 }
 
 impl FileOutcome {
-    /// Returns whether a single bad rule could have made this scan fail or end early for all rules.
+    /// Returns whether the scan failed or ended early in a way that a single bad rule can cause. Such a failure affects
+    /// all rules.
     pub(super) fn may_be_caused_by_rules(&self) -> bool {
         use ArchiveProblem::{FindingsLimit, ScanFailed, TimeLimit};
         match self {
@@ -148,9 +150,10 @@ impl State {
         }
     }
 
-    /// Adds a file's archive member hashes to the task's count. Once the count reaches its limit, the task starts no
-    /// more files. Returns `false` if these hashes do not fit, which can happen for a file that was already being
-    /// scanned.
+    /// Counts the hashes of one archive's members against the task's limit. Once the limit is reached, the task starts
+    /// no more scans.
+    ///
+    /// Returns `false` if these hashes do not fit. This can happen if the archive's scan was already running.
     fn admit_member_hashes(&mut self, count: usize) -> bool {
         let fits = self.member_hashes + count <= MAX_MEMBER_HASHES;
         if fits {

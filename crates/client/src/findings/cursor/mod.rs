@@ -1,7 +1,8 @@
 //! Records which findings `dragnet findings` has printed, so that it can resume.
 //!
-//! A time cannot serve as a cursor, because findings are not committed in the order of their times. The cursor holds
-//! the ID of every printed finding instead, and of every object that need not be read again. Its file is a journal:
+//! A timestamp cannot serve as a cursor, because findings are not committed in timestamp order. Instead, the cursor
+//! holds the ID of every printed finding. It also holds the IDs of the findings objects that need not be read again.
+//! The cursor file is a journal:
 //!
 //! ```text
 //! dragnet-cursor 1 since=1795355040000
@@ -24,8 +25,8 @@ const HEADER: &str = "dragnet-cursor 1 since=";
 /// Maximum length of a line in a cursor file. This limit avoids reading much data if the user names an unrelated file
 /// by mistake.
 const MAX_LINE_BYTES: u64 = 64;
-/// Number of obsolete lines that a cursor file may always contain. Above this number, the file is rewritten once most
-/// of its lines are obsolete.
+/// Threshold for rewriting a cursor file. The file is rewritten when its obsolete lines exceed both this number and the
+/// number of lines still in use.
 const MAX_OBSOLETE_LINES: usize = 1_000;
 
 #[derive(Debug, thiserror::Error)]
@@ -108,8 +109,9 @@ impl Cursor {
         self.objects.contains(id)
     }
 
-    /// Records findings as printed. Pass `object` once all findings in that findings object have been printed. The
-    /// object is then not fetched again.
+    /// Marks `findings` as printed.
+    ///
+    /// When a findings object has been printed completely, pass its ID as `object`. It is then not fetched again.
     pub fn record(&mut self, findings: &[FindingId], object: Option<ObjectId>) -> Result<(), CursorError> {
         self.findings.extend(findings);
         self.objects.extend(object);
@@ -119,8 +121,8 @@ impl Cursor {
         journal.file.write_all(text.as_bytes()).map_err(|source| CursorError::Io { path: journal.path.clone(), source })
     }
 
-    /// Removes from the cursor the findings objects that are not in `listed`. The leader no longer lists those objects,
-    /// because newer objects have replaced them.
+    /// Keeps only the findings objects in `listed`. The others have been replaced by newer objects, so the leader no
+    /// longer lists them.
     pub fn retain_objects(&mut self, listed: &HashSet<ObjectId>) {
         let before = self.objects.len();
         self.objects.retain(|object| listed.contains(object));

@@ -1,7 +1,7 @@
 //! Detects the dialect of a CSV file from its first lines: separator, header, comments and padding.
 //!
-//! Threat intelligence feeds put a banner of `#` comments before the rows, often with the header as its last line, and
-//! a space after each comma. RFC 4180 treats such comments and spaces as data, so they are removed only from files that
+//! Threat intelligence feeds start with a banner of `#` comments, whose last line is often the header. They also put a
+//! space after each comma. RFC 4180 treats such comments and spaces as data, so they are removed only from files that
 //! clearly use them.
 
 use std::io::{self, BufRead};
@@ -41,8 +41,8 @@ pub(super) fn read_head(text: impl BufRead, head: &mut Vec<u8>) -> io::Result<()
 }
 
 impl Dialect {
-    /// Detects the dialect. The header is the line that has `key` as a column. `values` are the other columns that
-    /// the user named.
+    /// Detects the dialect from the start of a file. The header is recognized by a column named `key`. `values` lists
+    /// the other column names that the user specified.
     pub(super) fn detect(head: &[u8], key: &str, values: &[&str]) -> Self {
         let mut lines = lines(head);
         // Excel can declare the separator in the first line, as in `sep=;`.

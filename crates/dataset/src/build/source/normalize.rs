@@ -7,10 +7,11 @@ use super::dialect::Dialect;
 /// Number of leading `#` characters that make a line a comment, whatever follows them.
 const BANNER_HASHES: usize = 4;
 
-/// A reader that removes the comments and padding of a [`Dialect`] from text that starts at the CSV header. Quoted
-/// fields pass through unchanged.
+/// A reader that removes comments and padding from CSV text, according to its [`Dialect`]. The text must start at the
+/// header. Quoted fields pass through unchanged.
 ///
-/// A comment starts with `#` and a space, a quote or the end of the line. A line such as `#fff,white` is a row.
+/// A line is a comment if its leading `#` is followed by a space, a quote or the end of the line. A line such as
+/// `#fff,white` is a row.
 pub(super) struct Normalized<R> {
     inner: R,
     dialect: Dialect,

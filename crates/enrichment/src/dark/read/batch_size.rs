@@ -5,11 +5,13 @@ use crate::{Lookup, Options, Reason};
 
 /// The intended size of a reply in bytes.
 const TARGET_BYTES: usize = 4 << 20;
-/// Size limit for a batch's reply if every value has the maximum size. The maximum number of keys per batch is derived
-/// from this limit, raised to at least [`LOWEST_MAX_KEYS`], and then capped at `Options::batch`.
+/// Size limit for a batch's reply, assuming that every value has the maximum size.
+///
+/// This limit determines the maximum number of keys per batch. That number is raised to at least [`LOWEST_MAX_KEYS`],
+/// and then capped at `Options::batch`.
 const WORST_CASE_BYTES: usize = 32 << 20;
-/// Lower bound on the maximum number of keys per batch, unless `Options::batch` is smaller. With smaller batches,
-/// round-trip time would limit how fast small values can be compared.
+/// Minimum value of `BatchSize::max_keys`, unless `Options::batch` is smaller. With smaller batches, round-trip time
+/// would be the bottleneck when comparing small values.
 const LOWEST_MAX_KEYS: usize = 32;
 const INITIAL_KEYS: usize = 4;
 

@@ -26,7 +26,8 @@ pub use totals::SliceTotals;
 
 use crate::{Command, State, Work};
 
-/// Number of gone or excepted files that take about as much memory as one row.
+/// Converts file counts to model rows when estimating memory. Tracking this many gone or excepted files takes about as
+/// much memory as one row.
 const FILES_PER_ROW: u64 = 16;
 
 /// One of several disjoint selections of segments.
@@ -60,7 +61,8 @@ impl Slice {
         rows
     }
 
-    /// Estimates the number of rows that `command` adds to a model. Results are counted when their job is granted.
+    /// Estimates the number of rows that `command` adds to a model. The rows for a job's results are counted in
+    /// advance, when the job is granted.
     pub fn rows_added_by(command: &Command) -> u64 {
         let rows = if let Command::GrantSegments { grants } = command {
             grants.iter().map(|grant| grant.rulesets.len()).sum()
@@ -95,8 +97,8 @@ impl Slice {
         end.saturating_sub(self.first(corpus)).div_ceil(self.count)
     }
 
-    /// Returns the slice's first ordinal in a corpus. It differs between corpora, so that many small corpora are also
-    /// spread evenly over the slices.
+    /// Returns the ordinal of the first segment of `corpus` that belongs to this slice. The ordinal varies by corpus,
+    /// so that slices stay balanced even with many small corpora.
     fn first(self, corpus: CorpusId) -> u32 {
         let first = (u64::from(self.number) + u64::from(corpus.0)) % u64::from(self.count);
         u32::try_from(first).expect("the remainder is less than the count")

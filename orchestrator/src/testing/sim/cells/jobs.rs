@@ -17,7 +17,7 @@ use crate::testing::sim::{
     worker::{JobContext, Workload},
 };
 
-/// Number of segments at which listings stop finding new files, so that hunts can catch up.
+/// Maximum number of segments per corpus. At this limit, listings find no more new files, so that hunts can catch up.
 const MAX_SEGMENTS: usize = 6;
 const FILES_PER_SEGMENT: u32 = 3;
 const SLOW_SCAN: Duration = Duration::from_secs(20);

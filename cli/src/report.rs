@@ -42,7 +42,7 @@ impl fmt::Display for AlreadyReported {
 
 impl std::error::Error for AlreadyReported {}
 
-/// The command completed, but its result meets a condition for which the user requested a nonzero exit code.
+/// The command completed, but its result failed a check that the user requested. The process exits with a nonzero code.
 #[derive(Debug)]
 pub struct CheckFailed {
     pub exit_code: u8,

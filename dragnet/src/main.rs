@@ -74,8 +74,8 @@ fn select_program(args: &[OsString]) -> Option<(EntryPoint, Vec<OsString>)> {
     Some((find_program(program)?, [args, options].concat()))
 }
 
-/// Returns the number of leading arguments that are global options of the CLI or their values. The result exceeds the
-/// number of arguments if the last value is missing.
+/// Counts the arguments that the CLI's global options occupy at the start of `args`, including option values. The count
+/// exceeds `args.len()` if the last option is missing its value.
 fn count_global_options(args: &[OsString]) -> usize {
     let global = cli::args::Global::augment_args(clap::Command::new("dragnet"));
     let mut count = 0;

@@ -89,7 +89,8 @@ impl Cursors {
 }
 
 impl Table {
-    /// Updates a cursor's eviction rank: records this use, and whether a scan may still need the cursor.
+    /// Marks a cursor as recently used, and updates its eviction rank. The rank also reflects whether a scan may still
+    /// need the cursor.
     fn touch(&mut self, cursor: u64) {
         let Some(entry) = self.positions.get_mut(&cursor) else { return };
         self.clock += 1;

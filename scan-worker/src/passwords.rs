@@ -48,7 +48,7 @@ pub type CurrentPasswords = watch::Receiver<Arc<PasswordList>>;
 #[derive(Debug, Default)]
 pub struct PasswordList {
     pub passwords: Arc<Passwords>,
-    /// The most recently used salt, and the password list's ID as derived with that salt.
+    /// The last salt used, and the ID derived from it.
     cached_id: Mutex<Option<(String, u32)>>,
 }
 

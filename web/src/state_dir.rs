@@ -39,7 +39,7 @@ impl StateDir {
         self.0.join("key")
     }
 
-    /// Returns the file to which a server writes its URL once it listens.
+    /// Returns the path of the file that holds the server's URL. The server writes it once it is listening.
     pub fn url_file(&self) -> PathBuf {
         self.0.join("url")
     }

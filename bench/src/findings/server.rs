@@ -88,7 +88,8 @@ impl Server {
         peak_memory(self.process.id())
     }
 
-    /// Returns the headers and the body of a successful response. In HTTP/1.0, the body ends with the connection.
+    /// Sends a request, and returns the headers and body of the response if it is successful. Uses HTTP/1.0, so the
+    /// body ends when the connection closes.
     fn request(&self, method: &str, path: &str, body: &str) -> Result<(String, BufReader<TcpStream>)> {
         let Self { address, cookie, .. } = self;
         let mut stream = TcpStream::connect(address).context("failed to connect to the web server")?;

@@ -103,11 +103,12 @@ pub struct RuleSummary {
 
 #[derive(Debug, Default)]
 struct RuleStats {
-    /// Number of stored files in which the rule matched the file itself or any member.
+    /// Number of stored files that matched the rule. An archive also counts if any of its members matched.
     files: u64,
     members: u64,
     findings: u64,
-    /// The stored file of the most recently added finding, as corpus, segment, index in the segment, and path.
+    /// The stored file that contains the last finding added. The fields are the corpus, the segment, the index in the
+    /// segment, and the path.
     last_file: Option<(String, u32, u32, Vec<u8>)>,
     /// The highest severity among the rule's findings. Severities can differ between versions of the rule. A finding
     /// can also lose its metadata because of a size limit.

@@ -7,7 +7,9 @@ use crate::Caller;
 
 /// A request that names a tenant.
 pub trait TenantScoped {
-    /// Returns the tenant field, or `None` if there is none. Services reject requests that lack a required key.
+    /// Returns the request's tenant field, or `None` if there is none.
+    ///
+    /// The field may be part of a resource key. If a required key is missing, the service rejects the request.
     fn tenant(&mut self) -> Option<&mut String>;
 }
 

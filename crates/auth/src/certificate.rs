@@ -63,10 +63,10 @@ pub(crate) fn spiffe_uris(certificate: &CertificateDer<'_>) -> Result<Vec<String
     Ok(uris.collect())
 }
 
-/// Returns the subject as text if it cannot be copied into the issuer field of another certificate.
+/// Returns the certificate's subject as text if rcgen does not support it. Such a subject cannot be copied into the
+/// issuer field of another certificate.
 ///
-/// rcgen cannot represent a subject that repeats an attribute type, or that has several attributes in one component of
-/// the name.
+/// A subject is unsupported if it repeats an attribute type, or has several attributes in one name component.
 pub(crate) fn unsupported_subject(certificate: &CertificateDer<'_>) -> Result<Option<String>, Error> {
     let certificate = parse(certificate)?;
     let subject = certificate.subject();

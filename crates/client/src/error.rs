@@ -129,8 +129,8 @@ impl Error {
         matches!(self, Self::Request { source: CallError::Rejected(_), .. })
     }
 
-    /// Returns the cell's hint about where the tenant has moved. Only a rejection by a cell that does not serve the
-    /// tenant has such a hint.
+    /// Returns a hint about where the tenant has moved. The hint is present only if a cell rejected the request because
+    /// it does not serve the tenant.
     pub fn tenant_whereabouts(&self) -> Option<Moved> {
         let Self::Request { source, .. } = self else { return None };
         whereabouts(source)

@@ -49,7 +49,7 @@ pub struct Decision {
 pub struct TriageChanges {
     /// The cursor for the next read.
     pub cursor: String,
-    /// Whether `decisions` is the tenant's complete set, which replaces all decisions that were read before.
+    /// Whether `decisions` contains all of the tenant's decisions. If so, it replaces the results of earlier reads.
     pub is_full: bool,
     /// Each decision with the findings that it applies to, oldest first. Each finding appears at most once.
     pub decisions: Vec<(Decision, Vec<FindingId>)>,

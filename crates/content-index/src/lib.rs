@@ -5,8 +5,8 @@
 //! object ──Index::open, Index::load──► Index ──select(Query)──► candidates, and the rows that could remove more
 //! ```
 //!
-//! The index may report false positives but never false negatives. Whatever it does not know counts as "may match": a
-//! row that is not loaded, a file without a signature, and a precondition that needs more than the stored facts.
+//! The index may report false positives but never false negatives. Missing information counts as "may match". This
+//! applies when a row is not loaded, a file has no signature, or a precondition needs more than the stored facts.
 
 mod bits;
 mod conditions;

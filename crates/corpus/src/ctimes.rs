@@ -27,8 +27,9 @@ pub struct Ctime {
     pub is_mtime: bool,
 }
 
-/// The change times (ctime) of a segment's files, indexed by file ordinal. Each value is the file's latest ctime at
-/// which the scanned content was still unchanged.
+/// The change times (ctime) of a segment's files, indexed by file ordinal.
+///
+/// Each value is the latest ctime at which the file was known to have the content that was scanned.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ctimes(Vec<i64>);
 

@@ -8,8 +8,10 @@ use std::{
 
 use tokio::time::{Instant, sleep_until};
 
-/// Maximum amount of lost time that the rate limiter recovers by starting later reads early. On busy cores, every sleep
-/// lasts longer than requested. Without this recovery, reads would never reach the configured rate.
+/// Maximum delay that the rate limiter makes up for by shortening later waits.
+///
+/// On busy cores, every sleep lasts longer than requested. Without catching up, reads would never reach the configured
+/// rate.
 const MAX_CATCH_UP: Duration = Duration::from_millis(20);
 
 /// A limit in bytes per second for downloads or background reads. Clones share one limit.
@@ -36,7 +38,7 @@ impl RateLimit {
         }
     }
 
-    /// Counts `bytes` that were already read against the rate limit, and returns how long to sleep. Intended for
+    /// Records a completed read of `bytes`, and returns how long to sleep to stay within the rate limit. Intended for
     /// callers that cannot wait asynchronously.
     pub fn pause_after(&self, bytes: u64) -> Duration {
         self.pause_at(Instant::now(), bytes)

@@ -10,8 +10,9 @@ use crate::{
     cost::Costs, deadline::Deadline, groups::Group, scan::Hits,
 };
 
-/// File size from which all units that pass the prefilter are compiled into one program. This avoids repeated passes
-/// over a large file: each libyara pass takes at least 1 ms per MiB, even with a small program.
+/// Minimum size of a large file. For such a file, all units that pass the prefilter are compiled into one program.
+///
+/// This avoids scanning the file repeatedly. Each libyara scan takes at least 1 ms per MiB, even with a small program.
 const LARGE_FILE_BYTES: usize = 1 << 20;
 
 /// Scans files sequentially with one program and its prefilter.
@@ -261,8 +262,10 @@ impl<'p> ProgramScanner<'p> {
         Ok(hits.into_sorted())
     }
 
-    /// Scans with one group of units and appends the hits to `hits`. Appends nothing if a unit fails. Unless the group
-    /// is a single unit and the last to run (`is_last`), the scan may use only half of the time until `deadline`.
+    /// Scans with one group of units and appends the hits to `hits`. Appends nothing if a unit fails.
+    ///
+    /// The scan normally gets half of the time left until `deadline`. It gets all of that time if the group runs last
+    /// (`is_last`) and has only one unit.
     fn scan_group(
         &self,
         Group { units, wanted }: &Group,

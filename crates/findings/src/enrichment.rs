@@ -20,7 +20,7 @@ pub enum LookupResult {
     Found(Vec<u8>),
     /// The dataset does not contain the file.
     Missing,
-    /// The lookup failed or was not attempted, for this human-readable reason. The file may or may not be in the
+    /// The lookup failed or was not attempted. Contains a human-readable reason. The file may or may not be in the
     /// dataset.
     Unavailable(String),
 }

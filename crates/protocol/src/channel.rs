@@ -14,7 +14,7 @@ use tonic::{
 
 use crate::CALLER_METADATA;
 
-/// Separates a user from the ID of the user's API token in [`CALLER_METADATA`] and in the audit log.
+/// The separator between a user name and an API token ID. Used in [`CALLER_METADATA`] and in the audit log.
 pub const WITH_TOKEN: &str = " with token ";
 
 /// Formats a user as the value of [`CALLER_METADATA`]. `token_id` is set if the user authenticated with an API token.

@@ -46,8 +46,8 @@ pub struct IncludeProblem {
 }
 
 impl YaraCliSource {
-    /// Returns, for each file in this namespace, its index in the list of input files and its text with includes
-    /// expanded.
+    /// Iterates over the files in this namespace. Each item is the file's index in the input list, and its text after
+    /// includes are expanded.
     pub fn files(&self) -> impl Iterator<Item = (usize, &str)> {
         self.files.iter().map(|(index, part)| (*index, &self.source.text[part.clone()]))
     }
@@ -59,7 +59,8 @@ impl YaraCliSource {
     }
 }
 
-/// A namespace under construction, with each file's input index and range in the text.
+/// The text of a namespace that is being built. For each file, also holds its index in the input list and its byte
+/// range in the text.
 type PartialSource = (Expanded, Vec<(usize, Range<usize>)>);
 
 /// Concatenates the files by namespace and resolves includes. The rules are not validated.

@@ -53,8 +53,8 @@ type Rows = BTreeMap<SegmentOrdinal, Attempts>;
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 #[serde(from = "Rows", into = "Rows")]
 pub(crate) struct AttemptTable {
-    /// Sparse bitset of the segments whose attempts equal [`FIRST_ATTEMPT`], as 64-bit words by word index. No word is
-    /// zero.
+    /// A sparse bitset of the segments whose attempts equal [`FIRST_ATTEMPT`]. Maps each word index to a 64-bit word.
+    /// Zero words are not stored.
     first: BTreeMap<u32, u64>,
     /// All other segments. No value equals [`FIRST_ATTEMPT`].
     others: Rows,

@@ -20,7 +20,7 @@ pub struct Session {
 pub struct Lease {
     pub session: SessionId,
     pub work: Work,
-    /// The attempt number, starting at 1: the maximum over the job's rulesets.
+    /// The attempt number, starting at 1. If the job's rulesets have different attempt numbers, this is the highest.
     pub attempt: u32,
     pub granted_at: Timestamp,
 }

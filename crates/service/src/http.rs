@@ -1,7 +1,7 @@
 //! A small HTTP server for metrics, health checks and administration.
 //!
-//! Limits the number of connections, the size of headers and the time to send them. Metrics have their own
-//! authentication.
+//! The server limits the number of connections, the size of headers, and the time a client may take to send its
+//! headers. Metrics have their own authentication.
 
 use std::{convert::Infallible, io, time::Duration};
 

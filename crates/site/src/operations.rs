@@ -38,7 +38,7 @@ impl Site {
         Ok(placed.cell.clone())
     }
 
-    /// Returns the number of files in each cell that could take a new tenant.
+    /// Returns the file count of each candidate cell for a new tenant.
     async fn files_by_cell(&self, placement: &Placement, new: &Tenant) -> Result<BTreeMap<Name, u64>, Status> {
         let survey = self.survey(Some(&placement.site_id), None).await;
         if let Some((cell, _)) = survey.cells.iter().find(|(_, report)| report.tenancies.contains_key(new)) {
@@ -113,7 +113,7 @@ impl Site {
         self.current_move(&placement, &tenant).await
     }
 
-    /// Requests that a move is aborted. A move that has passed its commit point still completes.
+    /// Asks to abort a tenant move. A move that has passed its commit point still completes.
     pub async fn abort_move(
         &self,
         request: v1::AbortMoveRequest,

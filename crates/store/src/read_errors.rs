@@ -96,7 +96,8 @@ impl Store {
         })
     }
 
-    /// Returns whether the credentials still work for the storage in general, after a read was denied with `code`.
+    /// Returns whether the credentials still give access to the rest of the storage. Called after a read is denied with
+    /// the error `code`.
     async fn has_access(&self, code: &str) -> bool {
         if self.inner.has_access.is_valid() {
             return true;

@@ -5,7 +5,8 @@ use std::{io::ErrorKind, net::TcpListener, time::Duration};
 use anyhow::{Context as _, Result, bail};
 use tokio::time::{Instant, sleep};
 
-/// Step by which the first orchestrator's port is increased during the search for free ports.
+/// Distance between candidate base ports when searching for free ports. The first orchestrator listens on the base
+/// port.
 const STEP: u16 = 10;
 
 /// Fails if a required port is in use. The error names the port and suggests a fix.
@@ -34,8 +35,9 @@ pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout
     }
 }
 
-/// Searches upward from `from`, in steps of `STEP`, for a base port at which all required ports are free. The required
-/// ports are `members` consecutive ports starting at the base, and the base plus each of `offsets`.
+/// Finds a base port for which all required ports are free. Searches upward from `from` in steps of `STEP`.
+///
+/// The required ports are `base..base + members`, and `base + offset` for each of `offsets`.
 pub(crate) fn free_base(from: u16, members: u16, offsets: &[u16]) -> Option<u16> {
     let span = offsets.iter().copied().max().unwrap_or(0).max(members);
     let bases = (from..u16::MAX - span).step_by(STEP.into());

@@ -27,7 +27,7 @@ const MAX_LOG_BYTES: u64 = 16 << 20;
 const TAIL_BYTES: u64 = 4096;
 const TAIL_LINES: usize = 12;
 
-/// Time after which a message is printed during a slow shutdown, so that the shutdown does not appear to be stuck.
+/// Delay before a slow shutdown prints a message. Without the message, the shutdown would appear to be stuck.
 const SLOW_SHUTDOWN_NOTICE: Duration = Duration::from_secs(1);
 
 /// The exit code of clap for a usage error.

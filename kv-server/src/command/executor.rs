@@ -14,8 +14,8 @@ use crate::{
     shared::Shared,
 };
 
-/// Size in bytes of buffered output at which a connection pauses its requests until the output is sent. An event loop
-/// also hands a request to the read pool if a multi-value reply would exceed this size.
+/// Flush threshold for a connection's output buffer, in bytes. At this size, requests are paused until the output is
+/// sent. An event loop also hands a request to the read pool if a multi-value reply would exceed this size.
 ///
 /// The value is large enough to make full use of one socket write on an idle connection. It is also small enough that
 /// 1,000 slow clients hold little memory.
@@ -55,9 +55,9 @@ pub enum Stop {
     NeedsScan,
     /// The connection must close after its output is sent.
     Close,
-    /// The input violates the protocol. The connection closes as for `Close`.
+    /// The input violates the protocol. The connection is closed in the same way as for `Close`.
     Malformed(resp::Error),
-    /// A reply exceeds the output limit. The connection closes as for `Close`, after an error reply.
+    /// A reply exceeds the output limit. The server sends an error, then handles this like `Close`.
     OutputLimit,
 }
 

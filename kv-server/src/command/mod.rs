@@ -59,8 +59,8 @@ pub enum Lane {
 }
 
 impl Lane {
-    /// Returns the kind of thread that a request with `count` arguments needs. The command itself may need a slower
-    /// kind.
+    /// Returns the minimum lane for a request with `count` arguments. Some commands need a slower lane regardless of
+    /// their argument count.
     fn for_argument_count(count: usize) -> Self {
         match count {
             _ if count <= MAX_EVENT_LOOP_ARGUMENTS => Self::EventLoop,

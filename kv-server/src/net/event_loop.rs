@@ -51,8 +51,8 @@ pub struct EventLoop {
     ready: Vec<usize>,
     read_buffer: Box<[u8]>,
     output: Vec<u8>,
-    /// The catalog's count of dataset version switches, as of the last `CLIENT TRACKING` cache invalidations that this
-    /// loop sent.
+    /// The catalog's generation when this loop last sent `CLIENT TRACKING` invalidations. The generation counts
+    /// switches between dataset versions.
     generation: u64,
     /// Start time of the current iteration. Batch latency counts from here.
     woke_at: Instant,
@@ -471,8 +471,7 @@ impl EventLoop {
     }
 }
 
-/// Executes the requests in a connection's buffered input, and then the requests in `arrived`, which holds the newly
-/// read bytes.
+/// Executes a connection's buffered requests, followed by those in the newly read bytes `arrived`.
 fn run(executor: &mut Executor, state: &mut ConnectionState, arrived: &[u8], output: &mut Vec<u8>) -> Outcome {
     let ConnectionState { session, decoder, input } = state;
     if input.is_empty() {

@@ -123,7 +123,8 @@ where
         .map(drop)
 }
 
-/// Deletes the object that [`apply`] would update for this metadata. An object of another owner is left alone.
+/// Deletes the object identified by `meta`, unless it has a different owner. This is the object that [`apply`] would
+/// update.
 pub async fn delete_owned<K>(ctx: &Context, meta: &ObjectMeta) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,

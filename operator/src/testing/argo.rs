@@ -1,5 +1,6 @@
-//! Test helper that runs the Argo CD health check from `docs/operations/kubernetes-install.md` on a status, with Argo
-//! CD's Lua interpreter.
+//! A test helper that runs the Argo CD health check on a resource's status.
+//!
+//! The script comes from `docs/operations/kubernetes-install.md`, and runs in Argo CD's Lua interpreter.
 
 use std::{fs, process::Command};
 
@@ -16,7 +17,8 @@ pub(crate) fn assert_health(kind: Kind, updates: &[ConditionUpdate], expected: &
     assert_conditions_health(kind, &conditions, expected);
 }
 
-/// Asserts that Argo CD reports the health `expected` for these conditions of generation 4.
+/// Asserts that Argo CD reports the health `expected` for an object with these conditions. The conditions must describe
+/// generation 4 of the object.
 pub(crate) fn assert_conditions_health(kind: Kind, conditions: &[Condition], expected: &str) {
     let object =
         |generation: u32| json!({ "metadata": { "generation": generation }, "status": { "conditions": conditions } });

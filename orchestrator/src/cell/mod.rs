@@ -9,8 +9,8 @@
 //!  verify                                                               VerifyImport ──► probe ──► a worker
 //! ```
 //!
-//! `scheduling` decides which step fits a tenancy. This module converts requests to commands and does the I/O. Apart
-//! from `probe`, it uses neither sockets nor timers, so the simulator runs it unchanged.
+//! `scheduling` decides which steps are valid in the tenant's current state. This module converts requests to commands
+//! and does the I/O. Apart from `probe`, it uses neither sockets nor timers, so the simulator runs it unchanged.
 
 mod deletions;
 mod objects;

@@ -29,7 +29,7 @@ pub(super) fn files_order(
     v1::CompileFeedOrder { files: list(rules), includes: list(includes), ..v1::CompileFeedOrder::default() }
 }
 
-/// Compiles the rule files in the worker request `order`, using the feed's options.
+/// Asks a worker to compile the rule files in `order` with the feed's options.
 pub(super) async fn compile(
     node: &Node,
     tenant: &Tenant,
@@ -49,7 +49,7 @@ pub(super) async fn compile(
     }
 }
 
-/// Returns the rules that match a sample of the known-good corpus. Fails if the sample cannot be scanned.
+/// Scans a sample of the known-good corpus, and returns the rules that match. Fails if the sample cannot be scanned.
 pub(super) async fn matches(
     node: &Node,
     tenant: &Tenant,

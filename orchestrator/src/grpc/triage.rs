@@ -1,4 +1,4 @@
-//! The service that sets and reads the triage of findings.
+//! The `Triage` service: sets and reads the triage decisions for findings.
 
 use std::{sync::Arc, time::Duration};
 

@@ -6,8 +6,8 @@ use types::{Mount, Skipped};
 
 use crate::cluster::log_version::NegotiatedVersion;
 
-/// Converts a worker's report of a completed listing. Drops mount points whose key is too long, and any beyond the
-/// maximum number per corpus.
+/// Converts a worker's report of a completed listing. Drops mount points whose key is too long, and limits the rest to
+/// the maximum number per corpus.
 pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResult {
     ListingResult::DoneWithMounts { skipped: skipped.into(), mounts: limit_mounts(mounts) }
 }
@@ -71,7 +71,7 @@ mod tests {
     use super::*;
     use crate::testing::fixtures::{SESSION, state_with};
 
-    /// Lists corpus 1 and returns the log format of the result.
+    /// Simulates a listing of corpus 1. Returns the log format version of the command that records the result.
     fn list(state: &mut State, format: &NegotiatedVersion, filtered: u64, inodes: &[u64]) -> u32 {
         let stamp = Stamp { index: 100, at: state.now(), first_slot: 0 };
         let grants = vec![Grant { session: SESSION, work: Work::List { corpus: CorpusId(1) } }];

@@ -8,7 +8,7 @@ use types::{CorpusId, EventSource, SessionId, Tenant, Timestamp};
 
 use super::job;
 
-/// Time for which watching a corpus may keep failing before another worker takes over. The time doubles with each
+/// How long a watch may keep failing before it is reassigned to another worker. The time doubles with each
 /// reassignment, up to 68 minutes.
 const MOVE_AFTER_MS: u64 = 2_000;
 const MAX_DOUBLINGS: u32 = 11;

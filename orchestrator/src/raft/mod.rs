@@ -107,7 +107,7 @@ pub struct Applied {
 
 /// Time between a leader's heartbeats.
 pub const HEARTBEAT: Duration = Duration::from_millis(200);
-/// Time after replicating entries during which heartbeats are suppressed, since entries also prove liveness.
+/// How long the leader skips heartbeats after it replicates entries. The entries already show that the leader is alive.
 const HEARTBEAT_AFTER_ENTRIES: Duration = Duration::from_millis(150);
 /// Minimum and maximum election timeout.
 ///

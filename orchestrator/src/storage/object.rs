@@ -11,7 +11,7 @@ pub(crate) enum Object {
     Ruleset(RulesetId, Digest),
     Manifest(CorpusId, SegmentOrdinal),
     Findings(Attempt),
-    /// For a segment that has findings, the list of rules that failed on its files.
+    /// The list of rules that failed on a segment's files. Applies only to segments with findings.
     RuleFailures(Attempt),
     Hashes(CorpusId, SegmentOrdinal),
 }
@@ -103,8 +103,8 @@ impl Object {
     }
 }
 
-/// Returns whether the segment's file hashes must have been stored. That is the case once an active ruleset's current
-/// version has a result for any file in the segment.
+/// Returns whether the segment's file hashes are expected to be in storage. They are expected once any of its files has
+/// a result from the current version of an active ruleset.
 fn was_hashed(state: &State, id: CorpusId, segment: SegmentOrdinal) -> bool {
     let Some(corpus) = state.corpus(id) else { return false };
     let files = corpus.segment(segment).map_or(0, |segment| segment.files as usize);

@@ -1,5 +1,6 @@
-//! Finds the stored files with the keys that a job needs, excluding deleted and changed files. Searches each key
-//! range's catalog, and then the segments added since that catalog was written.
+//! Looks up stored files by key for a job. Deleted and changed files are skipped.
+//!
+//! Each key range's catalog is searched first, followed by the segments that are newer than the catalog.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +30,7 @@ impl Range {
     }
 }
 
-/// The segments that hold a job's stored files, and any manifests or catalogs that were found to be lost.
+/// The segments that hold the stored files for a listing job. Also records which manifests and catalogs are lost.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
@@ -37,7 +38,7 @@ pub(super) struct Stored {
     pub(super) lost: Vec<SegmentOrdinal>,
     /// Indexes of the ranges whose catalog is lost.
     pub(super) lost_catalogs: Vec<usize>,
-    /// The ordinal that the corpus's next new segment would get, as of the start of the job.
+    /// The corpus's next unused segment ordinal when the job started.
     pub(super) next: u32,
 }
 

@@ -34,8 +34,8 @@ pub struct Costs(Mutex<PendingCosts>);
 /// Costs that have not been written yet.
 #[derive(Debug, Default)]
 struct PendingCosts {
-    /// Number of files scanned with each ruleset's rules. When costs are written, this number is added to each of those
-    /// rule units.
+    /// Number of files scanned with each ruleset's units. When costs are written, this number is added to each unit's
+    /// file count.
     files: HashMap<(Option<Digest>, Digest), (Arc<Part>, u64)>,
     units: BTreeMap<Digest, UnitCost>,
     last_write: Option<Instant>,

@@ -25,8 +25,9 @@ use crate::{AppState, api, ui};
 
 /// Maximum number of open connections. At this limit, the connection that has been idle longest is closed.
 const MAX_CONNECTIONS: usize = 768;
-/// Timeout for receiving a request's headers, measured from the end of the previous request. It also closes idle
-/// connections, so it exceeds the 60 s for which proxies commonly keep idle connections for reuse.
+/// Timeout for receiving a request's headers, measured from the end of the previous request.
+///
+/// This is also the idle timeout. Proxies commonly keep idle connections for 60 s, so it must be longer than that.
 const HEADER_TIMEOUT: Duration = Duration::from_secs(75);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which the server disconnects a client that has stopped reading the response.

@@ -86,7 +86,7 @@ mod tests {
         assert!(problem_with(&package(Some("MIT OR"))).unwrap().contains("failed to parse"));
     }
 
-    /// The SBOM must also list the Debian packages whose files the image copies from the build machine.
+    /// The image includes files from Debian packages on the build machine. The SBOM must list those packages too.
     #[test]
     fn the_bill_of_materials_has_crates_and_debian_packages() {
         let root = PathBuf::from(std::env::var_os("CARGO_MANIFEST_DIR").unwrap()).join("..");

@@ -15,8 +15,10 @@ use crate::scan::whole_command::{Cache, Side, WholeCommand, run_timed};
 use crate::scan::{SEED, SMALL_FILE_BYTES, SMALL_FILES};
 
 const MAX_SLOWDOWN: f64 = 1.02;
-/// CPU time after which no more rounds start, once the minimum number of rounds has run. It is generous, because
-/// detecting a 2% difference takes many rounds.
+/// CPU time budget for the rounds. The minimum number of rounds always runs, but further rounds start only while budget
+/// remains.
+///
+/// The budget is large because detecting a 2% difference takes many rounds.
 const CPU_BUDGET_SECONDS: f64 = 25.0;
 
 pub(super) fn run(commands: &WholeCommand, options: &Options, dir: &Path) -> Result<Vec<Row>> {

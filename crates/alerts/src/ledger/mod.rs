@@ -62,8 +62,8 @@ pub(crate) struct Ledger {
     /// latest wave in which the receiver accepted a request.
     wave: u64,
     accepting_wave: u64,
-    /// Whether the receiver accepted all of the last group of concurrent requests. While this is false, requests are
-    /// sent one at a time.
+    /// Whether the receiver accepted every request in the last concurrent group. If not, requests are sent one at a
+    /// time.
     is_healthy: bool,
 }
 
@@ -119,8 +119,8 @@ impl Ledger {
         open.chunks(self.batch_size).map(<[usize]>::to_vec).collect()
     }
 
-    /// Returns the index in `keys` of the least recently tried rejected alert. The caller resends that alert to check
-    /// whether the receiver has been fixed.
+    /// Selects the rejected alert whose last attempt is the oldest, and returns its index in `keys`. The caller resends
+    /// that alert to check whether the receiver has been fixed.
     pub(crate) fn next_probe(&self, keys: &[Key]) -> Option<usize> {
         let waves =
             keys.iter().enumerate().filter_map(|(index, key)| Some((self.rejected_alone(key)?.last_wave, index)));

@@ -1,4 +1,4 @@
-//! Restores the holes of GNU sparse files, so that rules see the offsets of the extracted file.
+//! Restores the holes in GNU sparse files, so that rules see data at the same offsets as in the extracted file.
 
 use std::io::{self, BufRead, Read};
 
@@ -64,7 +64,7 @@ pub(super) fn read_inline_map(data: &mut impl BufRead, map: &mut Vec<u64>, walke
 /// Reads a sparse file with zeros in its holes.
 pub(super) struct Expanded<'a, R> {
     data: R,
-    /// The offsets and lengths of the data that has not been read completely.
+    /// The offset and length of each data region that still has unread bytes.
     regions: &'a [[u64; 2]],
     position: u64,
     size: u64,

@@ -35,9 +35,9 @@ pub struct ReadSummary {
     pub undated: u64,
 }
 
-/// An index that maps each findings object to the names of the rules with findings in that object.
+/// An index of the rule names that occur in each findings object.
 pub trait RuleNames: Send {
-    /// Returns whether the object is known to have no findings of rules that match `rule`.
+    /// Returns `true` if the object is known to contain no finding whose rule name matches the glob `rule`.
     fn excludes(&mut self, object: &v1::FindingsObject, rule: &Glob) -> bool;
 
     /// Records the names of all rules that have findings in the object.

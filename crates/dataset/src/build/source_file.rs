@@ -1,4 +1,4 @@
-//! One input file of a build, and the columns that its directories define.
+//! An input file of a build, and the partition columns encoded in its directory names.
 
 use std::path::PathBuf;
 

@@ -136,7 +136,7 @@ fn text<'v>(value: &'v Value, path: &'static str) -> Result<&'v str, Error> {
     path.split('.').fold(value, |value, field| &value[field]).as_str().ok_or(Error::Field(path))
 }
 
-/// Returns a field of a request to confirm a subscription. Fails unless the value is safe to log and to send back.
+/// Returns the field at `path` in a subscription handshake. Fails unless the value is safe to log and to send back.
 fn code(value: &Value, path: &'static str) -> Result<String, Error> {
     let code = text(value, path)?;
     let is_safe = code.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_:.".contains(&byte));

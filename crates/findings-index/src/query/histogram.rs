@@ -9,7 +9,7 @@ const MAX_BUCKETS: u64 = 60;
 /// doubling.
 const WIDTHS: [u64; 12] = [1, 5, 15, 60, 300, 900, 1800, 3600, 10_800, 21_600, 86_400, 604_800];
 
-/// Counts of times in at most 60 consecutive buckets of equal width.
+/// A histogram of timestamps, with at most 60 consecutive buckets of equal width.
 #[derive(Debug)]
 pub struct Histogram {
     width_ms: u64,

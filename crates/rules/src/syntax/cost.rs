@@ -5,10 +5,11 @@
 
 use crate::lexer::{Kind, Lexeme, Lexer};
 
-/// Each enclosing function call multiplies the number of times that the parser reads a token by about this factor.
+/// Approximate number of times that the parser reads the arguments of a function call. The factor applies again at each
+/// level of nesting.
 const READS_PER_CALL: u64 = 4;
-/// Maximum number of times, on average, that the backtracking parser may read each token. This allows 6 nested calls in
-/// an otherwise empty rule.
+/// Limit on the backtracking parser's average number of reads per token. This allows 6 nested calls in an otherwise
+/// empty rule.
 const MAX_AVERAGE_READS: u64 = 512;
 /// Keywords that can precede `(` but are not function names.
 const NOT_FUNCTIONS: [&str; 7] = ["and", "or", "not", "defined", "of", "in", "at"];

@@ -62,7 +62,8 @@ pub enum MoveStep {
     /// On a restored cell: confirms that the cell's record of the tenant is still current, and ends the tenant's
     /// suspension.
     Confirm,
-    /// On a restored cell: drops a tenant that `peer` has owned since the given epoch.
+    /// On a restored cell: drops a tenant that now belongs to `peer`. The command's epoch is the one at which `peer`
+    /// became the owner.
     Relinquish { peer: Name },
 }
 

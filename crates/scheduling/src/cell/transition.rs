@@ -118,7 +118,7 @@ impl Tenancy {
         Self { peer: Some(peer), digest, lease_floor, ..self.at_rest(Phase::Moved, epoch) }
     }
 
-    /// Returns the tenancy without a move in progress or a redirect.
+    /// Returns a copy of the tenancy with the given phase and epoch. Clears any move in progress and any redirect.
     fn at_rest(&self, phase: Phase, epoch: u64) -> Self {
         let Self { aborted_through, suspended, since, .. } = *self;
         Self { phase, epoch, aborted_through, suspended, since, ..Self::default() }

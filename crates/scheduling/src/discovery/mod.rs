@@ -27,7 +27,7 @@ pub use ranges::{ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JO
 pub struct Discovery {
     /// The ranges by their first key. If there are any, the first one starts at the empty key.
     pub(crate) ranges: Arc<BTreeMap<Vec<u8>, KeyRange>>,
-    /// Number of pending ranges. A full listing is in progress while it is not 0.
+    /// Number of pending ranges. A nonzero value means that a full listing is in progress.
     pub(crate) pending: u32,
     /// The segments whose files are all listed in catalogs. They count as covered by a key range's catalog even if
     /// their ordinal is at or after the range's `through`.
@@ -41,9 +41,10 @@ pub struct Discovery {
     pub(crate) tail_files: u64,
     /// Whether another listing is due as soon as the current one completes.
     pub(crate) relist: bool,
-    /// Summed job time of the full listing that is in progress.
+    /// Total run time of the jobs in the current full listing.
     pub(crate) running_cost_ms: u64,
-    /// Summed job time of the last full listing. Recorded only with ranges or an adaptive interval.
+    /// Total run time of the jobs in the last full listing. Recorded only if the corpus uses key ranges or an adaptive
+    /// listing interval.
     pub cost_ms: u64,
     /// The running look-up.
     pub look_up: Option<LeaseId>,
@@ -52,8 +53,8 @@ pub struct Discovery {
     pub look_up_error: Option<String>,
     /// Number of files that look-ups have stored.
     pub files_from_events: u64,
-    /// Number of files that change notifications missed. Counts the files that listings added while notifications were
-    /// enabled, except for the corpus's first listing.
+    /// Number of files missed by change notifications. A file counts as missed if a listing adds it while notifications
+    /// are enabled. The corpus's first listing does not count.
     pub files_missed_by_events: u64,
 }
 
@@ -67,7 +68,7 @@ pub struct KeyRange {
     /// Number of files that the last listing found, or `None` if the range has not been listed with these bounds.
     pub files: Option<u64>,
     pub skipped: Skipped,
-    /// Whether the current full listing has yet to finish the range.
+    /// Whether the full listing in progress still needs to list this range.
     pub pending: bool,
     pub backoff: Backoff,
 }
@@ -138,7 +139,7 @@ impl Discovery {
         Some(RangeView { start, end, range })
     }
 
-    /// Returns whether a running range listing covers a key. A look-up must not be given such a key.
+    /// Returns whether `key` is in a range that is being listed. Such a key must not be assigned to a look-up job.
     pub fn is_being_listed(&self, key: &[u8]) -> bool {
         self.jobs.values().any(|job| contains(&job.start, job.end.as_deref(), key))
     }
@@ -148,13 +149,13 @@ impl Discovery {
         self.jobs.keys().copied()
     }
 
-    /// Returns the segments whose files are all listed in catalogs. May omit segments whose ordinal is below the
-    /// `through` of every key range.
+    /// Returns the segments whose files are all listed in catalogs. A segment may be omitted once every key range's
+    /// `through` ordinal has advanced past it.
     pub fn catalogued(&self) -> &RoaringBitmap {
         &self.catalogued
     }
 
-    /// Returns the catalogs that the ranges refer to. One may appear several times.
+    /// Returns the catalogs that the ranges refer to. The result may contain duplicates.
     pub fn catalogs(&self) -> impl Iterator<Item = Digest> {
         self.ranges.values().filter_map(|range| range.catalog)
     }

@@ -12,8 +12,8 @@ use types::Tenant;
 
 use crate::Share;
 
-/// Milliseconds credited per round for each unit of weight: 1 s at the default weight. A smaller quantum would only add
-/// rounds.
+/// Time credited to a tenant in each round, in milliseconds per unit of weight. A tenant with the default weight gets 1
+/// s. A smaller value would only increase the number of rounds.
 const MS_PER_WEIGHT: i64 = 10;
 /// Initial estimate of a tenant's job cost, in milliseconds.
 const INITIAL_ESTIMATE_MS: i64 = 1_000;
@@ -37,7 +37,7 @@ struct Account {
     balance: i64,
     /// The last round for which the tenant was credited, if any.
     round: Option<u64>,
-    /// Moving sum of the cost of about the last [`SMOOTHING`] jobs.
+    /// The approximate total cost of the last [`SMOOTHING`] jobs, kept as a moving sum.
     recent_ms: i64,
 }
 

@@ -16,8 +16,10 @@ impl State {
     /// Returns the next command for deleting ended hunts and superseded ruleset versions, or `None` if there is nothing
     /// to do. `after_ms` is the retention period.
     ///
-    /// Ending a hunt does not record an end time. If any end times are missing, the returned command therefore records
-    /// them first. Takes one pass over the hunts, findings, leases and versions.
+    /// A hunt's end time is not recorded when it ends. If any end times are missing, this first returns a command that
+    /// records them.
+    ///
+    /// Makes one pass over the hunts, findings, leases and versions.
     pub fn next_retention_command(&self, now: Timestamp, after_ms: u64) -> Option<Command> {
         let is_old = |at: Timestamp| at.plus_ms(after_ms) <= now;
         let is_writable = |hunt: &(CorpusId, RulesetId)| self.is_corpus_writable(hunt.0);

@@ -135,8 +135,8 @@ impl State {
         }
     }
 
-    /// Abandons a segment for one ruleset version. Every file becomes an exception, never clean. A segment that was
-    /// only being rescanned keeps its previous result.
+    /// Abandons a segment for one ruleset version. Each file is recorded as an exception, and none counts as clean. If
+    /// this was a rescan, the segment keeps its previous result instead.
     pub(super) fn abandon(
         &mut self,
         lease: LeaseId,

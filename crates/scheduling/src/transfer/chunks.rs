@@ -15,7 +15,8 @@ pub const MAX_CHUNK_BYTES: usize = 256 << 10;
 pub const MAX_MANIFEST_CHUNKS: usize = 16_384;
 
 const MIN_CHUNK_BYTES: usize = 8 << 10;
-/// A chunk ends after any byte at which these bits of the rolling hash are all 0. This happens every 64 KiB on average.
+/// The mask that selects chunk boundaries. A chunk ends when the masked bits of the rolling hash are all 0. This
+/// happens every 64 KiB on average.
 const BOUNDARY_MASK: u64 = 0xffff << 48;
 
 /// A pseudorandom number for each byte value, from SplitMix64.

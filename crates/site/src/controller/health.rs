@@ -89,7 +89,8 @@ impl Health {
 }
 
 impl Totals {
-    /// Marks newly closed moves as seen. If `counts` is set, also adds them to the totals.
+    /// Marks the tenant moves that have ended since the last call as seen. If `counts` is true, also adds them to the
+    /// totals.
     pub(super) fn count_closed_moves(&mut self, placement: &Placement, counts: bool) {
         for (tenant, placed) in &placement.tenants {
             let is_new = |epoch| self.seen.get(tenant).is_none_or(|seen| *seen < epoch);

@@ -43,7 +43,7 @@ impl Evidence<'_> {
         self.survey.tenancies(tenant).into_iter().filter(|(_, it)| has_tenant(it) && !it.suspended).collect()
     }
 
-    /// Returns the tenants that the placement or any cell of the site knows.
+    /// Returns all tenants that appear in the placement or in any cell's report.
     pub(super) fn tenants(&self) -> BTreeSet<&Tenant> {
         let reported = self.survey.members().flat_map(|(_, report)| report.tenancies.keys());
         reported.chain(self.placement.tenants.keys()).collect()

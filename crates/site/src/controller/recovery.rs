@@ -1,5 +1,7 @@
-//! Plans the corrective requests to cells that are not part of a tenant move. These requests make a cell claim a
-//! tenant, set a tenant's allowed prefixes, and confirm or drop tenants after a cell is restored from a backup.
+//! Plans requests that correct a cell's state. Tenant moves are handled separately.
+//!
+//! A request can make a cell claim a tenant or set a tenant's allowed prefixes. After a cell is restored from a backup,
+//! requests also confirm or drop its tenants.
 
 use std::collections::BTreeSet;
 

@@ -14,8 +14,9 @@ use crate::{
     transfer::{DualWrite, Link, Transfer, verify},
 };
 
-/// Maximum pause between rounds of forwarding a tenant's changes to the target cell. Up to this cap, the pause is 3
-/// times the duration of the last round, to limit the load on the cells' leaders.
+/// Maximum pause between rounds of forwarding a tenant's changes to the target cell.
+///
+/// Pauses limit the load on the cells' leaders. Each lasts 3 times as long as the previous round, up to this maximum.
 const MAX_ROUND_PAUSE: Duration = Duration::from_secs(5);
 /// Interval between verification attempts while the tenant's copy in the target cell has problems.
 const VERIFY_INTERVAL: Duration = Duration::from_secs(5);

@@ -1,4 +1,4 @@
-//! Errors of requests to open, switch or roll back versions.
+//! Errors from opening, switching or rolling back dataset versions.
 
 use dataset::VersionId;
 use kv_admin::ErrorCode;

@@ -1,5 +1,6 @@
-//! Applies the dataset versions that the server's owner, such as the operator, selects. These desired states arrive
-//! over HTTP and in the `--desired-file`.
+//! Applies desired states, which select the dataset versions to serve.
+//!
+//! The server's owner, such as the operator, sends them over HTTP or writes them to the `--desired-file`.
 
 use std::sync::MutexGuard;
 

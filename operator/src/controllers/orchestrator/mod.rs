@@ -66,7 +66,7 @@ struct ControllerState {
     /// Cached backlogs, which are expensive for the leader to compute.
     backlogs: Mutex<BTreeMap<(String, String), CachedBacklog>>,
     backups: backups::RunningBackups,
-    /// Time since which each bootstrapped cluster has shown no sign of a quorum.
+    /// The time at which each bootstrapped cluster first appeared to have lost its quorum.
     no_quorum_since: Mutex<BTreeMap<(String, String), Timestamp>>,
     missing: Mutex<BTreeMap<(String, String), pods::MissingPod>>,
 }

@@ -21,13 +21,13 @@ use tracing::{debug, warn};
 
 use crate::runtime::Context;
 
-/// Interval between checks that the API server calls the admission webhook.
+/// Interval between probes. Each probe checks whether the API server calls the admission webhook.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Prefix of the API server's message for a denial by the webhook.
 const DENIED: &str = "admission webhook \"yararulesets.dragnet.dev\" denied";
 
-/// Suffix of the `RulesValid` message while the webhook is not called.
+/// A hint that is appended to the `RulesValid` message if the API server does not call the webhook.
 pub(crate) const NOT_CALLED_HINT: &str = "; the API server does not call the webhook, so kubectl apply reports no rule errors: allow it to reach \
      webhook.port on the operator's pods, or set webhook.hostNetwork";
 

@@ -277,7 +277,7 @@ pub(crate) fn pools(ctx: &Context, namespace: &str, orchestrator: &str) -> Vec<P
     pools.map(certificate_state).collect()
 }
 
-/// Returns the total number of cores that the Orchestrator's other pools have at their maximum size.
+/// Returns the combined capacity of the Orchestrator's other pools, in cores. Each pool is counted at its maximum size.
 fn other_pools_capacity(ctx: &Context, worker: &ScanWorker, orchestrator: &str) -> u64 {
     let namespace = worker.namespace().unwrap_or_default();
     let pools = ctx.workers.in_namespace(&namespace);
@@ -391,7 +391,7 @@ fn source(namespace: &str, dataset: &crd::BatchDataset) -> String {
     format!("{name}=redis://{name}-kv.{namespace}.svc:6379{options}")
 }
 
-/// Returns whether the status shows that autoscaling is keeping a manually set number of pods.
+/// Returns whether the pool was scaled manually and the autoscaler is keeping that size, according to the status.
 fn is_manually_scaled(worker: &ScanWorker) -> bool {
     let conditions = worker.status.as_ref().map_or(&[][..], |status| &status.conditions);
     runtime::conditions::find(conditions, crd::ConditionType::ScalingActive)
@@ -450,7 +450,8 @@ async fn scale(ctx: &Context, worker: &ScanWorker, replicas: i32) -> Result<(), 
     Ok(())
 }
 
-/// Returns whether an update caused by an operator upgrade must wait for the updates of other resources.
+/// Returns whether this pool must wait for its turn to be updated. After an operator upgrade, only a limited number of
+/// resources are updated at a time.
 fn is_staged(
     ctx: &Context,
     state: &ControllerState,

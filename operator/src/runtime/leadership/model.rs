@@ -6,7 +6,7 @@ use super::election::{Election, LeaseState, Step, Timeouts};
 
 const TERM: Duration = Duration::from_secs(30);
 
-/// A small seeded random generator. A failure prints its seed, which reproduces it.
+/// A small seeded random number generator. A failing test prints the seed, so that the failure can be reproduced.
 struct Rng(u64);
 
 impl Rng {

@@ -80,8 +80,8 @@ struct Reader {
     merging: BTreeMap<Key, AuditEntry>,
     /// For each tenant, the position of the last audit record that was evicted from the replicated state.
     ///
-    /// A missing record is normally detected through the link from the next record. These records may have no next
-    /// record, so they are checked separately at the end of the read.
+    /// Each record links to its predecessor, which normally reveals a missing record. The last evicted record may have
+    /// no successor, so it is checked separately at the end of the read.
     evicted: Vec<(Option<Tenant>, AuditPosition)>,
     gaps: GapDetector,
     /// The log index of the last record returned.

@@ -37,8 +37,8 @@ struct PrefilterMiss {
     found_at_ms: u64,
 }
 
-/// A record of when a leader first saw a rule unit's prefilter false negative. [`keys::PREFILTER_MISSES_SEEN`] holds
-/// one record per unit.
+/// Records when a leader first noticed a prefilter false negative for a unit. [`keys::PREFILTER_MISSES_SEEN`] holds one
+/// record per unit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Detection {
     /// Detection time by the worker's clock.
@@ -61,8 +61,8 @@ impl Detection {
         self.imported.get(tenant).copied().unwrap_or(self.noticed_at)
     }
 
-    /// Records the time at which a move's source cell saw the false negative. Applies to every tenant that is currently
-    /// moving to this cell.
+    /// Records when the source cell of a tenant move noticed the false negative. The time applies to every tenant that
+    /// is currently moving to this cell.
     fn record_at_source(&mut self, state: &State, noticed_at: Timestamp) {
         for (tenant, _) in state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_importing()) {
             if noticed_at > self.noticed_for(tenant) {
@@ -119,8 +119,10 @@ impl MissTracker {
         }
     }
 
-    /// Requests the rescans that are due. During a move, `at_source` holds the time at which the source cell saw each
-    /// unit's false negative.
+    /// Requests the rescans that are due.
+    ///
+    /// During a tenant move, `at_source` maps each affected unit to the time when the source cell noticed its false
+    /// negative.
     async fn poll(&self, at_source: &BTreeMap<Digest, Timestamp>) -> Result<Detections, Error> {
         let _polling = self.polling.lock().await;
         let Some(misses) = self.store.get_optional(keys::PREFILTER_MISSES).await? else { return Ok(Detections::new()) };
@@ -172,11 +174,11 @@ async fn record_detections(
     Ok(detections)
 }
 
-/// Returns the hunts that need a rescan because their results may predate the detection of a false negative. The map
-/// key is the latest detection time that affects the hunt.
+/// Returns the hunts that need a rescan because of a false negative. Their results may be older than its detection.
+/// Hunts are grouped by the time of the latest detection that affects them.
 ///
-/// Skips ended hunts, because a rescan would not replace their results until they resume. Also skips tenants for which
-/// this cell does not accept writes.
+/// Skips hunts that have ended, because a rescan would not replace their results until they resume. Also skips tenants
+/// for which this cell does not accept writes.
 fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Vec<(CorpusId, RulesetId)>> {
     let mut latest: BTreeMap<(CorpusId, RulesetId), Timestamp> = BTreeMap::new();
     for (unit, detection) in detections {
@@ -196,8 +198,8 @@ fn stale_hunts(state: &State, detections: &Detections) -> BTreeMap<Timestamp, Ve
     stale
 }
 
-/// Returns the hunts whose current ruleset version contains `unit`. Each hunt comes with the earliest time at which any
-/// of its results could have been produced.
+/// Returns the hunts whose current ruleset version contains `unit`. Each hunt is paired with a lower bound on the time
+/// of its oldest result.
 fn hunts_with(state: &State, unit: Digest) -> Vec<((CorpusId, RulesetId), Timestamp)> {
     let has_unit = |id: RulesetId| state.ruleset(id).is_some_and(|it| it.units().binary_search(&unit).is_ok());
     let mut hunts = Vec::new();

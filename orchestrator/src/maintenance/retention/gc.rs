@@ -11,7 +11,7 @@
 //! that was written after a running listing or compaction started. Manifests and sources can also be rewritten at any
 //! time, when a deleted corpus is added again or the same version is pushed again.
 //!
-//! Catalogs need no mark, because a restored cluster rebuilds the ones that it misses.
+//! Catalogs need no mark, because a restored cluster rebuilds any that are missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -66,8 +66,8 @@ pub(crate) struct GcStats {
     pub(crate) waiting: Usage,
 }
 
-/// An index of stored objects that are still in use. Covers the kinds of object whose storage key is not enough to find
-/// the reference in the state.
+/// An index of stored objects that are still in use. It covers only the kinds of object that cannot be looked up in the
+/// state by their storage key.
 struct LiveSet<'a> {
     manifests: BTreeSet<Digest>,
     rulesets: BTreeSet<Digest>,
@@ -163,7 +163,8 @@ impl GarbageCollector<'_> {
         Ok(Plan { stats, overdue, waiting, mark_files })
     }
 
-    /// Finds the catalogs that are due for deletion, whatever the retention period is. Changes nothing.
+    /// Finds the catalogs that are due for deletion, without deleting them. The configured retention period does not
+    /// apply to catalogs.
     pub(crate) async fn plan_catalogs(&self, store: &Store) -> Result<Plan, store::Error> {
         let live: BTreeSet<_> = self.state.corpora().flat_map(|(_, corpus)| corpus.discovery.catalogs()).collect();
         let written_before = self.first_listing().0.saturating_sub(MIN_RETENTION_MS);

@@ -11,7 +11,8 @@
 //! The driver, openraft, the state machine and its snapshots are the real code. gRPC, `raft-log` and scanners are not
 //! covered. The seed determines the whole run: reproduce one with `cargo xtask sim --seed N`.
 //!
-//! Every fourth seed adds the corpus of `incremental`, which needs the newest log format from the start. `cells` builds a site from two such clusters.
+//! Every fourth seed adds a corpus from the `incremental` module. That corpus needs the newest log format from the
+//! start. The `cells` module builds a site from two simulated clusters.
 
 mod cells;
 mod cluster;
@@ -59,8 +60,10 @@ fn env_number(name: &str) -> Option<u64> {
     env::var(name).ok()?.parse().ok()
 }
 
-/// Returns the seeds that a test should run. `cargo xtask sim` sets the number of seeds for the single-cluster test,
-/// and `default_count` is scaled by the same factor.
+/// Returns the seeds that a test should run. There are normally `default_count` of them.
+///
+/// `cargo xtask sim` can change the number of seeds for the single-cluster test. The counts for other tests then change
+/// in proportion.
 fn seeds(default_count: u64) -> Range<u64> {
     let first = env_number("DRAGNET_SIM_SEED").unwrap_or(1);
     first..first + (env_number("DRAGNET_SIM_SEEDS").unwrap_or(SEEDS) * default_count).div_ceil(SEEDS)

@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 /// The simulated runtime. openraft's random numbers also come from the seed.
 pub type Runtime = DeterministicRng<VirtualRuntime>;
 
-/// IDs of the ready tasks. They are sorted because the wake order may depend on more than the seed.
+/// IDs of the ready tasks. Sorting keeps runs reproducible, because tasks may be woken in a nondeterministic order.
 type Ready = Arc<Mutex<BTreeSet<u64>>>;
 type Task = Pin<Box<dyn Future<Output = ()> + Send>>;
 
@@ -47,7 +47,7 @@ struct Executor {
     ready: Ready,
     /// Owner of the running task.
     owner: u64,
-    /// The simulated processes that are paused, each with the IDs of its tasks that would otherwise be ready to run.
+    /// Maps each paused process to the IDs of its ready tasks. These tasks cannot run until the process resumes.
     frozen: BTreeMap<u64, Vec<u64>>,
     rng: Rng,
 }

@@ -21,7 +21,7 @@ const RENAMED: &str = "a crash came before older snapshots were removed";
 pub(super) enum Fault {
     /// The write fails, and the real code cleans up.
     Full,
-    /// The process dies with this much of the temporary file on disk.
+    /// The process dies after writing this percentage of the temporary file.
     Torn { percent: usize },
     /// The process dies after the rename, before it deletes older snapshots or notifies Raft.
     Renamed,

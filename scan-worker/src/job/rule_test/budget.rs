@@ -71,13 +71,16 @@ impl Allowance {
     }
 }
 
-/// The size limit for the next round (batch of files to scan), in bytes including per-file overhead. The first round
-/// has only one file, because the speed of the rules is not known yet.
+/// The size limit for the next round, in bytes. A round is one batch of files to scan, and its size includes a per-file
+/// overhead.
+///
+/// The first round has only one file, because the speed of the rules is not known yet.
 #[derive(Default)]
 pub(in crate::job) struct RoundSize(u64);
 
 impl RoundSize {
-    /// Splits the next batch to scan off the front of `files`. The batch has at least one file unless `files` is empty.
+    /// Splits `files` into the next batch to scan and the remainder. The batch has at least one file unless `files` is
+    /// empty.
     pub(in crate::job) fn split<'f>(
         &mut self,
         files: &'f [SampledFile],

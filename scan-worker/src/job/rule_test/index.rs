@@ -15,8 +15,10 @@ use crate::{
     pool::SegmentFiles,
 };
 
-/// Time budget for a rule test's content index estimates, divided equally among the indexed corpora. Once a corpus has
-/// spent its share, it starts no further segment.
+/// Time budget for estimating the effect of content indexes in a rule test.
+///
+/// The budget is divided equally among the indexed corpora. Once a corpus has used its share, its remaining segments
+/// are skipped.
 const TIME_LIMIT: Duration = Duration::from_secs(2);
 /// Hard timeout for the content index estimates. With thousands of rules, the estimate for a single segment takes
 /// seconds.
@@ -30,8 +32,9 @@ pub(super) struct IndexedSample {
     pub(super) segments: Vec<v1::SegmentSample>,
 }
 
-/// The running estimate of how much of a sample must be read. Includes, for each rule unit, the total size of the files
-/// that the content index does not exclude.
+/// A running estimate of how much of a sample must be read.
+///
+/// For each unit, `unit_bytes` holds the total size of the files that may match according to the content index.
 struct Totals {
     estimate: v1::IndexEstimate,
     unit_bytes: Vec<u64>,

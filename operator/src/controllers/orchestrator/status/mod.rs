@@ -230,8 +230,8 @@ fn adoption_note(observed: &Observed) -> &'static str {
     }
 }
 
-/// Returns whether the cluster is already established and is only replacing a pod or waiting for an unhealthy member.
-/// Returns `false` for a cluster that is still being created.
+/// Returns whether an established cluster is only replacing a pod or waiting for an unhealthy member. Returns `false`
+/// while the cluster is being created.
 fn is_established(step: &Step, plan: &Plan) -> bool {
     plan.roll.is_some() || matches!(step, Step::Wait { reason: reason::MEMBER_UNHEALTHY, .. })
 }

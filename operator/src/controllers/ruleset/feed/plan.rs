@@ -1,4 +1,4 @@
-//! Pure decision on how to apply `spec.feed`, from the cluster's copies of the feed and the ruleset.
+//! Decides how to apply `spec.feed`, given the feed and the ruleset that are stored in the cluster. Does no I/O.
 
 use protocol::v1;
 
@@ -6,8 +6,8 @@ use crate::controllers::ruleset::plan::Intent;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Postpones creating the feed, because the ruleset is paused or expired. A new feed's first update would start
-    /// scanning.
+    /// Postpones creating the feed, because the ruleset is paused or expired. Otherwise, the feed's first update would
+    /// start scans with the ruleset.
     Wait,
     Put,
     /// Deletes and recreates the feed, in order to reactivate a retired ruleset. A feed reactivates its ruleset only on

@@ -1,6 +1,6 @@
-//! Simulated object storage, with latency and modification times on virtual time.
+//! Simulated object storage. Latency and modification times use the virtual clock.
 //!
-//! The real code uses it through a [`Store`]. Simulated workers and the checks access it directly.
+//! Production code accesses the storage through a [`Store`]. Simulated workers and the checks access it directly.
 
 use std::{
     collections::BTreeMap,
@@ -87,6 +87,8 @@ impl Bucket {
         Runtime::sleep(time).await;
     }
 
+    /// Writes an object if the precondition in `mode` holds.
+    ///
     /// # Panics
     /// If an immutable object would be overwritten. Only moves write such objects through a [`Store`].
     fn write_if(&self, key: &str, bytes: Bytes, mode: &PutMode) -> Result<PutResult> {

@@ -1,7 +1,8 @@
 //! Simulates a corpus that uses key ranges, events, compaction, retention and a content index, and tracks its files.
 //!
-//! Files are created, changed and deleted throughout. Their events arrive late, twice, out of order or never. Workers
-//! learn the stored files only as real ones do, from catalogs and the tail. The simulation checks these invariants:
+//! Files are created, changed and deleted throughout. Their events arrive late, twice, out of order or never. Like real
+//! workers, simulated workers find stored files only through catalogs and the tail (the segments not yet in a catalog).
+//! The simulation checks these invariants:
 //!
 //! 1. No version of a file is ever stored twice, and none is marked as gone while it exists.
 //! 2. An event is acknowledged only after its file is stored.

@@ -2,7 +2,7 @@
 //!
 //! - They do not panic.
 //! - The framer finds the same boundaries whether bytes arrive at once or one at a time.
-//! - Input that has values is exactly one reply, and its values survive encoding and parsing again.
+//! - If the parser accepts the input, the framer finds exactly one reply, and the values round-trip.
 
 #![no_main]
 
@@ -27,7 +27,8 @@ fuzz_target!(|input: &[u8]| {
     assert_eq!(parse_values(&encoded), Some(values), "the values do not round-trip");
 });
 
-/// Returns each reply's end offset and whether it is a push message, and the error that ended the stream.
+/// Feeds `input` to the framer in chunks of `step` bytes. Returns an `(end offset, is_push)` pair for each reply, and
+/// the framing error, if any.
 fn frame(input: &[u8], step: usize) -> (Vec<(usize, bool)>, Option<FrameError>) {
     let (mut framer, mut ends, mut offset) = (Framer::default(), Vec::new(), 0);
     for mut chunk in input.chunks(step) {

@@ -25,7 +25,7 @@ pub(crate) struct Upload {
     /// The messages read so far, kept for resending. `None` once their size has exceeded `MAX_REPLAY_BYTES`.
     replay: Option<Vec<Bytes>>,
     bytes: usize,
-    /// The number of the current attempt. Earlier attempts may no longer read from the stream.
+    /// The number of the current attempt. Only this attempt is allowed to read from the stream.
     attempt: u64,
 }
 

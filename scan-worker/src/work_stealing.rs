@@ -8,7 +8,7 @@
 //! The gRPC protocol calls the stolen work a piece, and the thief a borrower.
 //!
 //! The thief returns only complete results. It omits files that it cannot read, files on which a rule hits a limit, and
-//! archives of which the owner might open more. The owner scans those itself.
+//! archives that the owner might be able to unpack further. The owner scans the omitted files itself.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -70,7 +70,7 @@ impl Command {
         }
     }
 
-    /// Classifies a request that is too large to inspect, by its name alone.
+    /// Classifies a request by its command name alone. Used when the request is too large to inspect.
     pub(crate) fn of_oversized(name: &[u8]) -> Self {
         match lower_case(name, &mut [0; MAX_NAME]) {
             b"get" => Self::Get,

@@ -12,8 +12,8 @@ use crate::{skipped, upgrade};
 /// Arguments shared by all test runs.
 const CARGO_TEST: [&str; 5] = ["test", "--locked", "--release", "--workspace", "--no-fail-fast"];
 
-/// Name filters for the `#[ignore]` tests that the system test step must skip. They match entry points for other tests'
-/// child processes, benchmarks, and the test of the `upgrade` step.
+/// Name filters for `#[ignore]` tests that are not system tests. They match benchmarks, the test that the `upgrade`
+/// step runs, and helpers that other tests run as child processes.
 const NOT_SYSTEM_TESTS: [&str; 3] = ["child_process_", "throughput::", upgrade::TEST];
 
 /// Maximum number of failed tests to retry. More failures than this are unlikely to be flakiness.

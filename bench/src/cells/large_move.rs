@@ -28,7 +28,7 @@ pub(super) async fn measure(site: &Site, args: &Args) -> Result<Vec<Row>> {
     Ok(vec![Row::standalone(&label, "s", time.as_secs_f64()).with_ours_below(120.0)])
 }
 
-/// Returns the numbers of stored files, pending files and findings of each hunt.
+/// Returns three counts for each hunt: stored files, pending files and findings.
 async fn receipts(address: &str) -> Result<Vec<[u64; 3]>> {
     let hunts = tenant::hunts(address).await?;
     let mut receipts: Vec<_> = hunts.iter().map(|it| [it.stored_files, it.pending_files, it.findings]).collect();

@@ -48,8 +48,10 @@ fn marker(rule: u32) -> String {
     types::Digest::of(&rule.to_le_bytes()).short()
 }
 
-/// Returns the content of a file. It contains the marker of the common rule, plus the marker of one rule from each of
-/// the ranges 100-199, 200-299, ..., 900-999. File 0 has the rarest rule's marker in place of the first range's.
+/// Returns the content of a file, which includes one marker for each rule that should match.
+///
+/// Every file matches the common rule, plus one rule from each of the ranges 100-199, 200-299, ..., 900-999. File 0
+/// matches the rarest rule instead of a rule from 100-199.
 fn content(file: u32) -> String {
     let mut text = format!("file {file}\n{}\n", marker(0));
     for hundred in 1..FINDINGS_PER_FILE {

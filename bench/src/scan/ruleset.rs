@@ -98,8 +98,8 @@ impl Ruleset {
     }
 }
 
-/// Calls `compile` repeatedly and deletes the rejected rule files, until no file is rejected. Returns the count from
-/// the last call.
+/// Calls `compile` and deletes the rule files that it rejects. Repeats until no file is rejected. `compile` also
+/// returns a count, and this function returns the last one.
 fn until_all_compile(files: &mut Vec<PathBuf>, compile: impl Fn() -> Result<(Vec<PathBuf>, u64)>) -> Result<u64> {
     loop {
         let (invalid, count) = compile()?;

@@ -1,4 +1,4 @@
-//! Checks the writes of a batch, each as if it were a call of its own.
+//! Checks each write in a batch as if it were a separate call.
 
 use protocol::{
     ConvertError, MOVED_METADATA,

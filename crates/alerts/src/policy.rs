@@ -35,7 +35,7 @@ impl Policy {
     /// findings that are triaged as false positives.
     ///
     /// `tallies` tracks a limited number of hunts and rules. If there is no room for this alert's hunt or rule, the
-    /// alert is sent. Otherwise it would be held back without ever being reported.
+    /// alert is sent. An alert that was held back without being counted would never be reported.
     pub(crate) fn decide(self, tallies: &mut Tallies, candidate: &Candidate) -> Verdict {
         let is_summarized = self.summarizes && is_retroactive(candidate) && summarize(tallies, candidate);
         if is_summarized || self.is_over_cap(tallies, candidate) { Verdict::HoldBack } else { Verdict::Send }
@@ -43,8 +43,7 @@ impl Policy {
 
     /// Returns whether a notice about the rule's hourly cap must be sent before this alert.
     ///
-    /// A notice is needed if the alert starts a new hour for its rule and the previous hour has unreported held-back
-    /// alerts.
+    /// A notice is needed if the rule's one-hour window has ended and some alerts were held back but not yet reported.
     pub(crate) fn needs_notice_before(self, tallies: &Tallies, candidate: &Candidate) -> bool {
         let window = self.capped_rule(candidate).and_then(|rule| tallies.windows.get(&rule));
         window.is_some_and(|window| window.held_back > 0 && has_ended(window, candidate.alert.at))

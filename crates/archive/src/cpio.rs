@@ -101,7 +101,8 @@ impl Header {
         (1..=MAX_PATH_BYTES).contains(&header.name_size).then_some(header)
     }
 
-    /// Returns false for directories, symbolic links, and hard links whose content is stored with another name.
+    /// Returns whether the entry has content to extract. Directories and symbolic links normally have none. A hard link
+    /// has none if its content is stored under another name.
     fn has_content(&self) -> bool {
         match self.mode & TYPE_MASK {
             TYPE_FILE => self.size > 0 || self.links < 2,

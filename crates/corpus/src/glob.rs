@@ -25,10 +25,10 @@ enum Token {
 }
 
 impl GlobFilter {
-    /// Compiles the patterns, each of which must match the whole key.
+    /// Compiles the patterns. A pattern must match the whole key.
     ///
-    /// `?` matches one byte other than `/`, `*` any bytes other than `/`, `**` any bytes, and `**/` zero or more
-    /// directories.
+    /// `?` matches one byte and `*` matches any number of bytes, but neither matches `/`. The wildcard `**` matches any
+    /// bytes, including `/`. The form `**/` matches zero or more directories.
     pub fn new(include: &[String], exclude: &[String]) -> Self {
         let all = |patterns: &[String]| patterns.iter().map(|pattern| Pattern::new(pattern)).collect();
         Self { include: all(include), exclude: all(exclude) }

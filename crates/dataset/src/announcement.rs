@@ -115,10 +115,11 @@ impl Announcement {
         self.pin.take().ok_or(ChangeError::NotPinned)
     }
 
-    /// Rolls back by marking the announced version bad and announcing `previous` instead.
+    /// Rolls back by marking the announced version as bad and announcing `previous` instead. Returns the bad version
+    /// and its replacement.
     ///
-    /// If `previous` is missing or bad, the replacement comes from `existing`: the newest good version that is older
-    /// than the announced version. Returns the version that was marked bad and its replacement.
+    /// If `previous` is missing or bad, searches `existing` for versions older than the announced one. The newest good
+    /// version among them becomes the replacement.
     pub fn roll_back(
         &mut self,
         existing: &[VersionId],

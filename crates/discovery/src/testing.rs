@@ -27,7 +27,7 @@ impl Recorder {
         assert!(met, "timed out: {:?}", *self.0.borrow());
     }
 
-    /// Waits until exactly these keys have been delivered, and forgets them.
+    /// Waits until `keys` have been delivered, and asserts that no others were. Then clears the recorded keys.
     pub(crate) async fn expect(&self, keys: &[&str]) {
         self.wait_for(|recorded| keys.iter().all(|key| recorded.keys.contains(*key))).await;
         self.0.send_modify(|recorded| assert_eq!(Vec::from_iter(std::mem::take(&mut recorded.keys)), keys));

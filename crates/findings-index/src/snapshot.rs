@@ -27,8 +27,10 @@ pub struct Snapshot {
     unreadable: Vec<Arc<v1::FindingsObject>>,
 }
 
-/// An index file (run), joined with the leader's list of findings objects. Queries ignore the rows of objects whose
-/// entry in `sources` is `None`. A replaced object stays visible until its replacement is indexed.
+/// An index file (run), joined with the leader's list of findings objects.
+///
+/// If an object's entry in `sources` is `None`, queries ignore that object's rows. A replaced object stays visible
+/// until its replacement is indexed.
 #[derive(Debug)]
 pub(crate) struct LiveRun {
     pub(crate) run: Arc<Run>,

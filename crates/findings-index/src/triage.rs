@@ -1,8 +1,8 @@
 //! An in-memory copy of a tenant's triage decisions.
 //!
-//! Looking up every row in a large hash table would dominate a scan, because each lookup misses the CPU cache. Each run
-//! therefore caches the states of its rows in columns. Later decisions go into a small table that overrides the cached
-//! states. When that table is full, a new epoch starts, which invalidates all cached columns.
+//! Looking up every row in a large hash table would dominate query time, because each lookup misses the CPU cache. The
+//! triage states of each index file (run) are therefore cached in columns. Later decisions go into a small table that
+//! overrides the cached states. When that table is full, a new epoch starts, which invalidates all cached columns.
 
 use std::sync::{
     Arc, Mutex, PoisonError,

@@ -33,8 +33,7 @@ pub enum ErrorCode {
     /// An owner, such as the operator, controls the server's dataset versions. Manual switches and rollbacks are
     /// therefore rejected.
     Owned,
-    /// The server rejects desired states, because it is not configured to be controlled by an owner such as the
-    /// operator.
+    /// The server accepts no desired state, because it is configured to run without an owner (such as the operator).
     NotOwned,
     /// The desired state is stale. The same owner has already sent a different desired state with the same or a higher
     /// generation.

@@ -67,8 +67,8 @@ impl Finder {
         self.first(&pieces[index].literal, file, accept).is_some()
     }
 
-    /// Returns the offset of the literal's first occurrence for which `accept` returns `true`. If the search budget
-    /// runs out, returns the offset reached, as a possible match.
+    /// Returns the offset of the first occurrence of `literal` for which `accept` returns `true`. If the search budget
+    /// runs out, treats the current offset as a possible match and returns it.
     fn first(
         &mut self,
         literal: &Literal,

@@ -5,7 +5,7 @@ const COMMON: &[u8] = b"\0\xff \x01e\x48t\x8b\x89aoin\x02srhl\x04dcumfpgwybvk./_
 /// Minimum file size for measuring byte frequencies from the file itself. Measuring takes as long as searching about
 /// 100 KiB.
 const MIN_SAMPLED_BYTES: usize = 256 << 10;
-/// Number and length of the evenly spaced runs of bytes that are counted.
+/// Byte frequencies are measured from `RUNS` evenly spaced samples of the file. Each sample is `RUN_BYTES` long.
 const RUNS: usize = 256;
 const RUN_BYTES: usize = 16;
 

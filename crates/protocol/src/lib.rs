@@ -33,11 +33,14 @@ pub const FAILING_METADATA: &str = "dragnet-failing";
 /// keep retrying.
 pub const FAILING_PERSISTENT: &str = "until-mended";
 
-/// Request metadata key for the expected suffix of the server's advertised address. A client of several clusters sets
-/// this key. If a name or address has been reassigned to a different cluster, that cluster then rejects the call.
+/// Request metadata key that identifies the intended cluster. The server rejects the call unless its advertised address
+/// ends with the value.
+///
+/// Clients of several clusters set this key, in case a name or address has been reassigned to a different cluster.
 pub const ADDRESSEE_METADATA: &str = "dragnet-addressee";
 
-/// Metadata key for the cluster's trust domain, in a status that requires a client certificate.
+/// Metadata key for the cluster's trust domain. A server sets this key when it rejects a call that lacks a required
+/// client certificate.
 pub const DOMAIN_METADATA: &str = "dragnet-domain";
 
 /// Metadata key for a node's current cluster ID. A node sets this key when it rejects a bootstrap request that

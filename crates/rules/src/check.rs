@@ -31,7 +31,8 @@ pub struct Warning {
     pub text: String,
 }
 
-/// The warnings of a text that compiles, or `None` if it is not known to compile.
+/// The result of checking a source text. Holds the compiler's warnings, or `None` if the check could not confirm that
+/// the text compiles.
 pub type Checked = Option<Vec<Warning>>;
 
 /// Everything other than the rules that affects a compiler's results.
@@ -143,7 +144,7 @@ struct Statement {
 #[derive(Default)]
 struct Excerpt {
     text: String,
-    /// The statements to check, each with the number of lines before it in `text`.
+    /// The statements to check, as pairs of a statement index and a line offset in `text`.
     statements: Vec<(usize, usize)>,
     /// The statements that `text` contains, in full or as stubs.
     declared: BTreeSet<usize>,

@@ -25,7 +25,7 @@ pub(crate) struct Scope<'k> {
     pub(crate) imported: &'k dyn Fn(&str) -> bool,
     /// Returns the file types that the named earlier rule can match.
     pub(crate) rule: &'k dyn Fn(&str) -> FileTypeConstraint,
-    /// Returns the file types that each earlier rule with the given name prefix can match.
+    /// Looks up the earlier rules whose names start with the given prefix. Returns the file types that each can match.
     pub(crate) rules: &'k dyn Fn(&str) -> Vec<FileTypeConstraint>,
 }
 
@@ -260,8 +260,10 @@ impl Module {
         }
     }
 
-    /// Returns whether the operand is undefined for every file that this module does not recognise. The operand must
-    /// use one of the module's undefined fields, and may contain only operators that propagate undefined values.
+    /// Returns whether the operand is undefined for every file that this module does not recognise.
+    ///
+    /// This holds if the operand uses a module field that is undefined for such files, and all of its operators
+    /// propagate undefined values.
     fn makes_undefined(&self, operand: &[Word<'_>]) -> bool {
         operand.iter().all(propagates_undefined)
             && outside_arguments(operand).into_iter().any(|at| self.is_undefined(&operand[at..]))
@@ -345,7 +347,8 @@ pub(crate) fn propagates_undefined(word: &Word<'_>) -> bool {
         .contains(&word.text)
 }
 
-/// Returns the positions of names that start an operand, excluding those in call arguments and indexes.
+/// Returns the positions of the identifiers in `operand`. Skips identifiers that follow a dot, and those inside call
+/// arguments or index brackets.
 fn outside_arguments(operand: &[Word<'_>]) -> Vec<usize> {
     let mut positions = Vec::new();
     let mut previous = None;

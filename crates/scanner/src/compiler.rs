@@ -122,7 +122,8 @@ fn call_per_source<A: DeserializeOwned>(
     }
 }
 
-/// Rules as the `yara` command compiles them: one text for each namespace, and only the user's variables.
+/// The compiler input for the `yara` command. It has one source text per namespace, and defines only the user's
+/// variables.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Input {
     texts: Vec<String>,

@@ -40,7 +40,7 @@ pub enum Event {
     SessionEnded {
         session: SessionId,
     },
-    /// A lease was granted. Its work and attempt number are in the state.
+    /// A lease was granted. The replicated state holds the assigned work and the attempt number.
     LeaseGranted {
         lease: LeaseId,
         session: SessionId,
@@ -63,7 +63,7 @@ pub enum Event {
         ruleset: RulesetId,
         version: RulesetVersion,
     },
-    /// Too many attempts failed, so every file of the segment became an exception.
+    /// The segment failed too many times. All of its files were recorded as exceptions (not scanned).
     SegmentAbandoned {
         corpus: CorpusId,
         segment: SegmentOrdinal,
@@ -82,7 +82,7 @@ pub enum Event {
     NodeAllocated {
         node: NodeId,
     },
-    /// A rescan made done segments pending again. The `segments` field is their number.
+    /// A rescan reset completed segments to pending. `segments` is the number of segments that were reset.
     #[serde(rename = "AskedAgain")]
     RescanScheduled {
         corpus: CorpusId,
@@ -110,7 +110,8 @@ pub enum Event {
     ReplayQueued {
         findings: u64,
     },
-    /// A compaction replaced `sources` segments with `segment`, and left out `omitted` expired files.
+    /// A compaction merged segments into `segment`. `sources` is the number of segments replaced, and `omitted` is the
+    /// number of expired files dropped.
     SegmentsMerged {
         corpus: CorpusId,
         segment: SegmentOrdinal,
@@ -167,8 +168,8 @@ pub enum Rejection {
     UnknownApproval { url: String },
     #[error("malformed command: {what}")]
     Malformed { what: String },
-    /// The cell does not serve the tenant. Without `moved_to`, the tenant is frozen, suspended, not yet active or
-    /// unclaimed.
+    /// The cell does not serve the tenant. If `moved_to` is `None`, the tenant is frozen, suspended, unclaimed or not
+    /// yet active.
     #[error("tenant {tenant} {}", whereabouts(.moved_to.as_ref()))]
     NotHere { tenant: Tenant, moved_to: Option<Name> },
     /// The request does not fit the tenancy's epoch or phase.

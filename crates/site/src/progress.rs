@@ -72,7 +72,7 @@ impl Progress {
         format!("moves/{tenant}.json")
     }
 
-    /// Returns `None` for a report that is corrupt or is about another move.
+    /// Decodes a progress report. Returns `None` if it is corrupt or belongs to another move.
     pub(crate) fn decode(json: &[u8], epoch: u64) -> Option<Self> {
         serde_json::from_slice(json).ok().filter(|progress: &Self| progress.epoch == epoch)
     }

@@ -32,11 +32,11 @@ pub struct Traced {
     provider: Option<SdkTracerProvider>,
 }
 
-/// Initializes logging like [`crate::init`], and exports spans, with `service` as the service name, to the collector at
-/// `OTEL_EXPORTER_OTLP_ENDPOINT`.
+/// Initializes logging like [`crate::init`], and exports spans to the collector at `OTEL_EXPORTER_OTLP_ENDPOINT`.
+/// `service` sets the service name.
 ///
-/// Uses gRPC unless `OTEL_EXPORTER_OTLP_PROTOCOL` is set otherwise, and TLS if the endpoint starts with `https://`. All
-/// standard OpenTelemetry variables apply (`OTEL_SERVICE_NAME`, `OTEL_TRACES_SAMPLER`,
+/// Uses gRPC unless `OTEL_EXPORTER_OTLP_PROTOCOL` selects another protocol. Uses TLS if the endpoint starts with
+/// `https://`. All standard OpenTelemetry variables apply (`OTEL_SERVICE_NAME`, `OTEL_TRACES_SAMPLER`,
 /// `OTEL_EXPORTER_OTLP_CERTIFICATE`, ...).
 ///
 /// Must be called inside the process's tokio runtime, which drives the connection. If the collector is unreachable,

@@ -101,7 +101,8 @@ fn parse_scrape(scrape: &str) -> Table {
     metrics.into_iter().map(|(name, metric)| (sample_name(name, &metric.kind), metric)).collect()
 }
 
-/// Returns the name that queries use. OpenMetrics omits the suffix of counters and info metrics from their metadata.
+/// Returns a metric's name as used in queries. Adds the `_total` or `_info` suffix, which OpenMetrics omits from
+/// metadata lines.
 fn sample_name(name: &str, kind: &str) -> String {
     let suffix = match kind {
         "counter" => "_total",

@@ -122,7 +122,7 @@ impl FeedSpec {
     pub const MAX_INTERVAL_MS: u64 = 30 * 24 * 3_600_000;
     pub const DEFAULT_MAX_LOSS_PERCENT: u32 = 50;
 
-    /// Returns a feed without credentials for all corpora, with the default interval and limits.
+    /// Creates a feed with the default interval and limits. It applies to all corpora and has no credentials.
     pub fn new(source: FeedSource) -> Self {
         Self {
             source,

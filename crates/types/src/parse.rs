@@ -63,17 +63,17 @@ pub fn positive_duration(text: &str) -> Result<Duration, Error> {
     duration(text).and_then(check_positive)
 }
 
-/// Parses a [`duration`], or an integer without a unit as seconds.
+/// Parses a [`duration`]. An integer without a unit is read as seconds.
 pub fn duration_or_secs(text: &str) -> Result<Duration, Error> {
     text.parse().map(Duration::from_secs).or_else(|_| duration(text))
 }
 
-/// Parses a [`positive_duration`], or a positive integer without a unit as seconds.
+/// Parses a [`positive_duration`]. A positive integer without a unit is read as seconds.
 pub fn positive_duration_or_secs(text: &str) -> Result<Duration, Error> {
     duration_or_secs(text).and_then(check_positive)
 }
 
-/// Parses a [`duration`], or an integer without a unit as milliseconds.
+/// Parses a [`duration`]. An integer without a unit is read as milliseconds.
 pub fn duration_or_millis(text: &str) -> Result<Duration, Error> {
     text.parse().map(Duration::from_millis).or_else(|_| duration(text))
 }

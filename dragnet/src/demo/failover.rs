@@ -11,7 +11,7 @@ use crate::up::cluster::{LocalCluster, member_status, orchestrator_name, wait_ot
 
 /// Timeout for electing a new leader, which normally takes 1 to 2 s.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
-/// Timeout for the killed member to be restarted, including backoff, and to catch up with the log.
+/// Timeout for the killed member to restart and catch up with the log. Includes the restart backoff.
 const REJOIN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The record of a failover.

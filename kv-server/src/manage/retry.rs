@@ -83,7 +83,7 @@ impl Failures {
         self.0.remove(&version).is_some()
     }
 
-    /// Forgets the failures to read from object storage, so that the affected dataset versions are retried at once.
+    /// Clears the recorded object storage failures, so that the affected dataset versions are retried immediately.
     /// Called after a restart and when storage recovers.
     pub(crate) fn clear_storage_failures(&mut self) {
         self.0.retain(|_, failed| failed.error.kind != Kind::Storage);

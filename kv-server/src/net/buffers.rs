@@ -95,7 +95,7 @@ pub(super) fn recycle(buffer: &mut Vec<u8>, keep: usize) {
 mod tests {
     use super::*;
 
-    /// A writer that accepts `max_write` bytes and then blocks once, repeatedly.
+    /// A writer that alternates between returning `WouldBlock` and accepting up to `max_write` bytes.
     struct ShortWriter {
         max_write: usize,
         blocked: bool,

@@ -32,7 +32,8 @@ use crate::{
     runtime::{Error, apply::FIELD_MANAGER, labels, pods},
 };
 
-/// Name of the Secret in every namespace. The operator's Role grants access to it by name.
+/// Name of the Secret that holds a namespace's certificates and tokens. The name is the same in every namespace, and
+/// the operator's Role grants access by this name.
 pub(crate) const SECRET: &str = "dragnet-identities";
 /// Name of the Secret entry that holds the metrics bearer token.
 const METRICS_TOKEN: &str = "metrics.token";
@@ -65,7 +66,7 @@ pub(crate) struct SecretEntry {
 pub(crate) enum Subject {
     /// A certificate for a Dragnet program or user.
     Identity(Identity),
-    /// A server certificate for these host names, for clients that do not use Dragnet identities.
+    /// A server certificate for these host names. It is intended for clients that do not use Dragnet identities.
     Host(Vec<String>),
     /// A token, stored under [`SecretEntry::key`] without a suffix.
     Token(Vec<u8>),
@@ -370,7 +371,7 @@ fn is_in<K: Resource>(namespace: &str, owner: &K) -> bool {
     owner.meta().namespace.as_deref() == Some(namespace)
 }
 
-/// Returns the field manager of an owner's entries in a Secret in `namespace`.
+/// Returns the field manager name for one group of `owner`'s Secret entries. `namespace` is the Secret's namespace.
 fn field_manager<K: Resource<DynamicType = ()>>(namespace: &str, owner: &K, group: EntryGroup) -> String {
     let mut own = format!("{FIELD_MANAGER}-{}-{}", K::kind(&()).to_lowercase(), owner.name_any());
     if !is_in(namespace, owner) {

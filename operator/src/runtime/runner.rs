@@ -33,7 +33,7 @@ const MAX_CONCURRENT_RECONCILES: u16 = 8;
 /// Delay before a reconcile. A pod reports several updates for one change, and the delay merges them into one
 /// reconcile.
 const DEBOUNCE: Duration = Duration::from_millis(300);
-/// Requeue delay while the watch has not shown the operator's own last write.
+/// Requeue delay when the watch cache does not yet reflect the operator's last write.
 const STALE_CACHE_DELAY: Duration = Duration::from_millis(200);
 const MIN_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(60);
@@ -279,8 +279,8 @@ fn received<T: Clone + Send + 'static>(receiver: tokio::sync::broadcast::Receive
     .boxed()
 }
 
-/// Converts change notifications to the resources to reconcile. `None` means that notifications were lost, and expands
-/// to all resources.
+/// Yields the resource that each change notification names. A `None` item means that notifications were lost, so all
+/// resources are yielded.
 fn expand_lost<K>(
     named: impl Stream<Item = Option<ObjectRef<K>>> + Send + 'static,
     store: Store<K>,
@@ -320,7 +320,7 @@ struct DeletionTracker {
 }
 
 impl DeletionTracker {
-    /// Processes an event and returns the resources that it shows to be deleted.
+    /// Processes a watch event and returns the keys of any newly deleted resources.
     fn handle<K: Resource<DynamicType = ()>>(&mut self, event: &watcher::Event<K>) -> Vec<Key> {
         let key = |object: &K| (object.namespace().unwrap_or_default(), object.name_any());
         match event {

@@ -16,8 +16,10 @@ const KEYS: [(&str, bool); 3] =
 /// Key of the CA bundle in its Secret, and the name of the mounted file.
 const CERTIFICATES: &str = "ca.crt";
 
-/// Configures the container for object storage. If the pod needs a volume, returns one with the given name. `prefix` is
-/// prepended to the variable names, for programs with several sets of credentials.
+/// Configures the container for object storage. Returns a volume called `name` if the pod needs one.
+///
+/// `prefix` is prepended to the names of the environment variables, so that a program can have several sets of
+/// credentials.
 pub(crate) fn configure(
     container: &mut Container,
     credentials: &ObjectCredentials,

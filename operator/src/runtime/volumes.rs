@@ -129,8 +129,8 @@ pub(crate) fn largest<'c>(claims: impl Iterator<Item = &'c PersistentVolumeClaim
 /// Returns whether a PVC's request should change from `requested` to `wanted` bytes. `template_size` is the size in the
 /// claim template.
 ///
-/// Volumes never shrink, but an expansion that has not happened can be reverted down to `capacity`. A size that a user
-/// set on the PVC itself is kept.
+/// Volumes never shrink. However, while an expansion is pending, the request can be lowered as far as `capacity`. A
+/// larger size that a user set directly on the PVC is kept.
 pub(crate) fn needs_resize(wanted: u128, requested: u128, capacity: u128, template_size: Option<u128>) -> bool {
     requested < wanted || (requested > wanted && template_size == Some(requested) && 0 < capacity && capacity <= wanted)
 }

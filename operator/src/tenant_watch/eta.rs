@@ -17,8 +17,8 @@ pub(super) struct Speed {
 }
 
 impl Speed {
-    /// Records that `done` files were finished at `now`. If that number has decreased, the speed measurement starts
-    /// over.
+    /// Records `done`, the total number of files finished by `now`. If the total has decreased, earlier samples are
+    /// discarded.
     pub(super) fn record(&mut self, now: Instant, done: u64) {
         if self.samples.back().is_some_and(|(_, before)| *before > done) {
             self.samples.clear();

@@ -7,7 +7,8 @@ use tonic::Code;
 
 use super::{Error, TenantClient};
 
-/// Timeout for sending a test alert. It is longer than the time that the orchestrator waits for the alert's receiver.
+/// Timeout for a request to send a test alert. It is longer than the orchestrator's own timeout for delivering the
+/// alert.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl TenantClient {

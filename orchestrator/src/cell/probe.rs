@@ -47,8 +47,8 @@ struct TemporaryId<'p> {
 }
 
 impl ProbedSegments {
-    /// Answers a `ListSegments` request for a temporary corpus ID with the one segment that is being probed. Returns
-    /// `None` for any other corpus.
+    /// Handles a `ListSegments` request that names a probe's temporary corpus ID. The response lists only the segment
+    /// being probed. Returns `None` for any other corpus.
     pub(crate) fn list(&self, request: &v1::ListSegmentsRequest) -> Option<v1::ListSegmentsResponse> {
         let (owner, segment) = self.lock().get(&request.corpus_id).cloned()?;
         let is_visible = request.tenant.is_empty() || request.tenant == owner.0.as_str();
@@ -81,7 +81,7 @@ pub(crate) struct WorkerProbe<'n> {
 }
 
 enum Outcome {
-    /// The file was read. Holds a problem for each dataset that is unavailable.
+    /// The file was read. Holds an error message for each unavailable dataset.
     Opened(Vec<String>),
     Failed(String),
     NoWorker,
@@ -194,7 +194,7 @@ async fn smallest_file(
     Ok(smallest.map(|entry| (v1::Segment::new(segment, &descriptor), entry.key)))
 }
 
-/// Returns the path by which workers know a file of the corpus at `url`.
+/// Returns the full path that workers use for the file `key`. `url` is the root of the corpus.
 fn path_of(url: &str, key: &[u8]) -> Vec<u8> {
     let directory = url::Url::parse(url).ok().filter(|url| url.scheme() == "file");
     let mut path = match directory.and_then(|url| url.to_file_path().ok()) {

@@ -7,8 +7,8 @@
 //!                               └── ticks: due listings, expired backoffs, expired sessions, idle workers, stalled moves
 //! ```
 //!
-//! Runs on every node and is idle on followers. It holds only soft state: a new leader rebuilds it from the replicated
-//! state and restarts every session's TTL.
+//! Runs on every node and is idle on followers. The loop keeps its state only in memory. A new leader rebuilds that
+//! state from the replicated state, and restarts every session's TTL.
 
 mod archives;
 mod compaction;

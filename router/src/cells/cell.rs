@@ -33,8 +33,8 @@ use crate::{
     upload::{Messages, Source},
 };
 
-/// Maximum number of concurrent calls to one cell, including watch streams. Each call uses its own connection, and this
-/// is 1/8 of the connections that an orchestrator accepts.
+/// Maximum number of concurrent calls to one cell, including watch streams. Each call uses its own connection. The
+/// value is 1/8 of an orchestrator's connection limit.
 const MAX_CALLS: usize = 4096;
 /// Maximum number of uploads in progress per cell. Each buffers up to 4 MiB for retries, which is 256 MiB in total.
 const MAX_UPLOADS: usize = 64;
@@ -43,8 +43,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(25);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(120);
 /// Response timeout for polling a feed. It exceeds the cell's own limit of 10 minutes.
 const POLL_TIMEOUT: Duration = Duration::from_secs(11 * 60);
-/// Timeout for a cell's response to an upload. It is longer than the cell's own time limit for the largest file at the
-/// lowest allowed upload rate.
+/// Timeout for a cell's response to an upload. It exceeds the cell's own timeout, which allows the largest file to
+/// arrive at the minimum upload rate.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(3 * 3600);
 
 pub(crate) struct Cell {

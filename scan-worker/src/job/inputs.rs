@@ -80,7 +80,8 @@ impl Error {
 
 /// Cache capacity for ruleset sources. One ruleset is at most 16 MiB.
 const ARTIFACTS_BYTES: usize = 64 << 20;
-/// Capacity of the cache of analyzed rules that are ready to compile. Each entry is about as large as its ruleset.
+/// Capacity in bytes of the cache that holds analyzed rules, ready for compilation. Each entry is about as large as its
+/// ruleset.
 const PARTS_BYTES: usize = 64 << 20;
 
 /// Loader and cache for job inputs.
@@ -154,9 +155,11 @@ impl Inputs {
 
     /// Loads and analyzes the rules of one ruleset in a job.
     ///
-    /// An incremental scan analyzes the full ruleset only if some file needs all the rules. The full analysis can take
-    /// longer than scanning many segments with just the new rules. A cached full analysis is always returned, so that
-    /// the caller sees its compile error and prefilter false negatives.
+    /// An incremental scan analyzes the full ruleset only if some file needs all the rules. That analysis can take
+    /// longer than scanning many segments with just the new rules.
+    ///
+    /// If the full analysis is already cached, it is returned even when no file needs it. The caller can then see any
+    /// compile error or prefilter false negatives recorded in it.
     pub async fn parts(&self, target: &Target) -> Result<TargetParts, Error> {
         let delta = self.part(target, target.from.map(|version| version.digest)).await?;
         let full = match target.from {

@@ -1,4 +1,4 @@
-//! Collects the reasons that the storage gave for failing to read a segment's objects.
+//! Collects the errors that object storage reported for a segment's unreadable files.
 
 use std::collections::BTreeMap;
 

@@ -110,7 +110,8 @@ fn is_sha256_key(key: &[u8]) -> bool {
     }
 }
 
-/// Returns user-facing warnings about keys that no lookup can find and values that rules cannot use.
+/// Returns user-facing warnings about a dataset's records. Reports keys that are not SHA-256 hashes, because lookups
+/// cannot find them. Also reports values that rules cannot use.
 pub fn warnings(records: &[(Vec<u8>, Vec<u8>)]) -> Vec<String> {
     let invalid_key = records.iter().find(|(key, _)| !is_sha256_key(key)).map(|(key, _)| {
         format!("files are looked up by SHA-256, but the dataset has other keys, such as {}", quote_key(key))

@@ -1,8 +1,10 @@
-//! Finds files that were rewritten with their old size and modification time.
+//! Finds files whose content changed although their size and modification time did not.
 //!
-//! If a file's change time differs from the recorded one, the file is hashed and compared with the SHA-256 that its
-//! scan stored. If the hashes are equal, the new change time is recorded. Otherwise the file is treated as changed.
-//! Files without a result are left alone, because their scan will read the current content anyway.
+//! If a file's change time (ctime) differs from the recorded one, the file is hashed. If the hash equals the SHA-256
+//! that was stored when the file was scanned, the new change time is recorded. Otherwise the file is treated as
+//! changed.
+//!
+//! Files without a scan result are skipped, because their scan will read the current content anyway.
 
 use std::{
     collections::BTreeMap,
@@ -42,8 +44,8 @@ pub(super) struct Rewritten {
 }
 
 impl Lister {
-    /// Checks which of the `touched` files, whose change time has moved, also have new content. `segments` describes
-    /// the segments that contain those files.
+    /// Checks which of the `touched` files have new content. A file counts as touched if it has a new change time.
+    /// `segments` describes the segments that contain those files.
     pub(super) async fn find_rewrites(
         &self,
         job: &Job<'_>,

@@ -1,4 +1,4 @@
-//! Reports a directory of a corpus whose volume seems to be unmounted.
+//! Reports corpus directories that appear to be unmounted.
 
 use corpus::{FileEntry, display_key};
 use tokio::task::spawn_blocking;
@@ -24,9 +24,10 @@ impl Unmounted {
     }
 }
 
-/// Checks before a scan that the root is not an empty mount point, where every file would be missing.
+/// Fails if the corpus root appears to be unmounted. This runs before a scan, which would otherwise find every file
+/// missing.
 ///
-/// `mounts` are those of the last complete listing, root first.
+/// `mounts` lists the mounts that the last complete listing recorded, starting with the root.
 pub(crate) async fn check_root(mounts: &[Mount], origin: &Origin) -> Result<(), Unmounted> {
     let (Origin::Directory(source), Some(root)) = (origin, mounts.first()) else { return Ok(()) };
     let (source, root) = (source.clone(), root.clone());

@@ -9,12 +9,13 @@ use types::Member;
 
 /// Memory budget for a segment's matches: about 1 million short ones, or 100,000 long ones.
 const MATCH_BYTES: usize = 64 << 20;
-/// Memory budget for a segment's tags and metadata: about 24 rules per file, with full metadata.
+/// Memory budget for the tags and metadata of a segment's findings. It fits the full metadata of about 24 matching
+/// rules per file.
 const RULE_BYTES: usize = 128 << 20;
 /// Fixed overhead of a match, tag or metadata entry.
 const ENTRY_BYTES: usize = 64;
-/// Maximum number of findings per segment and job, which allows 128 matching rules per file. That many findings take
-/// about 400 MB, not counting their matches, tags and metadata.
+/// Maximum number of findings that one job may produce for a segment. This allows 128 matching rules per file. At the
+/// limit, the findings take about 400 MB, not counting their matches, tags and metadata.
 const MAX_HITS: usize = 1 << 19;
 /// Memory for one finding without its matches, tags, metadata and member path.
 const HIT_BYTES: usize = 768;
@@ -24,13 +25,15 @@ const MEMBER_BYTES: usize = 192 << 20;
 
 /// The memory budget for one segment's findings.
 ///
-/// File content determines the number of matches, and a worker that runs out of memory loses all its results. Once the
-/// budget is spent, a finding keeps only its first match, and eventually only its rule name. Findings are never
-/// silently dropped. If there are still too many, the ruleset with the most findings fails, and the other rulesets keep
-/// their results.
+/// A budget is needed because file content can cause any number of matches, and a worker that runs out of memory loses
+/// all its results.
+///
+/// Once the budget is spent, new findings are truncated to their first match, and eventually to just their rule name.
+/// Findings are never silently dropped. If there are still too many, the ruleset with the most findings fails, and the
+/// other rulesets keep their results.
 ///
 /// Findings in archive members have a separate, smaller budget, so that a few archives cannot make a ruleset fail. Once
-/// the member budget is spent, each archive keeps only one matching member per rule and is reported as incomplete.
+/// that budget is spent, each archive keeps only one matching member per rule and is reported as incomplete.
 #[derive(Debug)]
 pub struct FindingsBudget {
     matches: usize,
@@ -60,8 +63,10 @@ impl FindingsBudget {
         budget
     }
 
-    /// Charges a file's hits in archive members to the budget. Drops the hits that do not fit, but always keeps each
-    /// rule's first hit. Returns the rulesets that lost hits, as positions in the compiled program.
+    /// Charges the budget for hits found inside an archive. Drops the hits that do not fit, but always keeps each
+    /// rule's first hit.
+    ///
+    /// Returns the rulesets whose hits were dropped. Each is identified by its position in the compiled program.
     pub(super) fn fit_members(&mut self, hits: &mut Vec<Hit>) -> BTreeSet<usize> {
         let (mut seen, mut truncated) = (BTreeSet::new(), BTreeSet::new());
         let mut keep = Vec::with_capacity(hits.len());

@@ -105,7 +105,7 @@ impl Pool {
         self.handle.clone()
     }
 
-    /// Returns when a slot thread exits unexpectedly, which indicates a bug.
+    /// Waits until a slot thread exits unexpectedly. Such an exit indicates a bug.
     pub async fn slot_exited(&mut self) {
         self.exited.recv().await;
     }
@@ -136,8 +136,8 @@ impl Handle {
         self.queue.ready.notify_all();
     }
 
-    /// Reserves files for another worker to steal. Among the jobs in `leases`, the files come from the job that would
-    /// finish last. Returns `None` if too little work remains.
+    /// Reserves files for another worker to steal. Takes them from whichever job in `leases` would finish last. Returns
+    /// `None` if too little work remains.
     pub fn offer_steal(&self, leases: &[LeaseId]) -> Option<StealOffer> {
         let mut state = self.queue.lock();
         state.last_steal_id += 1;
@@ -246,9 +246,9 @@ impl Queue {
 
 /// Takes a batch of files from the oldest task that has files left.
 ///
-/// Files that other workers stole from a task are taken back before a newer task starts. Otherwise, if the other worker
-/// failed, a busy worker would never get to those files. If no newer task has queued files, only an idle scanner thread
-/// takes stolen files back.
+/// Before starting a newer task, this worker reclaims the files that were stolen from older tasks. Otherwise, if the
+/// thief failed, the files would stay unscanned for as long as this worker was busy. If no newer task has queued files,
+/// only an idle scanner thread reclaims stolen files.
 fn next_batch(tasks: &[Arc<Task>], is_idle: bool, weight: u64) -> Option<Batch> {
     let reclaim = |tasks: &[Arc<Task>]| tasks.iter().find_map(|task| task.reclaim_batch(weight));
     for (index, task) in tasks.iter().enumerate().filter(|(_, task)| task.has_queued_files()) {

@@ -26,8 +26,7 @@ impl Download {
         Ok(Self { key, version, segment, expected: object.findings, bytes })
     }
 
-    /// Decodes all findings in the object. Keeps only the rows of the ruleset version and segment that the leader
-    /// listed.
+    /// Decodes the object's findings. Keeps only those whose ruleset version and segment match the leader's listing.
     pub fn decode(self) -> Result<Vec<Finding>> {
         let Self { key, version, segment, expected, bytes } = self;
         let mut rows =

@@ -12,8 +12,9 @@ const MAX_ATTEMPTS: u32 = 4;
 
 /// Opens `key` below `root`. An empty key is the root itself.
 ///
-/// Fails with `EINVAL` for a key that no listing produces (absolute, or with `..`, `.`, empty components or a NUL
-/// byte), and with `ELOOP` or `ENOTDIR` if the path contains a symbolic link. Other errors come from the kernel.
+/// Fails with `EINVAL` if the key is absolute, contains a NUL byte, or has an empty, `.` or `..` component. Listings
+/// never produce such keys. Fails with `ELOOP` or `ENOTDIR` if the path contains a symbolic link. Other errors come
+/// from the kernel.
 pub(super) fn open(root: impl AsFd, key: &[u8], flags: OFlags) -> Result<OwnedFd, Errno> {
     if key.is_empty() {
         return openat(root, c".", flags, Mode::empty());
@@ -26,7 +27,7 @@ pub(super) fn open(root: impl AsFd, key: &[u8], flags: OFlags) -> Result<OwnedFd
     }
 }
 
-/// Opens a direct child of `dir`, which needs no path resolution. Fails like [`open`].
+/// Opens a direct child of `dir`. No path resolution is needed. Returns the same errors as [`open`].
 pub(super) fn open_in(dir: impl AsFd, name: &[u8], flags: OFlags) -> Result<OwnedFd, Errno> {
     if name.contains(&b'/') {
         return Err(Errno::INVAL);
@@ -52,8 +53,8 @@ fn open_with_openat2(root: impl AsFd, key: &[u8], flags: OFlags) -> Result<Owned
     result
 }
 
-/// Fallback for `openat2`. Opens each component relative to its parent and rejects links, so that a concurrent rename
-/// cannot lead outside.
+/// Opens `key` without `openat2`. Opens each component relative to its parent and rejects symbolic links, so that a
+/// concurrent rename cannot redirect the path outside `root`.
 fn open_by_component(root: impl AsFd, key: &[u8], flags: OFlags) -> Result<OwnedFd, Errno> {
     let traverse_flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut parts = key.split(|&byte| byte == b'/');

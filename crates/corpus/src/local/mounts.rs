@@ -113,7 +113,7 @@ impl Directory {
         Some(Self { identity: identity(stat.stx_ino, created_ns), is_mount_point })
     }
 
-    /// Returns whether this mount point below the root was unmounted during the walk.
+    /// Returns whether this directory was unmounted during the walk. Always returns `false` for the root.
     fn was_unmounted_since(&self, root: &OwnedFd) -> bool {
         let key = &self.identity.key;
         if key.is_empty() || !self.is_mount_point {

@@ -22,11 +22,11 @@ use crate::{
 
 /// Number of rows between progress reports.
 const PROGRESS_INTERVAL_ROWS: u64 = 16_384;
-/// The shard writers together may use [`Build::memory`] divided by this number (25%). In-memory rows take almost 50%,
-/// and the buffers for reading sorted rows back from disk take 25%.
+/// Limits the shard writers to a combined 25% of [`Build::memory`]. In-memory rows take almost 50%. Another 25% goes to
+/// the buffers for reading sorted rows back from disk.
 const WRITER_MEMORY_DIVISOR: u64 = 4;
-/// Smallest allowed value for the limit on keys per shard file. Smaller files would save at most about 1.3 MB of memory
-/// per build thread. The server would need more memory than that to open the extra files.
+/// Lower bound for a shard file's key limit. Smaller files would save at most about 1.3 MB of memory per build thread.
+/// The server would need more memory than that to open the extra files.
 const MIN_FILE_KEYS: u64 = 64 << 10;
 const MIN_FILE_BYTES: u64 = 64 << 20;
 /// Ratio of file size to index size. The index has one entry of about 100 bytes per 4 KiB block.

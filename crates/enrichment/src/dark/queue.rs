@@ -31,7 +31,7 @@ struct State {
 
 /// The answers of one lookup.
 pub(super) struct Chunk {
-    /// Returns the alternative spellings that the lookup tried for a missing key.
+    /// The function that generates a key's alternative encodings. The lookup tried them if the key was missing.
     pub(super) variants: Variants,
     /// Each entry's key, followed by its value.
     data: Vec<u8>,

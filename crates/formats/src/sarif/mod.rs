@@ -1,7 +1,7 @@
 //! Renders findings as a SARIF 2.1.0 log.
 //!
-//! Results are written as they arrive. Rules, archive members and notifications are kept in memory, and follow the
-//! results at the end.
+//! Results are written as they arrive. Rules, archive members and notifications are kept in memory and written after
+//! the last result.
 
 mod artifacts;
 mod uri;
@@ -24,8 +24,8 @@ const SCHEMA: &str = "https://docs.oasis-open.org/sarif/sarif/v2.1.0/errata01/os
 const MAX_NOTIFICATIONS: usize = 100_000;
 /// Maximum number of pattern matches to list as locations in one SARIF result.
 const MAX_MATCHES: usize = 100;
-/// The fields of Dragnet's JSON format to omit from a SARIF result's `properties`, because they appear elsewhere in the
-/// log.
+/// Fields of Dragnet's JSON format that have their own place in a SARIF log. They are omitted from a result's
+/// `properties`.
 const MAPPED: [&str; 7] = ["id", "title", "rule", "tags", "meta", "path", "matches"];
 
 /// A reason why a report's findings may be incomplete, such as a file that was not scanned.

@@ -27,8 +27,8 @@ pub struct SyntaxProblem {
 
 /// Returns the syntax errors in a text, in order and with exact locations.
 ///
-/// Use the result only to locate an error that libyara has reported, because the YARA-X parser rejects some valid
-/// rules. The exception is the problems from [`unsafe_syntax`], which are always a reason to reject a ruleset.
+/// Problems from [`unsafe_syntax`] are always a reason to reject a ruleset. Other problems come from the YARA-X parser,
+/// which rejects some valid rules. Use those only to locate an error that libyara has reported.
 ///
 /// If calls are nested too deeply to parse in reasonable time, returns only the `unsafe_syntax` problems.
 pub fn syntax_problems(text: &str) -> Vec<SyntaxProblem> {

@@ -70,7 +70,7 @@ pub struct Destination {
     /// The time of the last [`Progress`] that delivered an alert.
     pub last_delivered_at: Option<Timestamp>,
     pub tallies: Tallies,
-    /// The sequence number of the first outbox entry of the last replay. Cleared when `spec` changes.
+    /// The outbox sequence number at which the most recent replay starts. Cleared when `spec` changes.
     pub(crate) replay_from: Option<u64>,
 }
 

@@ -8,9 +8,10 @@ use types::{CorpusId, LeaseId, RulesetId, SegmentDescriptor, Timestamp};
 pub enum CompactionCommand {
     /// Ends a compaction's lease and applies its result.
     Settle { lease: LeaseId, result: CompactionResult },
-    /// Expires the records of gone (deleted or changed) files, in three steps. First, files that were timestamped at or
-    /// before `before` expire. Then segments with only expired files are dropped. Finally, the other gone files are
-    /// timestamped with the current time.
+    /// Expires the records of gone (deleted or changed) files.
+    ///
+    /// First, each record whose timestamp is no later than `before` expires. Next, a segment is dropped if all of its
+    /// files have expired. Finally, the other gone files are stamped with the current time.
     ///
     /// Skips leased segments, unknown corpora, and tenants that currently reject writes.
     Expire { corpora: Vec<CorpusId>, before: Timestamp },
@@ -31,7 +32,7 @@ pub enum CompactionResult {
     },
 }
 
-/// The totals of the objects that a compaction wrote for one ruleset.
+/// Counts of the findings and rule failures that a compaction wrote for one ruleset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergedResult {
     pub ruleset: RulesetId,

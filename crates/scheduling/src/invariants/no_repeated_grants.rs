@@ -1,4 +1,5 @@
-//! Invariant: a segment is not granted again for a version at which it is done, except for a rescan.
+//! Invariant: once a segment has been scanned with a ruleset version, it is not granted again for that version. Rescans
+//! are exempt.
 
 use super::Step;
 use crate::{Event, Work};

@@ -78,7 +78,8 @@ impl Model {
         Ok(())
     }
 
-    /// Starts a range listing, and a full listing if none is in progress. Returns the attempt number.
+    /// Starts listing the key ranges in `keys`, and returns the attempt number. If no full listing is in progress, also
+    /// begins one by marking all ranges as pending.
     pub(super) fn start_ranges(&mut self, corpus: CorpusId, keys: Keys<'_>) -> Result<u32> {
         let row = self.corpus_row(corpus);
         let is_first = !row.has_pending_ranges();
@@ -95,8 +96,10 @@ impl Model {
         Ok(attempt)
     }
 
-    /// Starts a merge and returns its attempt number. No catalog will cover the merged segment, so the files of
-    /// catalogued source segments are added to the count of uncatalogued files.
+    /// Starts a merge and returns its attempt number.
+    ///
+    /// No catalog will cover the merged segment. Any of its files that were in a catalog therefore count as
+    /// uncatalogued again.
     pub(super) fn start_merge(&mut self, corpus: CorpusId, sources: &[SegmentOrdinal]) -> Result<u32> {
         let attempt = self.check_merge(corpus, sources)?;
         let row = &self.corpora[&corpus];

@@ -158,8 +158,8 @@ impl Model {
     }
 }
 
-/// Returns whether `step` would leave the tenancy unchanged, because it repeats a step of the current move or of the
-/// last committed move.
+/// Returns whether `step` was already applied, either in the current move or in the last committed move. A repeated
+/// step leaves the tenancy unchanged.
 fn is_repeated(row: &Tenancy, epoch: u64, step: &MoveStep) -> bool {
     let is_in = |phases: &[Phase]| epoch == row.move_epoch && phases.contains(&row.phase);
     let has_left = epoch == row.epoch && row.phase == Phase::Moved;
@@ -182,7 +182,8 @@ fn is_repeated(row: &Tenancy, epoch: u64, step: &MoveStep) -> bool {
         }
 }
 
-/// Returns the tenancy after a step that is not repeated, or `None` if the step is refused.
+/// Applies a move step and returns the new tenancy, or `None` if the step is rejected. The caller handles repeated
+/// steps.
 fn perform(old: &Tenancy, epoch: u64, step: &MoveStep, lease_floor: u64) -> Option<Tenancy> {
     let is_in = |phase| !old.suspended && epoch == old.move_epoch && old.phase == phase;
     let can_begin = |phase| !old.suspended && epoch > old.epoch && epoch > old.aborted_through && old.phase == phase;

@@ -1,4 +1,4 @@
-//! Applies the commands that make a cluster a cell and give it tenants, and answers queries about tenancies.
+//! Applies cell commands, such as joining a site or claiming a tenant. Also answers queries about tenancies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -73,9 +73,11 @@ impl State {
         self.cell.as_ref().map_or(0, |cell| cell.lease_offset)
     }
 
-    /// Converts a log index to the index in the IDs of the leases that the log entry grants.
+    /// Converts a Raft log index to a lease index. The ID of each lease contains the lease index of the entry that
+    /// granted it.
     ///
-    /// For the last applied entry, no existing lease has a higher index than the result, and every future lease does.
+    /// The lease index of the last applied entry is an upper bound for all existing leases. Every future lease has a
+    /// higher index.
     pub fn lease_index(&self, log_index: u64) -> u64 {
         log_index.saturating_add(self.lease_offset())
     }

@@ -13,14 +13,14 @@ use crate::{
 
 /// Maximum number of tenants that a cell imports at once. Their manifests take at most 8 MiB.
 const MAX_IMPORTS: usize = 16;
-/// A tenant move's freeze timeout grows by 1 ms for this many segments and results.
+/// Number of rows (segments and results) that add 1 ms to the freeze timeout of a tenant move.
 ///
 /// The tenant's state is encoded and validated while the tenant is frozen. A fixed timeout would therefore abort every
 /// move of a large tenant.
 const ROWS_PER_FROZEN_MS: u64 = 50;
-/// A tenant move's freeze timeout grows by 1 ms for this many bytes of triage data.
+/// Number of bytes of triage data that add 1 ms to the freeze timeout of a tenant move.
 const TRIAGE_BYTES_PER_FROZEN_MS: u64 = 4 << 10;
-/// A tenant move's freeze timeout grows by 1 ms for this many entries in the alert outbox.
+/// Number of alert outbox entries that add 1 ms to the freeze timeout of a tenant move.
 const ENTRIES_PER_FROZEN_MS: u64 = 10;
 
 impl State {
@@ -174,7 +174,8 @@ impl State {
         Ok(())
     }
 
-    /// Ends the leases that `is_revoked` selects by tenant and work. No failure or lost worker is counted.
+    /// Ends each lease for which `is_revoked` returns `true`. A revocation does not count as a failure or as a lost
+    /// worker.
     pub(super) fn revoke_leases(&mut self, is_revoked: impl Fn(&Tenant, &Work) -> bool, events: &mut Vec<Event>) {
         let selects = |work: &Work| self.owner_of(work.corpus()).is_some_and(|tenant| is_revoked(tenant, work));
         let leases: Vec<_> = self.leases().filter(|(_, lease)| selects(&lease.work)).map(|(id, _)| id).collect();

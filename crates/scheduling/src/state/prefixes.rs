@@ -57,7 +57,8 @@ impl State {
         location::outermost(self.allowed_prefixes(&corpus.key.tenant)?, &corpus.spec.url)
     }
 
-    /// Replaces a tenant's prefixes with normalized ones, and suspends or resumes its corpora.
+    /// Sets a tenant's allowed prefixes, and suspends or resumes its corpora accordingly. `prefixes` must already be
+    /// normalized.
     pub(super) fn set_allowed_prefixes(
         &mut self,
         tenant: &Tenant,

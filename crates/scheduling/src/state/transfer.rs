@@ -1,6 +1,7 @@
 //! Exports, inserts and removes all the state of one tenant.
 //!
-//! These functions destructure [`State`] without `..`, so a new field does not compile until it is handled in each.
+//! These functions destructure [`State`] without `..`. Adding a field therefore causes a compile error until every
+//! function handles it.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -90,8 +91,8 @@ impl State {
         }
     }
 
-    /// Adds a tenant that has no state here, and gives its corpora and rulesets new IDs. [`Self::check_free_ids`] must
-    /// have passed.
+    /// Imports a tenant, and assigns new IDs to its corpora and rulesets. The tenant must have no state in this cell,
+    /// and [`Self::check_free_ids`] must have succeeded.
     pub(super) fn insert_tenant(&mut self, TenantState(copy): &TenantState, events: &mut Vec<Event>) {
         let Contents {
             format: _,

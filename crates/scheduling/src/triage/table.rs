@@ -21,7 +21,7 @@ pub struct Triage {
     started_at: Timestamp,
     /// The revision of the latest decision. The first is 1.
     revision: u64,
-    /// The revision at which the entries of reset findings were last purged.
+    /// The revision of the last purge. A purge removes the entries of findings that were reset to "new".
     purged_at: u64,
     /// The revision of each finding's decision.
     findings: PagedMap<u128, u64>,
@@ -67,9 +67,10 @@ impl Triage {
         Some(&self.decisions.get(*self.findings.get(finding)?)?.decision)
     }
 
-    /// Returns the decisions after `revision`, oldest first, each with the sorted findings to which it still applies.
+    /// Returns the decisions made after `revision`, oldest first. Each comes with a sorted list of the findings that it
+    /// still applies to.
     ///
-    /// Takes at most one pass over the findings, and none if nothing has changed.
+    /// Iterates over the findings at most once. Skips the iteration if nothing has changed.
     pub fn changes_after(&self, revision: u64) -> Vec<(&Decision, Vec<u128>)> {
         let decisions = || self.decisions.iter_from(revision.saturating_add(1));
         let count = decisions().map(|(_, stored)| stored.findings).sum();
@@ -80,7 +81,7 @@ impl Triage {
         changes.into_values().collect()
     }
 
-    /// Returns each triaged finding with the revision of its decision and the decision, sorted by finding.
+    /// Returns a `(finding, revision, decision)` tuple for each triaged finding, sorted by finding.
     pub(crate) fn rows(&self) -> impl Iterator<Item = (u128, u64, &Decision)> {
         self.findings.iter().filter_map(|(finding, at)| Some((finding, *at, &self.decisions.get(*at)?.decision)))
     }
@@ -112,7 +113,8 @@ impl Triage {
         Ok(())
     }
 
-    /// Returns one decision for each distinct note that the findings will have, sorted by note.
+    /// Groups the command's findings by note, and returns one decision per group, sorted by note. If the command has no
+    /// note, each finding keeps its current one.
     fn plan(&self, command: &SetTriage, at: Timestamp) -> Changes {
         let mut by_note: BTreeMap<&str, BTreeSet<u128>> = BTreeMap::new();
         for &finding in &command.findings {

@@ -124,8 +124,8 @@ impl Reconciler {
     }
 }
 
-/// Returns whether a call succeeded, and adds a failure to `diagnosis`. Races and outages are not added, because the
-/// next reconciliation pass observes them directly.
+/// Returns whether a call succeeded. If it failed, records the error in `diagnosis`. Races and outages are not
+/// recorded, because the next reconciliation pass observes them directly.
 fn note(result: Result<(), Status>, context: impl Fn() -> String, diagnosis: &mut Diagnosis) -> bool {
     let Err(status) = result else { return true };
     if !is_race(&status) && status.code() != Code::Unavailable {

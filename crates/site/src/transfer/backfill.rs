@@ -68,7 +68,7 @@ impl Backfill {
     }
 }
 
-/// Estimates the remaining copy time from the speed measured since the rate limits last changed.
+/// Estimates the remaining copy time from the measured speed. The measurement restarts whenever the rate limits change.
 struct Estimate {
     since: Duration,
     left_then: Amount,

@@ -118,11 +118,14 @@ impl Inputs<'_> {
         is_pinned || self.observed.order.is_some_and(|order| order.version == target)
     }
 
-    /// Returns an intermediate dataset version to serve before the newer version `target`. The intermediate version
-    /// must be fully downloaded, or have a download that must not be cancelled (see `Local::protected_download`).
+    /// Returns an intermediate dataset version to serve before the newer version `target`. Returns `None` if `target`
+    /// was pinned or chosen manually.
+    ///
+    /// A version qualifies if its download is complete or protected from cancellation (see
+    /// `Local::protected_download`).
     ///
     /// New versions may be announced faster than the server can load them. A server that always skipped to the newest
-    /// would then never finish loading any. Returns `None` if `target` was pinned or chosen manually.
+    /// would then never finish loading any.
     fn superseded(&self, target: VersionId) -> Option<VersionId> {
         let Local { verified, partial, working, is_downloaded, protected_download, .. } = self.local;
         let is_next = *working == Some(target) || verified.contains(&target);
@@ -146,8 +149,8 @@ impl Inputs<'_> {
     /// Chooses a dataset version from the local disk when nothing is being served. This works even if object storage is
     /// unreachable.
     ///
-    /// The order of preference is `target`, the last served version, and the newest version. The last choice does not
-    /// apply while a version is pinned. Verified versions come before unverified versions.
+    /// Prefers `target`, then the last served version. Falls back to the newest version only if no version is pinned.
+    /// Verified versions come before unverified versions.
     fn best_local(&self, target: Option<VersionId>) -> Option<VersionId> {
         let pinned = self.announced.is_some_and(|announced| announced.pin.is_some());
         let overridden = self.observed.order.map(|order| order.version);

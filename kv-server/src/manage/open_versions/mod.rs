@@ -111,8 +111,8 @@ struct Inner {
     serving: Option<VersionId>,
     since: Option<Millis>,
     opened: BTreeMap<VersionId, Arc<Version>>,
-    /// Closed dataset versions that readers may still be using. Freeing a version is slow. The references here ensure
-    /// that this work never falls to a request thread.
+    /// Closed dataset versions that readers may still be using. They are kept here so that a request thread never drops
+    /// the last reference, because freeing a version is slow.
     closing: Vec<(VersionId, Arc<Version>)>,
     persisted: ServingState,
     report: Report,

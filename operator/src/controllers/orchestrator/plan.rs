@@ -46,7 +46,7 @@ pub(crate) enum Step {
         reason: &'static str,
         message: String,
     },
-    /// Record the ID of the cluster to bootstrap in the status.
+    /// Record the new cluster's ID in the status before bootstrapping the cluster.
     ChooseClusterId {
         cluster_id: String,
     },
@@ -121,13 +121,14 @@ pub(crate) enum Step {
 /// The action on the StatefulSet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum SetPlan {
-    /// Leave the StatefulSet unchanged, because it is being deleted or may not be changed yet.
+    /// Leave the StatefulSet unchanged, because it is being deleted or changes are not allowed yet.
     Leave,
     Apply {
         replicas: i32,
         recovery: Option<String>,
     },
-    /// Change only the number of replicas. Used while a pod template change from an operator upgrade is queued.
+    /// Change only the number of replicas. Used when an operator upgrade has changed the pod template but the rolling
+    /// update is deferred.
     Scale {
         replicas: i32,
     },
@@ -167,7 +168,8 @@ pub(crate) fn plan(observed: &Observed) -> Plan {
     Plan { set, resize, step: step(observed, staged), roll }
 }
 
-/// Returns whether the template changed only because of an operator upgrade, and the update must wait.
+/// Returns whether a pod template update is deferred. It is deferred if an operator upgrade was its only cause and the
+/// cluster may not upgrade yet.
 fn is_staged(observed: &Observed) -> bool {
     let Some(set) = &observed.set else { return false };
     // A changed digest alone does not prove that a user edited the spec, because a newer operator may compute the
@@ -192,8 +194,10 @@ fn recovering(observed: &Observed) -> Option<&str> {
     status.recovery.as_ref().filter(|_| !status.founded).and(status.cluster_id.as_deref())
 }
 
-/// Returns the ID for a new cluster. In a recovery, `lost` is the ID of the lost cluster, and the new ID depends on it.
-/// Repeating the same recovery request therefore gives a different ID.
+/// Returns the ID for a new cluster.
+///
+/// In a recovery, the ID is derived from `lost`, the ID of the lost cluster. Each successive recovery therefore gets a
+/// different ID, even if the request is the same.
 fn new_cluster_id(observed: &Observed, lost: Option<&str>) -> String {
     let uid = observed.resource.uid().unwrap_or_default();
     let seed = lost.map_or_else(|| uid.clone(), |lost| format!("{uid} {lost}"));
@@ -331,9 +335,10 @@ fn bootstrap(observed: &Observed, chosen: Option<&str>, staged: bool) -> Step {
     }
 }
 
-/// Returns the step for a pod that does not respond before bootstrap. If the pod's template is outdated, the pod is
-/// replaced and keeps its volume. This applies a user's fix, such as a corrected image or Secret, since the StatefulSet
-/// does not replace pods by itself.
+/// Returns the next step when a pod is unresponsive and the cluster is not bootstrapped yet.
+///
+/// If the pod's template is outdated, the pod is replaced and keeps its volume. The StatefulSet does not replace pods
+/// by itself, so a user's fix, such as a corrected image or Secret, would otherwise never take effect.
 fn replace_or_wait_for(observed: &Observed, ordinal: i32, staged: bool) -> Step {
     if !staged && let Some(step) = replace_broken(observed) {
         return step;
@@ -381,7 +386,8 @@ fn find_backup(observed: &Observed, from: &str, lost_cluster_id: &str) -> Option
     Some(Step::FindBackup { ordinals, from: from.to_owned(), lost_cluster_id: lost_cluster_id.to_owned(), cluster_id })
 }
 
-/// Continues a recovery until the new cluster exists or the lost one turns out to be alive.
+/// Returns the next step of a running recovery. The recovery ends when the new cluster exists, or when the old cluster
+/// turns out to be alive.
 fn recover(observed: &Observed, recovery: &RecoveryStatus, cluster_id: &str, staged: bool) -> Step {
     let RecoveryStatus { from, backup, lost_cluster_id } = recovery;
     let requested = observed.resource.annotations().get(RECOVER_FROM);

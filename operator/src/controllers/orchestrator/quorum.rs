@@ -20,8 +20,8 @@ const ELECTION_GRACE: SignedDuration = SignedDuration::from_secs(60);
 /// Grace period for a starting pod, which may have to read a large Raft log. The period equals the time that the
 /// startup probe allows.
 const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(300);
-/// Time for which a lost quorum must have been reported before a requested recovery starts. This time exceeds the 40 s
-/// that Kubernetes takes to mark the pods of a lost node unready.
+/// Minimum delay between reporting a lost quorum and starting a requested recovery. It exceeds the 40 s that Kubernetes
+/// takes to mark the pods of a lost node as unready.
 const RECOVERY_DELAY: SignedDuration = SignedDuration::from_secs(60);
 
 /// State of a cluster without a visible leader.
@@ -70,8 +70,8 @@ pub(crate) fn quorum(observed: &Observed) -> Quorum {
     Quorum::Undecided { reason, message }
 }
 
-/// Returns whether the lost quorum has been reported for long enough that a requested recovery may start. See
-/// [`Quorum::Lost`] for `confirmed`.
+/// Returns whether a requested recovery may start. The status must first have reported the loss of quorum for
+/// `RECOVERY_DELAY`. See [`Quorum::Lost`] for `confirmed`.
 pub(crate) fn may_recover(observed: &Observed, confirmed: bool) -> bool {
     let conditions = observed.resource.status.iter().flat_map(|status| &status.conditions);
     let mut reported = conditions.filter(|condition| condition.type_ == ConditionType::QuorumHealthy.as_str());

@@ -47,8 +47,10 @@ pub(crate) fn public_url(web: &Web) -> String {
     }
 }
 
-/// Returns the peers that the NetworkPolicy allows in addition to the chart's clients. With an Ingress, all sources are
-/// allowed, because the Ingress controller can be in any namespace or outside the cluster.
+/// Returns extra peers for the NetworkPolicy, in addition to the clients configured in the Helm chart.
+///
+/// If there is an Ingress, all sources are allowed, because the Ingress controller can be in any namespace or outside
+/// the cluster.
 pub(super) fn more_clients(web: &Web) -> Vec<NetworkPolicyPeer> {
     let pods = NetworkPolicyPeer { namespace_selector: Some(LabelSelector::default()), ..NetworkPolicyPeer::default() };
     let block = |cidr: &str| NetworkPolicyPeer {

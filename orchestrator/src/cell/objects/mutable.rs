@@ -35,7 +35,7 @@ pub(super) async fn swap(store: &Store, key: &str, expected: Option<Digest>, con
     })
 }
 
-/// Merges the arriving tenant's file hashes into an object that another tenant also uses. Fills in missing hashes, and
+/// Merges an incoming tenant's file hashes into an object that is shared with another tenant. Adds missing hashes and
 /// never changes existing ones.
 pub(super) async fn add_hashes(store: &Store, key: &str, arriving: Bytes) -> Result<Outcome, Error> {
     if store.put_new(key, arriving.clone()).await? {

@@ -28,7 +28,7 @@ const MAX_CONCURRENT_READS: usize = 4;
 static READ_PERMITS: Semaphore = Semaphore::const_new(MAX_CONCURRENT_READS);
 /// Rows per message, which gives messages of tens of kilobytes.
 const ROWS_PER_MESSAGE: usize = 256;
-/// Maximum number of messages buffered per client, which is under 1 MB in total.
+/// Maximum number of messages buffered per client. Together they take less than 1 MB.
 const QUEUE_CAPACITY: usize = 4;
 /// Timeout for the client to consume a message.
 const SEND_TIMEOUT: Duration = Duration::from_secs(30);

@@ -71,7 +71,8 @@ impl TargetParts {
         std::iter::once(&self.delta).chain(&self.full)
     }
 
-    /// Returns the compile error of the new rules or the full ruleset, once a scanner has reported an error.
+    /// Returns the compile error that a scanner reported, if any. The error may come from the new rules or from the
+    /// full ruleset.
     pub fn failure(&self) -> Option<&String> {
         self.loaded().find_map(|part| part.failure.get())
     }

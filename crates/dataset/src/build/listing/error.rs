@@ -50,8 +50,8 @@ pub enum ListError {
 }
 
 impl ListError {
-    /// Returns the changed source file that caused this error, or `None` if the error has another cause. Call this only
-    /// if an earlier listing of the same source succeeded.
+    /// If this error was caused by a change to a source file, returns that file's path. Call this only if an earlier
+    /// listing of the same source succeeded.
     pub(super) fn changed_file(&self) -> Option<PathBuf> {
         match self {
             Self::Io { path, source } => (source.kind() == io::ErrorKind::NotFound).then(|| path.clone()),

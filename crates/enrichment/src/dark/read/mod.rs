@@ -49,8 +49,8 @@ pub struct DarkRead {
 struct Comparer {
     queue: Queue,
     client: Option<Dataset>,
-    /// Whether the source failed for every key in the last batch. While this is set, lookups save time by queueing only
-    /// a few answers as a probe.
+    /// Whether the source failed for every key in the last batch. While this is set, lookups queue only a few answers
+    /// for comparison. That saves time and still detects when the source recovers.
     is_down: AtomicBool,
 }
 
@@ -107,7 +107,7 @@ impl DarkRead {
         self.series.dropped.inc_by(keys);
     }
 
-    /// Records the duration of a lookup that the caller sent itself.
+    /// Records the latency of a lookup that the caller sent directly to a source.
     pub fn record_latency(&self, side: Side, elapsed: Duration) {
         self.series.latency[side as usize].observe(elapsed.as_secs_f64());
     }

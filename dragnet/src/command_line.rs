@@ -1,4 +1,4 @@
-//! Assembles the command line from the CLI's subcommands and `up`, which only this binary can run.
+//! Assembles the command line by adding `up` to the CLI's subcommands. Only this binary can run `up`.
 
 use anyhow::Result;
 use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _};

@@ -1,4 +1,4 @@
-//! Fuzzes the parser and analysis of rules. They must not panic, and only valid syntax may be split into rules.
+//! Fuzzes rule parsing and analysis. Neither may panic. A source may be split into rules only if its syntax is valid.
 
 #![no_main]
 

@@ -49,7 +49,7 @@ impl InputKind {
 }
 
 impl Input {
-    /// Creates an input under `parent`. Returns `None` if the machine has no such files.
+    /// Creates an input under `parent`. Returns `None` if the machine has no files of the given `kind`.
     pub(super) fn create(kind: InputKind, options: &Options, parent: &Path) -> Result<Option<Self>> {
         let dir = tempfile::tempdir_in(parent).context("failed to create a directory for files")?;
         let folder = dir.path().join("files");

@@ -26,7 +26,7 @@ const BATCH: usize = 100;
 const MAX_BYTES: u64 = 64 << 20;
 const SMALL_FILE_BYTES: usize = 4 << 10;
 const GENERATED: u32 = 10_000;
-/// Number of rules in the printed list of the rules that took the most time in libyara.
+/// Number of slowest rules to print. Rules are ranked by their time in libyara.
 const TOP_RULES: usize = 8;
 
 /// A category of files to measure.

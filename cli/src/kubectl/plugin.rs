@@ -140,8 +140,8 @@ struct Route {
     forwards: PortForwards,
     addresses: Vec<String>,
     tenant: String,
-    /// The pod behind the first address. Set only if the Orchestrator's access mode is `both` (certificates are
-    /// optional).
+    /// The name of the pod that the first entry of `addresses` leads to. Set only if the Orchestrator's access mode is
+    /// `both`, in which certificates are optional.
     transitional_pod: Option<String>,
 }
 

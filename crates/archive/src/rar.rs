@@ -132,7 +132,7 @@ fn read_headers<'a>(bytes: &[u8], walker: &mut Walker<'a>) -> Result<(Archive, O
     Ok((Prefix { length, ..whole }.parse(None).map_err(|error| to_fault(&error))?, None))
 }
 
-/// Returns the offset at which the last complete block ends in an archive of RAR version 1.5 to 4.
+/// Returns the end offset of the archive's last complete block. Supports RAR versions 1.5 to 4.
 fn complete_v4_blocks(bytes: &[u8]) -> usize {
     const HAS_DATA: u16 = 0x8000;
     let block_end = |start: usize| {

@@ -24,7 +24,7 @@ pub struct Compiled {
     pub artifact: RulesetArtifact,
     /// The units of `artifact`, prepared for scanning.
     pub program: Program,
-    /// The sources with the origin of each line, before variables were substituted.
+    /// The rule sources before variable substitution. Each source records where its lines came from.
     pub sources: Vec<LoadedSource>,
     pub warnings: Vec<Problem>,
     pub skipped: Vec<SkippedSource>,

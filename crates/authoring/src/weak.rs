@@ -11,7 +11,8 @@ use crate::Compiled;
 const HINT: &str =
     "require a string or byte sequence that few files contain, so that the prefilter can skip the others";
 
-/// Describes the files on which a unit nearly always runs. Returns `None` if its requirements are selective.
+/// Describes the files on which the prefilter rarely skips `unit`, such as "nearly every ELF file". Returns `None` if
+/// the unit's precondition is selective.
 pub fn runs_on(units: &Units, unit: &Unit) -> Option<&'static str> {
     // Private rules run only with the rules that reference them.
     if unit.is_private {

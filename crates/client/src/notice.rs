@@ -9,7 +9,7 @@ use crate::Error;
 pub enum Notice {
     /// A watch found no leader, and keeps retrying for at most the duration `timeout`.
     WaitingForLeader { timeout: Duration },
-    /// A watch found that no cell serves its tenant, and keeps retrying for at most the duration `timeout`.
+    /// No cell currently serves the watched tenant. The watch keeps retrying until `timeout` has elapsed.
     WaitingForMove { timeout: Duration },
     /// No leader is reachable, so the state comes from a member that may be behind.
     StaleRead,

@@ -21,7 +21,8 @@ impl Query {
         Self(Source::Units(units, all))
     }
 
-    /// Asks for the files in which the unit at `position` may have a finding. A private rule has none.
+    /// Creates a query for the files in which the unit at `position` may have a finding. Private rules never produce
+    /// findings.
     ///
     /// # Panics
     ///

@@ -28,7 +28,7 @@ struct Row {
     segment: SegmentOrdinal,
     file: FileOrdinal,
     etag: EtagHash,
-    /// The file's change time (ctime) when its content was last known to be unchanged.
+    /// The change time (ctime) that the file had when its content was last verified.
     ctime: i64,
 }
 
@@ -218,11 +218,13 @@ impl Diff<'_> {
         self.by_key[first..].partition_point(|&row| self.index.key(row).starts_with(&prefix))
     }
 
-    /// Returns the files that are gone, sorted by segment and ordinal: files that the listing did not find, and the old
-    /// versions of changed files. A file below an unreadable or unmounted directory does not count as gone merely
-    /// because it was not found.
+    /// Returns the files that are gone, sorted by segment and ordinal.
     ///
-    /// It requires a [`ListingSummary`], so that an interrupted listing cannot report the remaining files as gone.
+    /// A stored file is gone if the listing did not find it, or found a changed version. Files that were not found are
+    /// exempt if they are below an unreadable or unmounted directory.
+    ///
+    /// Requiring a [`ListingSummary`] ensures that the listing completed. An interrupted listing would otherwise report
+    /// the remaining files as gone.
     pub fn finish(self, listed: &ListingSummary) -> Vec<(SegmentOrdinal, Vec<FileOrdinal>)> {
         let unreadable: HashSet<&[u8]> = listed.unreadable.iter().chain(&listed.unmounted).map(Vec::as_slice).collect();
         let mut gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>> = BTreeMap::new();

@@ -4,10 +4,10 @@ use std::{cell::Cell, time::Duration};
 
 use crate::PrefilterMode;
 
-/// Limits the total time of prefilter self-checks to the scan time divided by this value.
+/// Minimum ratio of the total scan time to the total time spent on prefilter self-checks.
 const TIME_RATIO: u32 = 100;
-/// Limits the time of one self-check to the scan time so far divided by this value. Large files are therefore checked
-/// only in long runs.
+/// Minimum ratio of the total scan time so far to the estimated time of one self-check. Large files are therefore
+/// checked only in long runs.
 const SINGLE_CHECK_RATIO: u32 = 20;
 /// Scan time that must accumulate before regular self-checks start.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);

@@ -59,8 +59,8 @@ struct Selection<'a> {
     modules: BTreeMap<&'a str, Option<String>>,
     kept: BTreeMap<&'a str, &'a Statement<'a>>,
     unusable: BTreeMap<&'a str, Unusable>,
-    /// The prefixes of the wildcard sets in kept rules. libyara rejects any later rule whose name starts with one of
-    /// these prefixes.
+    /// The prefixes of the wildcard sets, such as `(foo*)`, in the rules kept so far. libyara rejects any later rule
+    /// whose name starts with one of these prefixes.
     closed_sets: BTreeSet<&'a str>,
     /// Built-in variables that are shadowed by a rule of the same name in this source.
     shadowed: BTreeSet<&'a str>,
@@ -196,7 +196,7 @@ impl<'a> Selection<'a> {
         Some(format!("it would join the set {prefix}*, which an earlier rule has already used"))
     }
 
-    /// Returns the first error in a rule whose dependencies are all available.
+    /// Returns the first error in the rule at `index`. All of the rule's dependencies must be available.
     fn error(&mut self, index: usize) -> Option<Problem> {
         if let Some((_, problem)) = self.oversized_sets.range(self.statements[index].range.clone()).next() {
             return Some(problem.clone());

@@ -50,7 +50,7 @@ impl Topology {
         replicas
     }
 
-    /// Returns all owners and replicas, once for each range that they serve.
+    /// Returns the owner and replicas of each slot range. A server that serves several ranges appears several times.
     pub(crate) fn servers(&self) -> impl Iterator<Item = &Arc<str>> {
         self.ranges.iter().flat_map(|range| std::iter::once(&range.owner).chain(&range.replicas))
     }

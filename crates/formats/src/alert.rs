@@ -37,7 +37,7 @@ pub enum Subject {
 pub enum Discovery {
     /// The file arrived after the hunt began, and this is its first scan.
     Live,
-    /// The file is older than the rule, or the alert is replayed.
+    /// The file is older than the rule, or the alert comes from a replay of existing findings.
     Retroactive,
 }
 

@@ -79,7 +79,8 @@ fn matches(finding: &Finding, include_bytes: bool) -> String {
     shown.chain(has_more.then(|| "...".to_owned())).collect::<Vec<_>>().join("; ")
 }
 
-/// Formats one line. Quoting every cell also protects spreadsheets that split at semicolons.
+/// Formats one CSV line. Every cell is quoted, so the line is safe even in spreadsheets that treat semicolons as
+/// separators.
 fn record(cells: [Cow<'_, str>; COLUMNS.len()]) -> String {
     cells.map(|cell| format!("\"{}\"", spreadsheet_text(printable(&cell)).replace('"', "\"\""))).join(",") + "\n"
 }

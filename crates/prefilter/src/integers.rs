@@ -1,4 +1,4 @@
-//! libyara's integer operations, as preconditions use them. `None` is YARA's `undefined`.
+//! Evaluates integer operations in preconditions the same way as libyara. `None` represents YARA's `undefined`.
 
 use rules::{Comparison, Operator};
 

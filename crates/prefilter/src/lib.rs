@@ -50,11 +50,12 @@ pub use small_set::SmallSetSearcher;
 use stats::{AdaptiveStats, FileSample};
 pub use weak::weak_kinds;
 
-/// Lower bounds of the size classes into which the files of each kind are divided. Many rules match only small files,
-/// so larger files can be searched for fewer literals.
+/// Minimum file size of each size class. Files are grouped by kind, and then by size class.
+///
+/// Many rules match only small files. The search can omit their literals in larger files.
 const SIZE_CLASSES: [u32; 4] = [0, 1 << 20, 4 << 20, 16 << 20];
-/// Determines when a size class gets its own search plan: the total size of the class's files must reach this value
-/// times the number of literals. With less data, building the plan does not pay off.
+/// Bytes of input per literal that a size class must see before it gets its own search plan. With less input, building
+/// the plan does not pay off.
 const CLASS_BYTES_PER_LITERAL: usize = 512;
 
 /// Internals exported for `examples/learn.rs`.

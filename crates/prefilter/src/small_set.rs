@@ -1,5 +1,7 @@
-//! SIMD search for a few literals, for small programs such as a single changed rule. It is 10 times as fast as the
-//! filter, which is designed for thousands of literals.
+//! Searches for a small set of literals with SIMD.
+//!
+//! This search suits small programs, such as a single changed rule. It is 10 times as fast as the general filter, which
+//! is designed for thousands of literals.
 
 use std::collections::BTreeSet;
 

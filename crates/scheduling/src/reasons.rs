@@ -36,8 +36,10 @@ impl Reasons {
         self.0.iter().map(|(reason, files)| (reason.as_str(), files))
     }
 
-    /// Adds the reasons of a segment that is being merged, under the files' new ordinals. The limit on distinct reasons
-    /// does not apply, because a merge adds no text to the state.
+    /// Copies the reasons from `other`, which belongs to a segment being merged. `renumber` maps each file to its
+    /// ordinal in the merged segment.
+    ///
+    /// The limit on distinct reasons does not apply, because a merge adds no text to the state.
     pub(crate) fn absorb(&mut self, other: &Self, renumber: impl Fn(FileOrdinal) -> Option<FileOrdinal>) {
         for (reason, files) in other.iter() {
             let mut files = files.iter().copied().filter_map(&renumber).peekable();

@@ -29,7 +29,7 @@ pub(super) struct Row {
     pub(super) version: String,
     arch: String,
     known_good: bool,
-    /// Number of packaged files with this content. Only the second version of the dataset includes it.
+    /// Number of packaged files with this content. Only the second version of the demo dataset has this column.
     #[serde(skip_serializing_if = "Option::is_none")]
     prevalence: Option<u64>,
 }

@@ -1,4 +1,4 @@
-//! The command lines of the programs that both a local cluster and a local site run.
+//! Builds the command lines of child processes. Local clusters and local sites share this module.
 
 use std::{ffi::OsString, time::Duration};
 

@@ -46,7 +46,8 @@ pub struct Tracking {
 }
 
 impl Session {
-    /// Creates a session. `login` is the default user's login if no password is required.
+    /// Creates a session. If no password is required, pass the default user as `login`. The session then starts out
+    /// authenticated.
     pub(crate) fn new(client: Arc<Client>, local: SocketAddr, login: Option<Arc<Login>>) -> Self {
         Self {
             client,
@@ -115,7 +116,7 @@ impl Session {
         *self = Self { skip_reply, ..Self::new(self.client.clone(), self.local, login) };
     }
 
-    /// Sends an invalidation of all keys if the client uses tracking and RESP3.
+    /// Tells the client to invalidate its whole cache. Does nothing unless the client uses `CLIENT TRACKING` and RESP3.
     pub(crate) fn invalidate_all(&self, out: &mut Vec<u8>) {
         if self.tracking.is_some() && self.protocol == Protocol::Resp3 {
             let mut reply = Reply::new(out, self.protocol);

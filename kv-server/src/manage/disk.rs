@@ -57,7 +57,7 @@ impl Lock {
         Self::acquire(data_dir, "server.lock", "server")
     }
 
-    /// Takes the lock for the process that downloads to and deletes from `data_dir`.
+    /// Takes the manager lock. Only the holder may download or delete dataset versions in `data_dir`.
     pub fn for_manager(data_dir: &Path) -> Result<Self, Error> {
         Self::acquire(data_dir, "manager.lock", "manager")
     }

@@ -33,7 +33,7 @@ pub(crate) fn selector<K: Resource>(owner: &K, component: Component) -> LabelSel
     LabelSelector { match_labels: Some(labels::selector(component, &owner.name_any())), ..LabelSelector::default() }
 }
 
-/// Returns a Service whose only port leads to the container port with the same name.
+/// Returns a Service with a single port called `name`. It targets the container port with the same name.
 pub(crate) fn service<K: Resource<DynamicType = ()>>(
     owner: &K,
     component: Component,

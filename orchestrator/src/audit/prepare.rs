@@ -26,7 +26,8 @@ impl ActionPreparer {
         Self { replica, log_versions, archived_through }
     }
 
-    /// Completes `action` for the log entry of `command`, and removes any fields that an older member cannot store.
+    /// Completes the audit record `action`, which is logged together with `command`. Removes any fields that a member
+    /// on an older release cannot store.
     pub(crate) async fn prepare(
         &self,
         mut action: AuditAction,

@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 
 use super::{LogVersions, Member, Replica};
 
-/// Timeout for a learner to catch up. The joining node then retries its request.
+/// Timeout for a learner to catch up. If it expires, the joining node retries its request.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for a membership change, which needs two commits.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(15);

@@ -32,7 +32,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Opens the disk, binds the ports, loads or creates the node's identity, and starts all tasks.
+    /// Locks the data directory, binds the ports, loads or creates the node's identity, and starts all tasks.
     pub(crate) async fn bind(config: Config) -> Result<Self, Error> {
         let lock = startup::lock_dir(&config)?;
         let listen_error = |source| Error::Listen { address: config.listen, source };

@@ -16,7 +16,7 @@ pub(super) struct Segments {
     pub(super) live: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
     /// The ordinals of each segment's deleted or changed files, in ascending order.
     gone: BTreeMap<SegmentOrdinal, Vec<u32>>,
-    /// The ordinal of the corpus's next segment, if the request had `with_dropped`.
+    /// The ordinal that the corpus will assign to its next segment. `None` unless the request set `with_dropped`.
     pub(super) next: Option<u32>,
 }
 
@@ -33,7 +33,8 @@ impl Segments {
     }
 }
 
-/// Returns a request for the segments that catalogs do not fully cover yet, starting at ordinal `from`.
+/// Returns a request that lists segments, starting at ordinal `from`. The response omits a segment if all of its files
+/// are already in catalogs.
 pub(super) fn tail_request(corpus: CorpusId, from: u32) -> v1::ListSegmentsRequest {
     v1::ListSegmentsRequest { corpus_id: corpus.0, from_ordinal: from, tail_only: true, ..Default::default() }
 }

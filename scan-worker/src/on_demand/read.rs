@@ -159,8 +159,9 @@ impl OpenFile {
         Ok(Outcome::Downloaded(v1::DownloadDone {}))
     }
 
-    /// Reads the whole file, verifies its hash and returns its size. If `destination` gives a sender and the expected
-    /// size, also sends the content.
+    /// Reads the whole file, verifies its hash and returns its size.
+    ///
+    /// If `destination` is set, also sends the content. The pair holds the sender to use and the file's expected size.
     async fn read_verified(&self, destination: Option<(&ChunkSender, u64)>) -> Result<u64, Failure> {
         // The listed size of a pseudo-file is wrong, and its content may be endless.
         let max_bytes = destination.map_or(self.entry.size.max(MAX_UNSIZED_BYTES as u64), |(_, size)| size);

@@ -54,8 +54,8 @@ pub(super) struct State {
     /// keys, so one successful read does not prove access to other keys.
     is_named_user: bool,
     epoch: u64,
-    /// The times at which the `--current` server last accepted a `GET` and an `MGET`, which proves that the client is
-    /// authorized. Cleared by commands such as `AUTH` and `SELECT`.
+    /// The times of the last `GET` and the last `MGET` that the `--current` server accepted. An accepted read proves
+    /// that the client is authorized. Commands such as `AUTH` and `SELECT` clear both times.
     proven_at: [Option<Instant>; 2],
 }
 

@@ -125,7 +125,7 @@ impl<'a> Reporter<'a> {
         }
     }
 
-    /// Reports that results are missing, on standard error and in SARIF. `kind` is the ID of the SARIF notification.
+    /// Warns on standard error and in SARIF that some results are missing. `kind` is the ID of the SARIF notification.
     pub(super) fn warn(&mut self, kind: &str, path: Option<&Path>, message: &str) {
         if let Some(export) = &mut self.export {
             export.error(kind, path.map(|path| path.as_os_str().as_bytes()), message);

@@ -1,4 +1,4 @@
-//! The options that determine a version's content, in a form that is stored and compared.
+//! Records the build options that determine a dataset version's content, so that builds can be compared.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! Turns inotify events into keys. Runs on its own thread, and blocks.
+//! Converts inotify events into the keys (relative paths) of changed files. The watcher blocks, so it runs on its own
+//! thread.
 
 use std::{
     collections::HashSet,
@@ -23,9 +24,10 @@ use super::{
     tree::Tree,
 };
 
-/// Interval between checks of the root, the stop flag and the files that may still be open for writing.
+/// Interval between the watcher's periodic checks. They cover the root directory, the stop flag, and files that may
+/// still be open for writing.
 const TICK: Duration = Duration::from_millis(250);
-/// Time that a file must stay unchanged to be reported if no close event arrives.
+/// Time after which a file that has stopped changing is reported, even without a close event.
 const QUIET_PERIOD: Duration = Duration::from_millis(500);
 const BUFFER_BYTES: usize = 64 << 10;
 

@@ -1,5 +1,5 @@
-//! Decides which keys a dataset's candidate source answers, and which lookups are compared between the current and
-//! candidate sources.
+//! Splits a dataset's lookups between its current source and a candidate replacement. Also selects the lookups that are
+//! sent to both sources for comparison.
 
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -9,7 +9,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 /// update, old and new releases would send the same key to different sources.
 const LIVE_SEED: u64 = u64::from_be_bytes(*b"darkread");
 
-/// The settings of one dataset's dark reads, each from 0 to 100.
+/// The percentages that control a dataset's dark reads, which try out a candidate source alongside the current source.
+/// Each value is between 0 and 100.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
 pub struct Percentages {
     /// Percentage of looked-up keys that are read from both the current and the candidate source, to compare the
@@ -28,7 +29,8 @@ impl Percentages {
         is_selected(self.live, || xxh3_64_with_seed(key, LIVE_SEED))
     }
 
-    /// Decides at random whether to compare one key, so that repeated lookups eventually cover all keys.
+    /// Decides whether to look up a key in both sources and compare the answers. The choice is random, so repeated
+    /// lookups eventually cover all keys.
     pub fn should_compare(&self) -> bool {
         is_selected(self.compare, || RandomState::new().hash_one(()))
     }

@@ -32,7 +32,7 @@ macro_rules! instructions {
 /// A shuffle table in which byte `n` has bit `n` set.
 const SINGLE_BITS: i64 = 0x8040_2010_0804_0201_u64.cast_signed();
 
-/// Loads the 2 words that the halves of `places` index, and repeats them across a vector.
+/// Loads 2 words from `table` and repeats them across a vector. Each 32-bit half of `places` is the index of one word.
 ///
 /// # Safety
 ///

@@ -15,7 +15,8 @@ use super::{Details, Outcome, Report, Request};
 
 /// Maximum number of listed members.
 const MAX_MEMBERS: usize = 1_000;
-/// Total size of the listed members' names at which no more members are added to the list.
+/// Limit on the total size of the names in a list of archive members. No more members are added once the limit is
+/// reached.
 const MAX_NAMES_BYTES: usize = 1 << 20;
 
 pub(super) fn examine(bytes: &[u8], request: &Request) -> Outcome {

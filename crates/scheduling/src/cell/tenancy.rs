@@ -79,11 +79,13 @@ pub struct Tenancy {
     /// The highest epoch of an aborted move. Steps of moves up to this epoch are rejected, unless the move has
     /// committed.
     pub aborted_through: u64,
-    /// The other cell of the move, or the cell that a moved tenant went to.
+    /// The other cell involved in the current move. If the tenant has already moved away, this is the cell that
+    /// received it.
     pub peer: Option<Name>,
     /// The digest of the state that was sealed or handed off.
     pub digest: Option<Digest>,
-    /// For a tenant that has moved away, an index above that of every lease that this cell granted before the move.
+    /// The minimum index for the tenant's lease IDs in its new cell. Set when the tenant moves away. The value exceeds
+    /// the index of every lease that this cell granted before the move.
     pub lease_floor: u64,
     /// Whether the cell was restored from a backup, and the tenancy has not been confirmed since.
     pub suspended: bool,
@@ -103,7 +105,7 @@ pub struct Redirect {
 }
 
 impl Tenancy {
-    /// Returns whether reads are answered. An absent tenant reads as empty.
+    /// Returns whether the cell serves reads for the tenant. In the `Absent` phase, reads succeed and return no data.
     pub(crate) fn allows_reads(&self) -> bool {
         !self.suspended && (self.phase.is_owner() || self.phase == Phase::Absent)
     }

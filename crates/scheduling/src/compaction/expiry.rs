@@ -1,4 +1,4 @@
-//! Tracks how long a segment's gone files have been gone.
+//! Tracks the retention period of files that are gone (deleted or changed).
 //!
 //! ```text
 //! gone ──a retention run──► stamped ──a run after the retention period──► expired ──► dropped or omitted
@@ -39,7 +39,8 @@ impl Expiry {
         if self.stamped.is_empty() { self.expired.len() < gone.len() } else { self.stamped_at <= before }
     }
 
-    /// Expires the files in `stamped`, and starts the retention period of all other gone files at `now`.
+    /// Expires the files in `stamped`. For the files in `gone` that have not expired, starts the retention period at
+    /// `now`.
     fn advance(&mut self, gone: &RoaringBitmap, now: Timestamp) {
         self.expired.extend(&self.stamped);
         // Build the bitmap from an iterator, so that its encoding depends only on its contents.
@@ -75,8 +76,10 @@ impl Corpus {
         due.map(|(segment, _)| segment)
     }
 
-    /// Expires the gone files whose retention period has ended, and starts the period for newly gone files. Returns the
-    /// segments that now have only expired files. The caller must drop those segments.
+    /// Expires the deleted or changed files whose retention period has ended. Starts the retention period for files
+    /// that were newly deleted or changed.
+    ///
+    /// Returns the segments in which all files have now expired. The caller must drop those segments.
     pub(crate) fn expire(&mut self, before: Timestamp, now: Timestamp) -> Vec<SegmentOrdinal> {
         let mut due: Vec<_> = self.due_for_expiry(before).collect();
         for segment in &due {

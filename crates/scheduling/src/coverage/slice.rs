@@ -1,4 +1,4 @@
-//! Copies the results of some segments into a smaller coverage.
+//! Copies a `Coverage`, keeping only the scan results of selected segments.
 
 use std::{collections::BTreeMap, sync::Arc};
 

@@ -17,7 +17,7 @@ pub const MAX_RANGES_PER_JOB: usize = 4096;
 /// Maximum length of a range's first key.
 pub const MAX_RANGE_KEY_BYTES: usize = 4096;
 
-/// The backoff after a failed range listing doubles up to 32 s.
+/// Maximum number of times that the retry delay doubles when listing a range fails. This caps the delay at 32 s.
 const MAX_DOUBLINGS: u32 = 5;
 
 /// A key range in a listing job's result. Each range ends where the next starts. The last range ends at the job's end
@@ -25,8 +25,8 @@ const MAX_DOUBLINGS: u32 = 5;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NewRange {
     pub start: Vec<u8>,
-    /// The outcome of listing the range, or `None` if the range is still pending. The job must not have appended any
-    /// file of a pending range.
+    /// The outcome of listing the range, or `None` if the range is still pending. A job may leave a range pending only
+    /// if it added none of the range's files to the corpus.
     pub listed: Option<ListedRange>,
 }
 
@@ -50,8 +50,10 @@ impl Discovery {
         Ok(())
     }
 
-    /// Leases whole ranges that are pending and free, and returns the attempt number. Begins a full listing if none is
-    /// in progress.
+    /// Leases the key ranges from `start` to `end`, and returns the attempt number. Begins a full listing if none is in
+    /// progress.
+    ///
+    /// Returns `None` unless both keys are range boundaries, and each range is pending and not already leased.
     pub(crate) fn begin_job(
         &mut self,
         lease: LeaseId,
@@ -152,7 +154,8 @@ impl Discovery {
     }
 }
 
-/// Checks that ranges with these starts cover exactly the keys from `start` to `end`.
+/// Checks that a sequence of ranges covers exactly the keys from `start` to `end`. `starts` yields the first key of
+/// each range.
 fn check_starts<'a>(
     starts: impl Iterator<Item = &'a Vec<u8>>,
     start: &[u8],

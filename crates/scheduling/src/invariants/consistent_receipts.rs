@@ -1,5 +1,6 @@
-//! Invariant: in every receipt, the outcomes and pending files sum to the stored files, and the archive totals are those
-//! of the done segments.
+//! Invariant: the counts in every receipt are consistent.
+//!
+//! Each stored file either has an outcome or is pending. The archive totals equal the sums over the scanned segments.
 
 use types::ArchiveTotals;
 

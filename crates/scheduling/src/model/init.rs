@@ -1,4 +1,5 @@
-//! Initializes the reference model from a state, because the log before a snapshot is truncated.
+//! Initializes the reference model from an existing `State`. The model cannot always replay the log from the start,
+//! because entries before a snapshot are purged.
 
 use types::{ArchiveTotals, FileOrdinal, LeaseId, RuleFailures, RulesetVersion, SegmentOrdinal};
 
@@ -10,8 +11,10 @@ use super::{
 use crate::{Clearance, Corpus, Coverage, Hunt, SCALE_FORMAT, ScanDone, State};
 
 impl Model {
-    /// Builds a model that is equivalent to `state`. For a superseded version, the model has the totals, but it has
-    /// rows only for the results that have not been replaced.
+    /// Builds a model that is equivalent to `state`.
+    ///
+    /// Superseded ruleset versions keep their totals. Their individual scan results are included only if no newer
+    /// result has replaced them.
     pub fn from_state(state: &State) -> Self {
         let (last_node, corpora_created) = state.last_ids();
         let mut model = Self { now: state.now(), nodes: last_node.max(1) - 1, corpora_created, ..Self::default() };
@@ -107,7 +110,8 @@ fn corpus_row(corpus: &Corpus) -> CorpusRow {
     }
 }
 
-/// Returns a segment's result or, during a full rescan, the findings that remain visible.
+/// Returns the model's row for a segment's scan result. A full rescan discards that result, so the row then describes
+/// the old findings, which remain visible.
 fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVersion) -> Option<ResultRow> {
     let found = coverage.findings_of(segment);
     let (version, validity) = match (coverage.done_version(segment), found) {

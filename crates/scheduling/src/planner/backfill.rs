@@ -95,7 +95,8 @@ fn next_job(round: Round<'_>, (id, corpus): (CorpusId, &Corpus), format: u32, gr
     Some(Work::Index { corpus: id, segment })
 }
 
-/// Returns whether the scans and index jobs of a corpus's tenant have reached its quota.
+/// Returns whether the tenant that owns `corpus` has reached its job quota. Both scans and index jobs count towards the
+/// quota.
 fn is_at_quota(Round { state, reservations, .. }: Round<'_>, corpus: &Corpus, grants: &[Grant]) -> bool {
     let tenant = &corpus.key.tenant;
     state.share(tenant).max_jobs.is_some_and(|max| {

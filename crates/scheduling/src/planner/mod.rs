@@ -37,8 +37,8 @@ use crate::{Command, Corpus, Event, Grant, Share, State, Work, WorkClass};
 /// grants of a tenant, where N is the class's entry in this array.
 const MIN_SHARE_PERIODS: [u32; WorkClass::ALL.len()] = [8, 8, 8, 32];
 const MAX_SHARE_PERIOD: u32 = 32;
-/// Minimum share of scans: at least 1 in this many grants while scans are pending. Otherwise a corpus with no interval
-/// between listings could starve the scans.
+/// Guarantees that at least 1 of every `SCAN_SHARE_PERIOD` grants is a scan, as long as scans are pending. Otherwise a
+/// corpus that is listed continuously could starve the scans.
 const SCAN_SHARE_PERIOD: u32 = 8;
 
 /// A session and the number of additional jobs that it requested.
@@ -79,7 +79,8 @@ struct RoundRobin {
     since: [u32; WorkClass::ALL.len()],
     /// The corpus last served in each class.
     last: [Option<CorpusId>; WorkClass::ALL.len()],
-    /// Listings granted to the tenant's dedicated sessions since their last scan, up to [`SCAN_SHARE_PERIOD`].
+    /// Number of listing jobs granted to the tenant's dedicated workers since one of those workers was last granted a
+    /// scan. Capped at [`SCAN_SHARE_PERIOD`].
     dedicated_listings: u32,
 }
 
@@ -93,7 +94,8 @@ struct Running {
     cost_ms: Option<u64>,
     /// The segment of a scan.
     segment: Option<(CorpusId, SegmentOrdinal)>,
-    /// Whether the job is a compaction. Its source segments may become pending for a scan while they are leased.
+    /// Whether the job is a compaction. The segments being merged may become due for a scan during the job, so the
+    /// backlog is recomputed when it ends.
     is_merge: bool,
     /// Whether the job runs on a worker that all tenants share. Other jobs are not charged to the tenant.
     is_shared: bool,
@@ -202,8 +204,10 @@ impl Planner {
         grants
     }
 
-    /// Sets the newest log format that every member supports. Until it is set to at least [`crate::SCALE_FORMAT`], only
-    /// scans and listings of a whole corpus are planned.
+    /// Sets the newest log format that every member supports.
+    ///
+    /// Until the format reaches [`crate::SCALE_FORMAT`], only two kinds of job are planned: whole-corpus listings and
+    /// scans.
     pub fn set_format(&mut self, format: u32) {
         self.fleet.format = format;
     }
@@ -213,13 +217,14 @@ impl Planner {
         self.fleet.sessions.insert(session, capabilities);
     }
 
-    /// Sets the corpora that have keys to look up, outside the ranges that are being listed.
+    /// Sets the corpora that have file keys waiting to be looked up. Keys do not count if their range is currently
+    /// being listed.
     pub fn want_look_ups(&mut self, corpora: BTreeSet<CorpusId>) {
         self.due.look_ups = corpora;
     }
 
-    /// Records whether a session's worker can open archives. The default is true. Corpora with archive scanning enabled
-    /// get only workers that can.
+    /// Records whether a session's worker can open archives. The default is true. Workers without this ability are not
+    /// assigned to corpora with archive scanning enabled.
     pub fn set_opens_archives(&mut self, session: SessionId, opens_archives: bool) {
         if opens_archives {
             self.outdated.remove(&session);
@@ -228,7 +233,8 @@ impl Planner {
         }
     }
 
-    /// Sets the corpora to list ahead of their schedule, once each.
+    /// Sets the corpora that should be listed without waiting for their next scheduled listing. Each gets one early
+    /// listing.
     pub fn list_early(&mut self, corpora: BTreeSet<CorpusId>) {
         self.due.early = corpora;
     }
@@ -400,7 +406,8 @@ impl RoundRobin {
     }
 }
 
-/// Advances the number of grants since the last scan, up to [`SCAN_SHARE_PERIOD`].
+/// Updates `count`, the number of grants since the last scan. Returns 0 if `work` is a scan. Otherwise returns
+/// `count + 1`, capped at [`SCAN_SHARE_PERIOD`].
 fn count_since_scan(count: u32, work: &Work) -> u32 {
     if matches!(work, Work::Scan { .. }) { 0 } else { SCAN_SHARE_PERIOD.min(count + 1) }
 }
@@ -442,7 +449,8 @@ fn jobs_of(state: &State, reservations: &Reservations, tenant: &Tenant) -> u64 {
     state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant).map(jobs).sum()
 }
 
-/// Lists each live session once per free slot, round robin, so that a few jobs spread over many workers.
+/// Returns one session ID for each free slot of a live session. The sessions are interleaved, so that even a small
+/// batch of jobs is spread across workers.
 fn interleave_sessions(state: &State, free: &[FreeSlots]) -> Vec<SessionId> {
     let live: Vec<_> = free.iter().filter(|free| state.session(free.session).is_some()).collect();
     let max = live.iter().map(|free| free.slots).max().unwrap_or(0);

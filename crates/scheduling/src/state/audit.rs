@@ -49,8 +49,8 @@ impl State {
         self.audit_archive.as_ref()
     }
 
-    /// Returns the log index up to which audit records may be lost, because they were evicted before archiving began.
-    /// Returns 0 if none were.
+    /// Returns the highest log index whose audit record may have been lost, or 0 if no record was lost. A record is
+    /// lost if it was evicted before archiving began.
     pub fn audit_dropped_through(&self) -> u64 {
         self.audit_archive.as_ref().map_or_else(|| self.audit.dropped_through(), |archive| archive.dropped_through)
     }

@@ -59,7 +59,8 @@ impl State {
         Ok(self.put_lease(id, Lease { session, work, attempt, granted_at: self.now }))
     }
 
-    /// Like `grant`, for the compact form. The versions are taken from the state.
+    /// Like `grant`, but takes the more compact `SegmentGrant`. That type omits the ruleset versions, so they are read
+    /// from the state.
     pub(super) fn grant_segment(&mut self, id: LeaseId, grant: SegmentGrant) -> Result<Event, Rejection> {
         let SegmentGrant { session, corpus, segment, rulesets } = grant;
         self.session(session).ok_or(Rejection::SessionNotLive)?;

@@ -195,7 +195,8 @@ impl State {
         events
     }
 
-    /// Returns the newest log format of any applied command, or 0 if that format is below 4.
+    /// Returns the newest log format that an applied command has used. Formats below 4 are not recorded, and are
+    /// reported as 0.
     pub fn format(&self) -> u32 {
         self.format
     }

@@ -26,7 +26,7 @@ impl Staging {
         self.manifest.as_ref()
     }
 
-    /// Returns the sorted digests of the manifest's chunks that are not staged.
+    /// Returns the sorted digests of the chunks that are listed in the manifest but have not arrived.
     pub fn missing_chunks(&self) -> Vec<Digest> {
         self.named().into_iter().filter(|digest| !self.chunks.contains_key(digest)).collect()
     }

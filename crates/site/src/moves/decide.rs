@@ -27,11 +27,12 @@ pub(super) enum Action {
         digest: Vec<u8>,
         lease_floor: u64,
     },
-    /// Tells the source cell to abort the move attempt with this epoch, which may be an earlier attempt.
+    /// Tells the source cell to abort a move. `epoch` identifies either the current move or an earlier one.
     Abort {
         epoch: u64,
     },
-    /// Tells the target cell to drop its copy from the move attempt with this epoch, which may be an earlier attempt.
+    /// Tells the target cell to drop its copy of the tenant. `epoch` identifies the move that created the copy: the
+    /// current move or an earlier one.
     Discard {
         epoch: u64,
     },

@@ -54,7 +54,8 @@ impl Driver<'_> {
         Ok(())
     }
 
-    /// Publishes the progress until another controller has taken over. The move continues while storage is down.
+    /// Publishes the move's progress periodically, until another controller takes over. A storage outage prevents
+    /// publishing, but does not stop the move.
     pub(super) async fn report_until_replaced(&self) {
         loop {
             self.controller.site.clock.sleep(self.controller.settings.takeover_after / 6).await;

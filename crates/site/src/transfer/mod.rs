@@ -25,8 +25,8 @@ pub(crate) use link::Link;
 pub(crate) struct Transfer {
     pub(crate) dual_write: DualWrite,
     pub(crate) backfill: Backfill,
-    /// Keys of the objects that can be found only by listing the storage, because the tenant's state does not name
-    /// them. Holds the keys that are already copied or scheduled for the backfill.
+    /// Keys of the unnamed objects that are already copied or scheduled for the backfill. An object is unnamed if the
+    /// tenant's state does not refer to it. Such objects can be found only by listing the storage.
     unnamed: BTreeSet<String>,
 }
 
@@ -42,8 +42,8 @@ impl Transfer {
     /// Forwards the tenant's latest changes to the target cell. Also copies two kinds of object that forwarding can
     /// miss: objects not named in the tenant's state, and mutable objects rewritten without a state change.
     ///
-    /// Each call checks only what is new since the previous call. A call before the tenant's jobs are drained therefore
-    /// shortens the call afterwards.
+    /// Each call checks only what is new since the previous call. Calling this method before draining the tenant's jobs
+    /// therefore leaves less to do after the drain.
     pub(crate) async fn catch_up(&mut self, link: &Link) -> Result<(), Status> {
         self.dual_write.round(link).await?;
         let unnamed = list_unnamed(link).await?;
@@ -87,11 +87,11 @@ pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, S
     Ok(result.problems)
 }
 
-/// Merges the two cells' lists of rules with a prefilter false negative, so that both cells bypass the prefilter for
-/// those rules.
+/// Merges the two cells' lists of prefilter false negatives. Both cells then bypass the prefilter for the affected
+/// rules.
 ///
-/// The target cell is updated last. It needs the merged list from the source cell, which records when the source first
-/// saw each rule.
+/// The target cell is updated last, with the source cell's merged list. That list records when the source first saw
+/// each rule.
 async fn merge_prefilter_misses(link: &Link) -> Result<(), Status> {
     let merge = async {
         let of_target = link.target.merge_prefilter_misses(v1::PrefilterMisses::default()).await?;

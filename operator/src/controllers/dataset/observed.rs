@@ -19,7 +19,8 @@ pub(crate) struct Server {
     /// Whether the pod is being evicted, drained or replaced.
     pub(crate) terminating: bool,
     pub(crate) restarts: i32,
-    /// Number of restarts that a node reboot probably caused, at most one per container.
+    /// Number of container restarts that were probably caused by a node reboot. At most one restart is counted per
+    /// container.
     pub(crate) node_reboots: i32,
     /// Status that the server reports, or `None` if it does not respond.
     pub(crate) report: Option<ServerReport>,
@@ -62,7 +63,7 @@ pub(crate) struct ServerReport {
     /// Versions that are marked bad in object storage.
     pub(crate) bad: BTreeSet<String>,
     pub(crate) last_error: Option<VersionError>,
-    /// Number of requests since the server started; `errors` counts failed reads.
+    /// Number of requests since the server started. The next field, `errors`, counts the failed reads.
     pub(crate) requests: i64,
     pub(crate) errors: i64,
 }
@@ -80,9 +81,11 @@ pub(crate) struct VersionError {
     pub(crate) text: String,
 }
 
-/// Returns the report of the server with the most recent view of the dataset version announced in object storage.
-/// Reports can differ because servers poll at different times. The most recent announcement may name an older version,
-/// for example after a rollback.
+/// Returns the server report that contains the latest announcement. An announcement is the record in object storage
+/// that names the current dataset version.
+///
+/// Reports can differ because servers poll at different times. The latest announcement may name an older version, for
+/// example after a rollback.
 pub(crate) fn latest_announcement(servers: &[Server]) -> Option<&ServerReport> {
     let reports =
         servers.iter().filter_map(|server| server.report.as_ref()).filter(|report| report.selected().is_some());

@@ -23,7 +23,8 @@ use super::{
 /// Namespace and name of an Orchestrator.
 type Key = (String, String);
 
-/// Time for which an unhealthy cluster waits before it is updated anyway. The new template may fix the cluster.
+/// Maximum time that the limit may delay the update of an unhealthy cluster. The update then starts anyway, because the
+/// new pod template may fix the cluster.
 const UNHEALTHY_GRACE: SignedDuration = SignedDuration::from_secs(60);
 
 /// Returns whether a rolling update is complete: every pod is up to date and healthy. Until then, the cluster counts
@@ -47,7 +48,7 @@ pub(crate) struct UpgradeLimiter(Mutex<State>);
 struct State {
     /// Clusters that are being updated, and whether each counts towards the limit on concurrent updates.
     updating: BTreeMap<Key, bool>,
-    /// Unhealthy clusters that are waiting to be updated, with the time since which each has been unhealthy.
+    /// Unhealthy clusters that are waiting to be updated, and the time at which each became unhealthy.
     unhealthy: BTreeMap<Key, Timestamp>,
 }
 

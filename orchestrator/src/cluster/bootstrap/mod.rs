@@ -58,8 +58,9 @@ pub(crate) struct PendingCommand {
     reply: oneshot::Sender<Result<v1::RoleResponse, Status>>,
 }
 
-/// Serves on `listener` until a request gives this node an identity. If cancelled, leaves either an uninitialized
-/// volume or a complete member.
+/// Serves on `listener` until a request gives this node an identity.
+///
+/// This function is cancel safe: the node's volume is left either uninitialized or fully initialized.
 pub(crate) async fn wait_for_bootstrap(
     config: &Config,
     authenticator: &Arc<Authenticator>,
@@ -180,7 +181,8 @@ pub(crate) fn response(identity: &Identity, restored: Option<v1::BackupInfo>) ->
     v1::RoleResponse { cluster_id: identity.cluster_id.clone(), node_id: identity.node_id, restored }
 }
 
-/// Handles an initialization request on an existing member. Succeeds if the member's identity matches the request.
+/// Handles a bootstrap, join or restore request on a node that is already a member. Succeeds if the node's identity
+/// matches the request.
 pub(crate) fn handle_on_member(identity: &Identity, command: &BootstrapCommand) -> Result<v1::RoleResponse, Status> {
     let (origin, cluster_id) = match command {
         BootstrapCommand::Init(request) => (Origin::Bootstrapped, &request.cluster_id),

@@ -28,7 +28,8 @@ pub(super) struct Limits {
     pub(super) window_bytes: usize,
 }
 
-/// The default memory limits. 100,000 model rows of 300 bytes, plus the loaded log entries, take about 60 MB.
+/// The default memory limits, about 60 MB in total. This covers the loaded log entries and 100,000 rows of the
+/// reference model, at 300 bytes each.
 const LIMITS: Limits = Limits { rows: 100_000, window_bytes: 32 << 20 };
 
 /// The starting point of a replay: the empty state, the latest snapshot, or the end of the previous check.

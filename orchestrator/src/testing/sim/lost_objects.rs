@@ -1,8 +1,11 @@
-//! Simulates a corpus whose storage loses manifests, hashes and findings, and tracks each of its files.
+//! Simulates a corpus whose storage loses manifests, hashes and findings. The simulation tracks every file in the
+//! corpus.
 //!
-//! The leader's real code decides which objects are needed and how to repair them. Simulated workers follow the rules
-//! of real ones, and every file matches. At the end, each existing file must have exactly one finding, in an object
-//! that the state references and the storage holds.
+//! The leader's real code decides which objects are needed and how to repair them. Simulated workers behave like real
+//! workers, and report a match for every file.
+//!
+//! At the end, each existing file must have exactly one finding. The object with that finding must exist in storage,
+//! and the state must refer to it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -117,7 +120,8 @@ impl Storage {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a worker's messages for a job in this corpus, or `None` for any other job.
+    /// Simulates a job and returns the messages that the worker would send. Returns `None` if the job is not for this
+    /// corpus.
     pub(super) fn work(
         &self,
         state: &State,
@@ -161,7 +165,8 @@ impl Storage {
         }
     }
 
-    /// Returns whether all needed objects exist, and exactly the existing files have a current finding.
+    /// Returns whether all losses have been repaired. Every needed object must exist. A file must have a current
+    /// finding if and only if the file still exists.
     pub(super) fn is_repaired(&self, state: &State) -> bool {
         let contents = self.lock();
         let Some((id, corpus)) = find_corpus(state) else { return false };

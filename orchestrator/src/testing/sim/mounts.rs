@@ -50,7 +50,8 @@ impl Mounts {
         };
     }
 
-    /// Remounts the volumes of all workers except one, so that the other workers must take over that worker's jobs.
+    /// Remounts all volumes except one. The worker without a volume cannot run its jobs, so the other workers must take
+    /// them over.
     pub(super) fn stabilize(&mut self) {
         self.is_stable = true;
         self.outages = self.outages.pop_first().into_iter().collect();
@@ -59,7 +60,7 @@ impl Mounts {
         }
     }
 
-    /// Adjusts the results of a scan to the files that the worker can open.
+    /// Updates the results of a scan to account for files that the worker cannot open.
     pub(super) fn scan(&mut self, worker: u64, job: &v1::ScanJob, results: &mut [v1::RulesetResult]) {
         let outage = self.outages.get(&worker).copied();
         let (corpus, segment) = (CorpusId(job.corpus.as_ref().unwrap().id), job.segment.as_ref().unwrap());
@@ -93,7 +94,7 @@ impl Mounts {
         is_absent
     }
 
-    /// Returns the files that a listing finds gone, or `None` if the worker's volume is not mounted.
+    /// Simulates a listing and returns the deleted files. Returns `None` if the worker's volume is not mounted.
     pub(super) fn list(&self, worker: u64, corpus: CorpusId) -> Option<Vec<v1::SegmentFiles>> {
         if self.outages.contains_key(&worker) {
             return None;
@@ -102,8 +103,10 @@ impl Mounts {
         Some(deleted.map(|(_, segment, file)| v1::SegmentFiles { ordinal: segment.0, files: vec![file.0] }).collect())
     }
 
+    /// Checks that files reported as gone were really deleted.
+    ///
     /// # Panics
-    /// If a hunt has caught up although it counts a file as gone that still exists.
+    /// Panics if a hunt has caught up but counts an existing file as gone.
     pub(super) fn check(&self, state: &State) {
         let others = [super::lost_objects::corpus_key(), super::incremental::corpus_key()];
         for hunt in state.hunts().filter(|hunt| hunt.state == HuntState::CaughtUp && !others.contains(&hunt.corpus)) {

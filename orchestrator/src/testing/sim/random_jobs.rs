@@ -1,4 +1,4 @@
-//! The workload of the single cluster: jobs with random results, including failures.
+//! Generates random job results, including failures, for the single-cluster simulation.
 
 use std::time::Duration;
 

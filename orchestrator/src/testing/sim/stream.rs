@@ -8,7 +8,8 @@ use tokio::sync::mpsc;
 
 use super::{network::Network, runtime::Runtime, tally};
 
-/// Buffer size at each end. A worker has 3 jobs, each with a grant and at most 2 responses.
+/// Number of messages buffered at each end of the stream. A worker runs 3 jobs. For each job, it receives a grant and
+/// at most 2 responses.
 pub(super) const BUFFER_SIZE: usize = 64;
 /// Time within which a real worker detects a dead connection: it pings after 10 s and waits 5 s.
 const KEEP_ALIVE_MS: u64 = 15_000;

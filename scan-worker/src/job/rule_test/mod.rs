@@ -35,7 +35,7 @@ use crate::{
     pool::{Meter, SegmentFiles, TaskOwner},
 };
 
-/// The reason why a test ended early, either entirely or for one corpus.
+/// An error that stops a rule test, either on all corpora or on one corpus.
 pub(super) enum Failure {
     /// The rules cannot run on any corpus.
     Rules(String),
@@ -174,7 +174,7 @@ pub(super) fn environment(error: impl std::error::Error + 'static) -> Failure {
     Failure::Environment(chain(&error))
 }
 
-/// Presents sampled files to the pool as if they were a segment.
+/// Wraps sampled files in a temporary segment, so that the scanner pool can scan them.
 pub(super) fn segment_files(source: &Origin, round: &[SampledFile], max_file_bytes: u64) -> SegmentFiles {
     let manifest = Manifest { files: round.iter().map(|file| file.entry.clone()).collect(), discriminator: 0 };
     let hashes = Hashes(round.iter().map(|file| file.sha256).collect());

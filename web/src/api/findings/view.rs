@@ -15,8 +15,8 @@ use tracing::warn;
 use super::types::FindingsCoverage;
 use crate::{ApiError, Scope};
 
-/// Largest number of unindexed findings for which a request waits for the indexer, up to `FEW_PENDING_TIMEOUT`.
-/// Indexing this many findings takes under 1 s.
+/// Maximum indexing backlog, in findings, that a request waits for. Indexing this many findings takes under 1 s. The
+/// wait is limited to `FEW_PENDING_TIMEOUT`.
 ///
 /// Compaction rewrites findings into new objects, which must be indexed again. The limit is high enough to cover those
 /// findings, which would otherwise briefly disappear from lists.

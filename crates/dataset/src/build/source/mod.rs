@@ -25,8 +25,7 @@ use super::{
     listing::{SHARD_COLUMN, download_dir},
 };
 
-/// Decoded rows may use [`Build::memory`] divided by this number (5%). The sort buffers leave 10% unused, and decoded
-/// rows get half of that.
+/// Limits decoded rows to 1/20 (5%) of [`Build::memory`]. This is half of the 10% that the sort buffers leave unused.
 const READER_MEMORY_DIVISOR: usize = 20;
 
 /// The format of a source file.

@@ -6,9 +6,10 @@ use types::{ArchiveTotals, CorpusId, Exception, Outcome, OutcomeCounts, RulesetI
 
 use crate::{HuntState, HuntView, State, model::Model};
 
-/// The sums over the slices that have been checked.
+/// Corpus and hunt totals, summed over the slices of the state that have been checked.
 ///
-/// Superseded hunts and scanned bytes are left out. They include replaced results, which belong to no slice.
+/// The totals of superseded hunts and the counts of scanned bytes are omitted. Both include results that were later
+/// replaced, and no slice holds those results.
 #[derive(Default)]
 pub struct SliceTotals {
     corpora: BTreeMap<CorpusId, CorpusSums>,
@@ -49,7 +50,8 @@ impl SliceTotals {
         }
     }
 
-    /// Describes the totals of `whole` that differ from the sums. Every slice must have been added.
+    /// Compares the totals in `whole` with the sums over its slices, and describes each difference. Every slice must
+    /// have been added first.
     pub fn differences(&self, whole: &State) -> Vec<String> {
         let mut differences = Vec::new();
         for (id, corpus) in whole.corpora() {

@@ -31,7 +31,7 @@ pub(crate) type SentFeeds = SentRequests<v1::PutFeedRequest, Visible>;
 /// The result of applying `spec.feed`.
 #[derive(Debug, Default)]
 pub(super) struct Synced {
-    /// The value of `status.feed`. It is `Some` while the cluster may have the feed.
+    /// The value of `status.feed`. It stays `Some` as long as the feed might exist in the cluster.
     pub(super) status: Option<FeedStatus>,
     /// The orchestrator's copy of the feed, or `None` if the orchestrator has no copy or does not respond.
     pub(super) feed: Option<v1::Feed>,
@@ -102,7 +102,8 @@ impl Synced {
         Ok(plan(intent, self.feed.as_ref(), ruleset.as_ref()))
     }
 
-    /// Sends `wanted` unless it is already in effect. Returns the feed's source if anything changed.
+    /// Creates or updates the feed in the cluster, unless it already matches `wanted`. Returns the feed's source if
+    /// anything changed.
     async fn put(
         &mut self,
         key: &Key,

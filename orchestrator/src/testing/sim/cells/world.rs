@@ -59,7 +59,7 @@ tenants:
   blue: {allowed_prefixes: ['file:///blue']}
 ";
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
-/// Time to wait for a move's next event while faults are injected.
+/// Timeout for each stage of a tenant move during fault injection.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// Timeout for convergence after the faults stop. Covers the longest backoffs.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -175,8 +175,8 @@ impl World {
         Site::new(file, Arc::new(connections), self.site_store.clone(), Arc::new(Clock))
     }
 
-    /// Requests that a tenant move to the other cell. Injects the fault in `trap` when the controller makes the call
-    /// that `trap` names.
+    /// Starts moving a tenant to the other cell. `trap` specifies a fault to inject, and the controller call that
+    /// triggers it.
     async fn move_tenant(self: &Arc<Self>, trap: Trap, rng: &mut Rng) {
         let (site, tenant) = (self.site(ADMINISTRATOR), tenants()[rng.pick(&[0, 0, 0, 2])].clone());
         let is_at_rest =
@@ -253,7 +253,8 @@ impl World {
     }
 }
 
-/// Requests that a tenant's move is aborted, retrying a few times because the site's storage may fail.
+/// Waits for `delay`, and then asks the site to abort the tenant's move. Retries a few times, because the site's
+/// storage may fail.
 async fn abort_after(delay: Duration, site: Site, tenant: String) {
     Runtime::sleep(delay).await;
     for _ in 0..5 {

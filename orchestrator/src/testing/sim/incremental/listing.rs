@@ -136,7 +136,8 @@ impl Contents {
     }
 }
 
-/// Returns a job's messages. Some jobs fail after they have reported their files.
+/// Returns the messages that report a listing job's files and outcome. At random, the job fails after reporting its
+/// files.
 fn finish(append: v1::AppendSegments, mut outcome: Outcome, context: &mut JobContext<'_>) -> Vec<Message> {
     if context.rng.one_in(15) {
         outcome = Outcome::Failed("the bucket is unavailable".to_owned());

@@ -146,7 +146,7 @@ impl Cluster {
         Ok(Corpora(names))
     }
 
-    /// Like [`Self::add_corpora`], for one URL and with further flags of `dragnet corpus add`.
+    /// Adds one corpus at `url`. Works like [`Self::add_corpora`], but also passes `flags` to `dragnet corpus add`.
     pub(crate) fn add_bucket(&self, name: &str, url: &str, flags: &[&str]) -> Result<Corpora> {
         self.dragnet(&[&["corpus", "add", name, url, "--list-every", "24h", "--no-archives"], flags].concat())?;
         Ok(Corpora(vec![name.to_owned()]))
@@ -229,7 +229,7 @@ impl Cluster {
         version_of(self.programs.join("dragnet"))
     }
 
-    /// Returns the sum over `corpora` of the receipts for the ruleset's newest version.
+    /// Returns the combined receipt of all `corpora` for the ruleset's newest version.
     fn receipt(&self, ruleset: &str, corpora: &Corpora) -> Result<Receipt> {
         let objects = self.dragnet(&["receipt", ruleset])?;
         let receipts: Vec<Receipt> = objects

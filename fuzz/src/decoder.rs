@@ -14,7 +14,8 @@ use resp::{Decoded, Decoder, Error, Limits, parse_get, write_request};
 /// A decoded request: whether it was an inline command, and its arguments.
 type Request = (bool, Vec<Vec<u8>>);
 
-/// The decoder's final state: a protocol error, or waiting for input with this many bytes unconsumed.
+/// The decoder's final state. It has either failed with a protocol error or is waiting for input. `Waiting` holds the
+/// number of unconsumed bytes.
 #[derive(Debug, PartialEq)]
 enum End {
     Failed(Error),

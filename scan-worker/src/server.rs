@@ -36,8 +36,8 @@ use crate::{
     work_stealing,
 };
 
-/// Interval between checks for rule cost statistics that are due to be written. This interval determines how soon the
-/// first statistics become visible.
+/// How often the worker checks whether it is time to write its rule cost statistics. This determines how soon the first
+/// statistics become visible.
 const COSTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const FINAL_COSTS_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -199,7 +199,7 @@ struct Worker {
     pool: Pool,
     session: leader::Handle,
     events: mpsc::Receiver<Event>,
-    /// Holds only the session task. The worker stops when it ends.
+    /// Holds only the session task. When that task ends, the worker stops.
     tasks: JoinSet<()>,
     jobs: JoinSet<()>,
     watches: Watches,
@@ -208,7 +208,7 @@ struct Worker {
     storage_marker: String,
     /// Cancels scan jobs when the session ends.
     scans: CancellationToken,
-    /// Cancels all other jobs when the session ends or the worker drains.
+    /// Cancels all jobs except scans when the session ends or the worker drains.
     background: CancellationToken,
     /// A cancellation token for each job, by lease. A job's token is also cancelled when the job ends, which marks the
     /// map entry for removal.

@@ -3,7 +3,7 @@
 /// The keys that a write may modify.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// The keys that the command's arguments name, in the selected database.
+    /// The keys given as arguments, in the selected database.
     Arguments,
     /// The keys that the command's arguments name, in any database.
     ArgumentsInAnyDatabase,

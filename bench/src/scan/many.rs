@@ -1,8 +1,9 @@
-//! Compares the worker, with thousands of rules, against programs that run every rule on every file.
+//! Benchmarks the worker with thousands of rules. Compares it with other scanners (peers) that run every rule on every
+//! file.
 //!
-//! The programs alternate on copies of the same files, with precompiled rules. The peers would take minutes for all
-//! files, so they scan a subset and throughput is compared. Their startup time is subtracted. Dragnet's time includes
-//! the orchestrator, the worker and object storage.
+//! The scanners take turns, using precompiled rules and copies of the same files. The peers would take minutes to scan
+//! all files, so they scan a subset, and the benchmark compares throughput. The peers' startup time is subtracted.
+//! Dragnet's time includes the orchestrator, the worker and object storage.
 
 use std::fs;
 use std::num::NonZeroUsize;
@@ -237,7 +238,8 @@ impl Many<'_> {
         rows.collect()
     }
 
-    /// Compares the example rules against `yara` and against a worker without the prefilter.
+    /// Benchmarks the worker on the example rules. Compares it with `yara` and with a worker that has the prefilter
+    /// disabled.
     fn examples(&self) -> Result<Vec<Row>> {
         let cores = self.options.cores;
         let ruleset = Ruleset::prepare(Path::new(EXAMPLES), self.dir.path().join("examples"), &[Peer::Yara])?;

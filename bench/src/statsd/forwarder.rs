@@ -93,8 +93,8 @@ pub(super) struct Rules {
 }
 
 impl Rules {
-    /// Writes the rule files. statsd-filter and Node.js block `names`. statsdproxy cannot filter by name, so it strips
-    /// `tags`.
+    /// Writes each forwarder's rule file. The statsd-filter and Node.js forwarders drop the metrics in `names`. The
+    /// statsdproxy forwarder cannot filter by name, so it strips `tags` instead.
     pub(super) fn write(dir: &Path, names: &[String], tags: &[String]) -> Result<Self> {
         let file = |name: &str, content: String| {
             let path = dir.join(format!("{}-{name}", names.len()));

@@ -253,8 +253,8 @@ fn scan_target(
     if failed && is_single_file { Err(AlreadyReported.into()) } else { Ok(()) }
 }
 
-/// Returns the path on a line of a scan list. Strips a Windows byte order mark and line ending, unless a file with the
-/// literal name exists.
+/// Parses one line of a scan list as a path. Strips a Windows byte order mark and line ending, but only if the stripped
+/// path exists and the original does not.
 fn scan_list_path(line: &[u8]) -> &Path {
     let path = |bytes| Path::new(OsStr::from_bytes(bytes));
     let trimmed = path(line.strip_prefix(b"\xef\xbb\xbf").unwrap_or(line).trim_ascii_end());

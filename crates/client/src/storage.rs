@@ -20,8 +20,8 @@ pub enum OpenError {
     NotEnabled,
     #[error("it is a directory on another machine")]
     NotLocal,
-    /// An expected object does not exist. The URL therefore refers to a different storage on this machine than on the
-    /// cluster.
+    /// An expected object does not exist. This means that the client and the cluster resolve the URL to different
+    /// storage.
     #[error("object {key} does not exist there")]
     MissingObject { key: String },
     #[error("{}", .0.summary())]

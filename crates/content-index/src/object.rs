@@ -1,4 +1,4 @@
-//! The stored form of an index, and reading it in parts.
+//! Defines the storage format of a content index. The format supports partial reads.
 //!
 //! ```text
 //! header   magic, format, manifest digest
@@ -131,7 +131,7 @@ impl Index {
         offset(rows.start)..offset(rows.end)
     }
 
-    /// Verifies and loads `rows`, given the bytes at their [`Self::byte_range`].
+    /// Verifies and loads `rows` from `bytes`. Use [`Self::byte_range`] to find which bytes to pass.
     ///
     /// # Panics
     ///

@@ -46,10 +46,10 @@ enum ListingKind {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct ListingSummary {
     pub skipped: Skipped,
-    /// Keys of directories that were wholly or partly unreadable. The root is the empty key. The status of files below
-    /// them is unknown.
+    /// Keys of directories that were wholly or partly unreadable. The status of files in these directories is unknown.
+    /// The empty key stands for the root.
     pub unreadable: Vec<Vec<u8>>,
-    /// The root and the mount points below it that hold files. Empty unless [`Listing::track_mounts`] was called.
+    /// The corpus root and each non-empty mount point below it. Filled in only if [`Listing::track_mounts`] was called.
     pub mounts: Vec<Mount>,
     /// Keys of directories whose volume seems to be unmounted. The status of files below them is unknown.
     pub unmounted: Vec<Vec<u8>>,
@@ -144,8 +144,8 @@ impl Source {
         }
     }
 
-    /// Returns whether the corpus's volume seems to be unmounted: the root directory now has no files and is not the
-    /// directory in `recorded`.
+    /// Returns whether the corpus's volume seems to be unmounted. This is the case if the root directory has no files
+    /// and is no longer the directory that `recorded` identifies.
     pub fn seems_unmounted(&self, recorded: &Mount) -> bool {
         match &self.kind {
             Kind::Local(dir) => dir.seems_unmounted(recorded),
@@ -168,12 +168,14 @@ pub struct Opener<'s> {
 }
 
 impl Opener<'_> {
-    /// Opens a file for reading if it is still the one that was listed. Never follows symbolic links or leaves the
-    /// corpus, whatever the key is.
+    /// Opens a listed file for reading. No key can make this method follow a symbolic link or leave the corpus.
     ///
-    /// Fails with `TooLarge`, without touching the file, if its listed size exceeds `max_bytes`; with `Gone` if it was
-    /// deleted or replaced; and with `Unreadable` if it cannot be read or the key is invalid. A missing corpus root or
-    /// a lack of descriptors is a transient failure, not an outcome.
+    /// Fails with `TooLarge` if the listed size exceeds `max_bytes`. The file is not accessed in that case. Fails with
+    /// `Gone` if the file was deleted or replaced after the listing. Fails with `Unreadable` if the file cannot be read
+    /// or its key is invalid.
+    ///
+    /// If the corpus root is missing or file descriptors run out, the error is transient. It is not recorded as the
+    /// file's outcome.
     pub fn open_file(&mut self, entry: &FileEntry, max_bytes: u64) -> Result<File, OpenError> {
         if entry.size > max_bytes {
             return Err(OpenError::Outcome(Exception::TooLarge));
@@ -236,8 +238,9 @@ impl Listing {
 
     /// Walks any remaining entries and finishes the listing.
     ///
-    /// Fails like [`Source::open`] if the root could not be opened at the start, or with [`Error::Vanished`] if it has
-    /// since been replaced. The results must then not be used, in particular to conclude that files are gone.
+    /// Fails like [`Source::open`] if the root could not be opened at the start. Fails with [`Error::Vanished`] if the
+    /// root has since been replaced. After an error, discard the listing. In particular, do not treat unlisted files as
+    /// deleted.
     pub fn finish(mut self) -> Result<ListingSummary, Error> {
         self.by_ref().for_each(drop);
         match self.kind {

@@ -44,8 +44,8 @@ pub struct ListedFile {
 pub struct SpanListing {
     /// Sorted by key.
     pub files: Vec<ListedFile>,
-    /// Split points for the unlisted part of the span, in ascending order, starting with the first unlisted key. Empty
-    /// if the whole span was listed.
+    /// The keys at which to split the rest of the span, in ascending order. The first entry is the first key that was
+    /// not listed. Empty if the whole span was listed.
     pub rest: Vec<Vec<u8>>,
     pub summary: ListingSummary,
 }

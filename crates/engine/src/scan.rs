@@ -22,7 +22,7 @@ pub const MAX_MATCH_BYTES_PER_FILE: usize = 512 << 10;
 /// A rule that matched the file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Hit {
-    /// Identifies the rule's ruleset, as an index into the parts that the program was compiled from.
+    /// The index of this rule's ruleset among the rulesets compiled into the program.
     pub part: usize,
     pub namespace: String,
     pub rule: String,
@@ -245,8 +245,8 @@ pub(crate) struct Hits {
     budget: usize,
     /// Maximum number of matches kept per rule.
     max_matches: usize,
-    /// A namespace reported by libyara that lacks the `{index}:` prefix added during compilation. This indicates a bug
-    /// and is reported as an error.
+    /// Set if libyara reports a namespace without an `{index}:` prefix. Compilation adds that prefix, so its absence
+    /// indicates a bug and is reported as an error.
     unknown_namespace: Option<String>,
     /// Whether libyara disabled a pattern for having too many matches, which can cause false negatives.
     has_disabled_pattern: bool,

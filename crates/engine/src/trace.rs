@@ -66,8 +66,8 @@ pub fn trace(
     Ok(output)
 }
 
-/// Appends the value of a module's object, which is printed after the object's name. The recursion is bounded by the
-/// module's declarations.
+/// Appends the value of a YARA module object to `out`. The caller writes the object's name first. The recursion goes
+/// only as deep as the module's declarations are nested.
 fn write_value(object: &YrObject<'_>, depth: usize, out: &mut Vec<u8>) {
     let child = |label: &[u8], child: &YrObject<'_>, out: &mut Vec<u8>| {
         out.push(b'\n');

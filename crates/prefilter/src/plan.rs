@@ -13,11 +13,13 @@ use crate::{
     window::Anchor,
 };
 
-/// Frequency per file position up to which a literal is almost free to include in the multi-literal filter. Such
-/// literals are included even if they are not needed to select (trigger) units.
+/// Maximum frequency of a rare literal, in occurrences per file position.
 ///
-/// Literals that are more common or need many table entries start out with separate searches. They move into the filter
-/// if statistics show that the filter would be cheaper.
+/// Rare literals add almost no cost to the multi-literal filter. They are therefore included even if they are not
+/// needed to select (trigger) units.
+///
+/// A literal that is more common or needs many table entries is searched for separately at first. It moves into the
+/// filter if statistics show that the filter would be cheaper.
 const RARE_FREQUENCY: f64 = 2e-5;
 const MAX_ENTRIES: usize = 8;
 

@@ -6,9 +6,11 @@ use types::FileKind;
 
 use crate::{integers::compare, kind::FileClass, window};
 
-/// Frequency per position above which a literal occurs in most files of typical size.
+/// Frequency above which a literal counts as common, in occurrences per file position. A common literal occurs in most
+/// files of typical size.
 const COMMON: f64 = 1e-4;
-/// A literal with at most this many known bits occurs in most files of typical size, whatever its value.
+/// Maximum number of known bits for which a literal always counts as common. Such a short literal occurs in most files
+/// of typical size, regardless of its value.
 const FEW_BITS: u32 = 16;
 /// Typical file sizes. A size test that accepts most of them is not selective.
 const SIZES: [i64; 3] = [4 << 10, 64 << 10, 1 << 20];

@@ -18,7 +18,8 @@ use crate::{LoadError, Problem, Severity, encoding, lexer::rule_names};
 
 /// Extensions that other tools use for rules.
 const OTHER_EXTENSIONS: [&str; 3] = ["yr", "rule", "rules"];
-/// Maximum number of files to check for misnamed rules when a directory has no `.yar` or `.yara` files.
+/// Maximum number of files to inspect when a directory has no `.yar` or `.yara` files. The inspection looks for rule
+/// files with the wrong extension.
 const MAX_INSPECTED_FILES: usize = 100;
 /// Number of bytes to read from a file to check whether the user may have meant to load it.
 const INSPECTED_BYTES: u64 = 64 << 10;
@@ -181,7 +182,7 @@ fn wrong_extension(path: PathBuf) -> SkippedFile {
     SkippedFile { path, reason, hint: "rename it, or include it in a file that is loaded" }
 }
 
-/// Checks whether the user may have meant to load a file that lacks a rule extension, and if so returns a report.
+/// Inspects a file that has no `.yar` or `.yara` extension. Returns a report if the user may have meant to load it.
 /// Called only for directories without rule files.
 fn inspect(path: &Path) -> Option<SkippedFile> {
     use std::io::Read as _;

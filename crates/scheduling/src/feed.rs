@@ -1,4 +1,4 @@
-//! Feeds: the sources that rulesets follow, and the outcome of their latest updates.
+//! Stores feeds and the outcome of each feed's latest update. A feed updates a ruleset from an external source.
 //!
 //! The leader polls the sources. A poll that finds no change, or fails to connect, is not recorded here.
 
@@ -12,7 +12,7 @@ use crate::{Approval, triage::check_user};
 /// Maximum number of feeds per tenant. This crate's tests use a small value, so that random command sequences reach the
 /// limit.
 pub const MAX_FEEDS: usize = if cfg!(test) { 2 } else { 100 };
-/// The length to which the reason for blocking a revision is truncated.
+/// Maximum length of the message that explains why a revision was blocked. Longer messages are truncated.
 pub const MAX_FEED_REASON_CHARS: usize = 4_096;
 
 /// A tenant's feeds by the names of their rulesets.
@@ -64,8 +64,10 @@ pub enum BlockKind {
     Rejected,
 }
 
-/// A change to a feed. A command that records a poll's result is accepted only if the feed is approved and still has
-/// the generation in the command.
+/// A change to a feed.
+///
+/// Commands that record a poll result are accepted only for an approved feed. Their generation must also match the
+/// feed's current generation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FeedCommand {
     /// Adds or changes a feed. If the feed has already updated its ruleset, a change of `spec.corpora` takes effect
@@ -99,7 +101,7 @@ pub enum FeedCommand {
         kind: BlockKind,
         reason: String,
     },
-    /// Forgets the blocked revision, because the source has returned to the applied one.
+    /// Clears the blocked revision. Used when the source reverts to the revision that is already applied.
     Unblock {
         key: RulesetKey,
         generation: u64,

@@ -50,7 +50,7 @@ impl Inner {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns when the connection became idle, or `None` while a request is in progress.
+    /// Returns the time at which the connection became idle, or `None` if a request is in progress.
     fn idle_since(&self) -> Option<Instant> {
         let state = self.state();
         (state.requests == 0).then_some(state.idle_since)

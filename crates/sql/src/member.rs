@@ -17,7 +17,7 @@ use crate::{Error, Result};
 /// Timeout for the first response. A follower may wait several seconds to catch up.
 const FIRST_PART_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A streamed read of tables from a member, after its first message has arrived.
+/// An open stream of table data from a cluster member. The first message has already been received.
 pub(crate) struct Read {
     pub(crate) head: v1::FrozenTables,
     /// The rest of the stream, after the first message with the table schemas.

@@ -14,8 +14,7 @@ use crate::{Checkout, Cluster, Deadline, Image, IpFamily, Kubectl, eventually, r
 /// The operator's namespace.
 pub const SYSTEM_NAMESPACE: &str = "dragnet-system";
 
-/// Timeout for setup steps. They typically take 90 s under load: with two clusters starting at once, and other tests or
-/// builds running.
+/// Timeout for setup steps. They typically take 90 s when two clusters start at once alongside other tests or builds.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// A cluster with Dragnet and its prerequisites.
@@ -126,7 +125,8 @@ impl Installation {
         self.await_operator(Deadline::after(SETUP_TIMEOUT))
     }
 
-    /// Removes Dragnet's Helm releases from all namespaces, then its CRDs and therefore all remaining custom resources.
+    /// Removes Dragnet's Helm releases from all namespaces, and then its CRDs. Removing the CRDs also deletes all
+    /// remaining custom resources.
     ///
     /// Delete resources that have finalizers first, while the operator is still running.
     ///

@@ -20,7 +20,8 @@ pub(super) enum Fetched<R> {
 }
 
 impl<R> Fetched<R> {
-    /// Converts the lookup result to the command's outcome. For commands that have nothing more to add to the reply.
+    /// Converts the lookup result to the command's outcome. Use this when the command has nothing more to add to the
+    /// reply.
     pub(super) fn flow(&self) -> Flow {
         match self {
             Self::Done(_) | Self::Failed => Flow::Done,

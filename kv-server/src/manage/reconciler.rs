@@ -79,7 +79,7 @@ pub(crate) struct DatasetReconciler {
     config: Arc<Config>,
     persisted: PersistedState,
     local: Local,
-    /// Dataset versions that this process has verified, but without being able to save the result in `verified.json`.
+    /// Dataset versions that this process verified but failed to record in `verified.json`.
     unrecorded: BTreeSet<VersionId>,
     /// Whether a download has been cancelled in favour of a newer dataset version. Reset when the server switches
     /// versions.
@@ -417,8 +417,8 @@ impl DatasetReconciler {
         }
     }
 
-    /// Returns the announcement `read`, or an error if `read` is older than `last_known`. Announcements only move
-    /// forward, so an older one must be a stale copy.
+    /// Returns the newly read announcement, or an error if it is older than `last_known`. Announcement epochs only
+    /// increase, so an older announcement must be a stale copy.
     fn reject_stale(&self, read: Announcement, last_known: &Announcement) -> Result<Announcement, Error> {
         let url = || self.storage.url().to_owned();
         match read.epoch {

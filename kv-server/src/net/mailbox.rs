@@ -23,8 +23,10 @@ pub enum Message {
     Drain { deadline: Instant },
 }
 
-/// The message queue of one event loop. The queue needs no explicit bound, because `--max-connections` limits both new
-/// connections and finished read pool jobs.
+/// The message queue of one event loop.
+///
+/// Messages carry new connections and completed jobs from the read pool. `--max-connections` limits both, so the queue
+/// needs no bound of its own.
 pub struct Mailbox {
     messages: Mutex<Vec<Message>>,
     waker: Waker,

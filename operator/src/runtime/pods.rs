@@ -185,7 +185,7 @@ pub fn probe(path: &str, period: i32, failures: i32) -> Probe {
 /// once a minute.
 pub const KEY_REFRESH_HINT: &str = "new keys in that Secret reach pods within two minutes";
 
-/// Returns the condition reason for a pod problem. The text `problem` may include the hint from [`remedy`].
+/// Maps a pod's error message to the `reason` of a status condition. The message may include the hint from [`remedy`].
 pub fn problem_reason(problem: &str) -> &'static str {
     let lower = problem.to_lowercase();
     // Matches `secret "keys" not found` and `couldn't find key AWS_ACCESS_KEY_ID in Secret team/keys`.
@@ -256,7 +256,7 @@ pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str
 /// Grace period for a pod to be created, scheduled and given a volume.
 const STARTUP_GRACE: SignedDuration = SignedDuration::from_secs(15);
 
-/// Returns Kubernetes' reason for the first pod that fails to start.
+/// Finds the first pod that fails to start, and returns the reason that Kubernetes reports.
 pub fn startup_problem<'a>(pods: impl Iterator<Item = &'a k8s_openapi::api::core::v1::Pod>) -> Option<String> {
     pods.into_iter().find_map(|pod| {
         let name = pod.metadata.name.as_deref().unwrap_or_default();
@@ -288,15 +288,15 @@ pub fn startup_problem<'a>(pods: impl Iterator<Item = &'a k8s_openapi::api::core
 /// Prefix of the message for pods that the API server refuses to create.
 const NOT_CREATED: &str = "pods are not created: ";
 
-/// Returns the API server's reason why a Deployment's pods are not created.
+/// Returns the API server's error message if a Deployment's pods cannot be created.
 pub fn creation_error(deployment: &Deployment) -> Option<String> {
     let conditions = deployment.status.iter().flat_map(|status| status.conditions.iter().flatten());
     let mut failures = conditions.filter(|condition| condition.type_ == "ReplicaFailure" && condition.status == "True");
     failures.next().map(|condition| format!("{NOT_CREATED}{}", condition.message.as_deref().unwrap_or("no details")))
 }
 
-/// The name of an expected pod that is missing, and the time at which it was first missed. The operator uses this to
-/// detect pod creation failures, which StatefulSets and Jobs report only in Events.
+/// The name of a missing pod, and the time at which the operator first noticed its absence. This is used to detect pod
+/// creation failures, which StatefulSets and Jobs report only in Events.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MissingPod(Option<(String, Timestamp)>);
 

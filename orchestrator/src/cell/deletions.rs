@@ -23,7 +23,7 @@ impl Deletions {
         Self { replica, batch: Mutex::default() }
     }
 
-    /// Returns whether garbage collection must not delete objects at the moment.
+    /// Returns whether garbage collection is currently barred from deleting objects.
     ///
     /// Deletions pause during a tenant import. They also pause while a tenant is suspended after a restore, because the
     /// restored state may lack references to that tenant's newest objects.
@@ -51,7 +51,7 @@ impl Deletions {
     }
 }
 
-/// Returns whether, between the two states, this cell began an import or claimed a tenant from another cell.
+/// Returns whether this cell began an import or claimed another cell's tenant between `before` and `after`.
 fn has_arrivals(before: &State, after: &State) -> bool {
     let mut elsewhere = before.tenancies().filter(|(_, tenancy)| !tenancy.phase.is_owner());
     after.imports_begun() != before.imports_begun()

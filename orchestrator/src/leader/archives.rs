@@ -1,4 +1,5 @@
-//! Completes the result of a partial rescan, which retried only some of a segment's unscanned files.
+//! Fills in the error reasons that are missing from the result of a partial rescan. A partial rescan retries only some
+//! of a segment's unscanned files.
 
 use scheduling::{AttemptResult, Command, State, Work};
 use types::Exception;

@@ -1,5 +1,5 @@
-//! Chooses the job assignments (grants) for the next Raft log entry. Work stays reserved between planning its grant and
-//! applying that grant.
+//! Chooses the job assignments (grants) for the next Raft log entry. Each planned job stays reserved until its grant is
+//! applied.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -61,8 +61,8 @@ impl Planning {
 
     /// Returns the commands for the archive rescans that are due.
     ///
-    /// The commands need no check that all members can read them. Enabling archives for a corpus has already written a
-    /// log entry in the same format.
+    /// There is no need to check that all members support these commands. An entry in the same log format was already
+    /// written when archive scanning was enabled for the corpus.
     pub(super) fn archive_rescans(&mut self, state: &State) -> Vec<Command> {
         self.archive_rescans.take_due(state)
     }
@@ -114,8 +114,8 @@ impl Planning {
         Some(Command::Rescan { hunts, scope }).filter(|command| self.format.supports(state, command.format()))
     }
 
-    /// Returns whether a corpus's running listing may report only deleted or changed files. Such a listing leaves new
-    /// content to the next listing.
+    /// Returns whether the corpus's running listing is restricted to reporting deleted or changed files. New content is
+    /// then left for the next listing.
     pub(super) fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.rechecks.is_confirm_only(corpus)
     }

@@ -64,7 +64,7 @@ pub(super) fn encode_totals(state: &State, out: &mut MetricWriter<'_>) -> fmt::R
     total("pending_key_ranges", help, |corpus| corpus.discovery.pending_ranges())
 }
 
-/// The name and help text of each metric that is exported per corpus with an event source.
+/// The names and help texts of the event metrics. They are exported for each corpus that has an event source.
 const EVENT_FAMILIES: [(&str, &str); 4] = [
     ("files_from_events", "Files of a corpus that were stored because of an event"),
     ("files_missed_by_events", "Files of a corpus that only a listing found while events were on"),

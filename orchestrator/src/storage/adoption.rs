@@ -57,11 +57,11 @@ pub(super) fn oldest_objects(state: &State) -> Vec<String> {
     ruleset.into_iter().chain(segment.map(|(_, segment)| keys::manifest(&segment.manifest))).collect()
 }
 
-/// Returns whether the storage evidently belongs to this cluster, so that the cluster's marker object may be written.
+/// Checks whether the storage belongs to this cluster. If it does, the cluster's marker object may be written.
 ///
 /// `oldest` holds the keys of the cluster's oldest objects. If this member has seen the marker before (`had_marker`),
-/// the list must be non-empty and all of the objects must exist. Otherwise one existing object, or an empty list, is
-/// enough.
+/// `oldest` must be non-empty and all of its objects must exist. Otherwise the check passes if `oldest` is empty or any
+/// of its objects exists.
 pub(super) async fn is_adoptable(store: &Store, oldest: &[String], had_marker: bool) -> Result<bool, Error> {
     let unguarded = store.clone().requiring_marker("");
     let mut present = 0;
@@ -82,8 +82,8 @@ mod tests {
         Store::open(&format!("file://{}", dir.display())).unwrap().requiring_marker(&keys::marker(cluster))
     }
 
-    /// Returns whether the marker may be written to a storage that holds `objects`. The first result is for a member
-    /// that never saw the marker, and the second is for a lost marker.
+    /// Returns whether the marker may be written to a store that holds `objects`. The first result assumes that the
+    /// member has never seen the marker. The second assumes that it has, and that the marker was then lost.
     async fn adopts(state: &State, objects: &[&String]) -> [bool; 2] {
         let dir = tempfile::tempdir().unwrap();
         let store = store(dir.path(), "blue");

@@ -90,7 +90,8 @@ pub(crate) fn state_with_alerts(tenant: &str) -> (State, [String; 2]) {
     (state, [findings, keys::manifest(&manifest(tenant, 1))])
 }
 
-/// Adds a destination for all findings and unscanned files. Nothing delivers to it.
+/// Returns a command that adds an alert destination for all findings and unscanned files. No alerts are actually
+/// delivered.
 pub(crate) fn put_destination(tenant: &str) -> Command {
     let spec = DestinationSpec::new(AlertFormat::Json, "https://a.test".to_owned(), Sealed::new([1]));
     let (key, spec) = (destination_key(tenant), Box::new(DestinationSpec { unscanned: true, ..spec }));

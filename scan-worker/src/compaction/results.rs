@@ -116,7 +116,7 @@ impl Objects<'_> {
         Ok(latest)
     }
 
-    /// Returns the findings and rule failures of all inputs, with their files' new ordinals.
+    /// Reads the findings and rule failures of all inputs. Their file ordinals are renumbered for the merged segment.
     async fn read_all(&self, inputs: &[Input<'_>]) -> Result<(Vec<Finding>, Vec<RuleFailureRecord>), Error> {
         let reads: Vec<_> = inputs.iter().map(|input| self.read(input)).collect();
         let mut reads = stream::iter(reads).buffered(CONCURRENT_READS);
@@ -156,7 +156,7 @@ impl Objects<'_> {
     }
 }
 
-/// Gives each record its file's new ordinal, and removes the records of omitted files.
+/// Renumbers the file ordinals in `records` for the merged segment. Removes the records of files that the merge omits.
 fn renumber<T>(records: &mut Vec<T>, file: fn(&mut T) -> &mut u32, source: &Source, key: &str) -> Result<(), Error> {
     if records.iter_mut().any(|record| *file(record) as usize >= source.positions.len()) {
         return Err(Error::damaged(key, &"it refers to a file that the segment does not have"));

@@ -44,7 +44,8 @@ pub struct FalseNegatives {
 pub struct FalseNegative {
     /// Detection time in milliseconds since the Unix epoch. Earlier results may lack the unit's findings.
     pub found_at_ms: u64,
-    /// Rulesets with this unit that have since been rescanned, as `TENANT/NAME`.
+    /// The rulesets that contain this unit and were rescanned after the false negative was found. Each is named
+    /// `TENANT/NAME`.
     #[serde(rename = "hunted_again")]
     pub rescanned: BTreeSet<String>,
 }

@@ -28,8 +28,8 @@ pub struct Corpus {
     pub id: types::CorpusId,
     pub key: CorpusKey,
     pub url: String,
-    /// The URLs that the corpus must stay within. These are the corpus's allowed prefix and, for a corpus added by an
-    /// analyst, the location approved for analysts.
+    /// The URL prefixes that the corpus must stay within. One is the corpus's allowed prefix. If an analyst added the
+    /// corpus, the location approved for analysts also applies.
     pub approved_urls: Vec<String>,
     pub max_file_bytes: u64,
     /// `None` if archives are not opened.
@@ -51,8 +51,8 @@ pub struct Target {
     pub key: RulesetKey,
     pub from: Option<Version>,
     pub to: Version,
-    /// The ruleset version and lease ID in the storage key of the earlier findings, which are the results for version
-    /// `from`.
+    /// Locates the findings of version `from` in storage. Holds the ruleset version and lease ID that appear in their
+    /// key.
     pub prior: Option<(RulesetVersion, LeaseId)>,
     /// Whether the scan that wrote the `prior` findings also wrote a list of failed rules.
     pub prior_has_rule_failures: bool,

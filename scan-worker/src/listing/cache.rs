@@ -10,7 +10,7 @@ use types::CorpusId;
 
 use super::index::CorpusIndex;
 
-/// Minimum delay between a listing and the check that its corpus still exists.
+/// Minimum time to wait after a listing before checking that the corpus still exists.
 pub(crate) const MIN_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum interval between checks, which bounds how long a removed corpus stays cached.
 const MAX_CHECK_INTERVAL: Duration = Duration::from_secs(300);
@@ -42,7 +42,7 @@ impl IndexCache {
         self.0.insert(corpus, Entry { index, url, used_at: now, check_after });
     }
 
-    /// Returns the corpora that are due for a check that they still exist, and schedules the next check for each.
+    /// Returns the corpora that are due for an existence check. Also schedules the next check for each one.
     pub(super) fn overdue(&mut self, now: Instant) -> Vec<CorpusId> {
         let mut overdue = Vec::new();
         for (corpus, entry) in &mut self.0 {

@@ -19,7 +19,7 @@ use super::{
 };
 use crate::origin::{Origin, unmounted::Unmounted};
 
-/// The key span that a job was able to list, with the files previously stored for it and the files found now.
+/// The part of a key range that one job listed. Holds both the previously stored files and the newly listed files.
 struct Part {
     span: KeySpan,
     known: Vec<CatalogEntry>,
@@ -67,8 +67,8 @@ impl Lister {
         Ok(Outcome::Ranges { ranges: std::iter::once(listed).chain(pending).collect(), mounts })
     }
 
-    /// Reads the stored files and lists the corpus's current files, starting at the beginning of `ranges`. Stops at the
-    /// first key where either list reaches its own limit.
+    /// Lists both the previously stored files and the corpus's current files, from the start of `ranges`. Each list has
+    /// its own size limit. When either list is full, both end at that key.
     async fn read_part_of(&self, job: &Job<'_>, origin: &Origin, ranges: &[Range]) -> Result<Part, Error> {
         let (first, last) = ranges.first().zip(ranges.last()).ok_or_else(ConvertError::missing("ranges"))?;
         let mut span = KeySpan { start: first.span.start.clone(), end: last.span.end.clone() };
@@ -86,11 +86,11 @@ impl Lister {
     }
 }
 
-/// Returns the stored files that this job handles, and split points for the remaining keys, as in
-/// [`SpanListing::rest`].
+/// Selects the known files that this job handles. Returns those files and the points at which to split the rest of the
+/// key range (see [`SpanListing::rest`]).
 ///
-/// If there are more files than 75% of `limit`, the key range is split into ranges of `limit / 2` files. Each new range
-/// then has room to grow.
+/// The range is split if the file count exceeds 75% of `limit`. Each new range gets `limit / 2` files, which leaves it
+/// room to grow.
 fn cut_known(selection: Selection<CatalogEntry>, limit: usize) -> (Vec<CatalogEntry>, Vec<Vec<u8>>) {
     let Selection { mut items, samples, stride } = selection;
     if items.len() <= limit * 3 / 4 {
@@ -108,7 +108,7 @@ fn cut_known(selection: Selection<CatalogEntry>, limit: usize) -> (Vec<CatalogEn
     (items, cuts)
 }
 
-/// Returns a directory that seems to be unmounted and had files.
+/// Finds a directory that used to contain files and now seems to be unmounted.
 fn find_unmounted<'s>(known: &[CatalogEntry], stored: &Stored, summary: &'s ListingSummary) -> Option<&'s [u8]> {
     summary.unmounted.iter().map(Vec::as_slice).find(|directory| {
         // For the root, also count segments with a lost manifest. Their keys are unknown, but must be below the root.

@@ -39,8 +39,7 @@ pub(super) struct Scope {
     pub(super) patterns: GlobFilter,
     /// Mounts recorded by the last complete listing.
     pub(super) mounts: Vec<Mount>,
-    /// Whether to report only which stored files were deleted or changed. New content is then left for the next
-    /// listing.
+    /// If set, the walk reports only deletions of and changes to known files. New content is left for the next listing.
     pub(super) confirm_only: bool,
     /// Number of files after which the walk gives up.
     pub(super) max_files: usize,

@@ -109,7 +109,7 @@ impl Lister {
         Ok(Outcome::Listed { skipped, mounts: index.mounts.clone() })
     }
 
-    /// Stores manifests and reports their segments to the leader as they arrive.
+    /// Stores the manifest of each segment received from `found`, and reports the segment to the leader.
     async fn publish_segments(
         &self,
         job: &Job<'_>,

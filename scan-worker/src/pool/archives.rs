@@ -47,7 +47,8 @@ impl ScannedArchive {
     }
 }
 
-/// Shortens overlong names, counts and lists in `outcome`. An outcome that contradicts the request counts as a crash.
+/// Enforces size limits on the names, counts and lists in `outcome`. If the outcome is inconsistent with `request`, it
+/// is treated as a scanner crash.
 pub(super) fn bound(outcome: &mut FileOutcome, request: Option<&Unpack>) {
     let FileOutcome::Scanned { hits, archive, .. } = outcome else { return };
     let is_valid = match (archive, request) {

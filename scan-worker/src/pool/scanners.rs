@@ -49,7 +49,7 @@ pub(super) struct InFlight {
     pub(super) pass_targets: Arc<[PassTarget]>,
     pub(super) program: Arc<Program>,
     pub(super) file: FileOrdinal,
-    /// Kept open to check afterwards that the file has not changed.
+    /// The file handle. It stays open so that the file can be checked for changes after the scan.
     pub(super) open: Arc<File>,
 }
 
@@ -63,8 +63,8 @@ impl IdleScanners {
         self.0.remove(index)
     }
 
-    /// Adds an idle scanner, and then stops the oldest idle scanners as needed. At most `MAX_IDLE` may remain, and the
-    /// active scanner must have `needed` bytes of memory available.
+    /// Adds an idle scanner. Then stops idle scanners, oldest first, while there are more than `MAX_IDLE` or memory is
+    /// low. `needed` is the number of bytes that must be available for the active scanner.
     pub(super) fn park(&mut self, scanner: Scanner, needed: u64) {
         if scanner.tenant.is_some() {
             self.0.push_back(scanner);

@@ -76,7 +76,7 @@ impl Shared {
 
 /// A reply that the client is waiting for.
 enum Expected<'a> {
-    /// A number of consecutive replies from the current server that need no comparison or state tracking.
+    /// A run of this many replies from the `--current` server. They need no comparison or state tracking.
     Plain(u64),
     Change {
         change: Change,
@@ -104,8 +104,8 @@ pub(crate) struct Session<'a> {
     expected: VecDeque<Expected<'a>>,
     /// The authorization check that is in flight, if any.
     ///
-    /// To confirm that the client is still authorized, the proxy sometimes sends a read to the `--current` server even
-    /// though the candidate server answers that read (see the `state` module). The extra reply arrives before the
+    /// When the candidate server answers a read, the proxy sometimes sends the read to the `--current` server too. This
+    /// confirms that the client is still authorized (see the `state` module). The extra reply arrives before the
     /// replies in `expected`, and is discarded.
     renewal: Option<Claim>,
     pub(crate) to_server: Buffer,
@@ -136,7 +136,7 @@ impl<'a> Session<'a> {
         self.shared.budget.is_exhausted() && (self.expected.len() > 1 || self.replies.has_live_reads())
     }
 
-    /// Returns whether no request or reply is known to be in progress.
+    /// Returns `true` if the session is not tracking any pending request or reply.
     pub(crate) fn is_idle(&self) -> bool {
         self.expected.is_empty() && self.to_server.is_empty() && self.replies.is_empty()
     }

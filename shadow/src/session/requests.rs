@@ -20,7 +20,7 @@ pub(super) const MAX_INSPECTED: usize = 1 << 20;
 /// Decoder memory that is kept between requests.
 const IDLE_DECODER_MEMORY: usize = 16 << 10;
 
-/// Unlimited request sizes for the decoder, because the current server enforces its own limits.
+/// Decoder limits that allow requests of any size. The `--current` server enforces its own limits.
 const LIMITS: Limits = Limits { authenticated: true, arguments: usize::MAX, bulk: usize::MAX / 2 };
 
 #[derive(Debug, Default)]
@@ -34,10 +34,10 @@ pub(super) struct RequestScanner {
 enum Mode {
     #[default]
     Decoding,
-    /// In the middle of a request that is too large to buffer. A request is encoded like an array reply, so the reply
-    /// parser `framer` can find its end.
+    /// The session is partway through a request that is too large to buffer. `framer` finds the end of the request.
+    /// This reply parser works here because requests are encoded like array replies.
     Streaming { framer: Framer, is_refused: bool },
-    /// After a protocol error. Everything is forwarded, so that the current server reports the error.
+    /// A protocol error has occurred. All input is forwarded, so that the `--current` server reports the error.
     Raw,
 }
 
@@ -177,8 +177,8 @@ impl<'a> Session<'a> {
 
     /// Returns whether to forward a write to the `--current` server.
     ///
-    /// The candidate server never receives writes, so it would return stale values. Writes that may modify the dataset
-    /// are therefore refused while the candidate answers any keys.
+    /// While the candidate server serves live reads, any write that may modify the dataset is refused. The candidate
+    /// never receives writes, so it would otherwise return stale values.
     fn route_write(&mut self, scope: Scope, names_dataset: bool, percentages: Percentages) -> bool {
         self.expect(Expected::Plain(1));
         let modifies_dataset = match scope {

@@ -179,7 +179,7 @@ fn rows(responses: &Responses, reference: &v1::StatusResponse, heard_by_leader: 
     rows
 }
 
-/// Returns the row of a member as the leader sees it.
+/// Builds a member's status row from the leader's report.
 fn row_from_leader(member: &v1::Member, leader: &v1::StatusResponse, is_up: bool) -> Row {
     let silence = match member.silent_ms {
         Some(ms) => format!("the leader last heard from it {} ago", elapsed(Duration::from_millis(ms))),

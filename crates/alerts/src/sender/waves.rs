@@ -16,8 +16,9 @@ use crate::{
 /// Time after which a delivery round stops sending and commits its progress. A new leader resends uncommitted alerts,
 /// so this time limits the number of duplicates.
 const ROUND_TIME: Duration = Duration::from_secs(1);
-/// Maximum number of consecutive rejected waves (groups of concurrent requests) before backing off. Rejected batches
-/// are halved, and isolating one bad alert in the largest batch takes 11 waves.
+/// Maximum number of consecutive rejected waves before the sender backs off. A wave is a group of concurrent requests.
+///
+/// Each rejection halves the batch. It takes 11 waves to isolate one bad alert in a batch of the maximum size.
 const MAX_REJECTED_WAVES: u32 = 16;
 
 impl Sender<'_> {

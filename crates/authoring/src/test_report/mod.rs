@@ -1,4 +1,4 @@
-//! Turns the cluster's response to a rule test into a report, and extrapolates it to the full hunt.
+//! Builds a rule test report from the cluster's response. Extrapolates the sampled results to a full hunt.
 
 mod schema;
 

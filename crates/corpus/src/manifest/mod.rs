@@ -9,8 +9,10 @@ use crate::{
 };
 
 const KIND: Kind = Kind { name: "a manifest", tag: b'M', format: 1 };
-/// Maximum payload size, about 21 MB: the count, each file's key, size and etag with their lengths, and the
-/// discriminator.
+/// Maximum payload size, about 21 MB.
+///
+/// The payload holds the file count, the file entries and the discriminator. Each entry has a length-prefixed key, a
+/// size and a length-prefixed etag.
 const MAX_PAYLOAD_BYTES: usize =
     4 + 4 + MAX_SEGMENT_FILES * (2 + FileEntry::MAX_KEY_BYTES + 8 + 2 + FileEntry::MAX_ETAG_BYTES);
 

@@ -15,11 +15,10 @@ pub struct Part {
     pub entry: ShardEntry,
     /// Number of source rows in this shard, including dropped duplicates.
     pub rows: u64,
-    /// Total size of the source files that were read by the call that returned this value. 0 if the shard already
-    /// existed.
+    /// Total size of the source files read to build the shard. This is 0 if the shard already existed.
     #[serde(skip)]
     pub source_bytes_read: u64,
-    /// Digest of all rows of an unpartitioned source, as this machine read them.
+    /// Digest of all source rows, computed by the machine that built the shard. Set only for an unpartitioned source.
     pub(super) source: Option<ContentDigest>,
     /// The ID of the build attempt that wrote the shard's files. Attempts must be told apart, because building the same
     /// shard twice does not produce identical bytes.

@@ -13,7 +13,8 @@ pub(super) fn read_push(notification: &mut Notification, event: &Value) -> Resul
     Ok(())
 }
 
-/// Reads an object resource, which is the whole body if the subscription unwraps payloads.
+/// Reads the bucket and name from a Cloud Storage object resource. If the Pub/Sub subscription uses payload unwrapping,
+/// this resource is the entire message body.
 pub(super) fn read_object(notification: &mut Notification, object: &Value) -> Result<(), Error> {
     notification.add(text(object, "bucket")?, text(object, "name")?);
     Ok(())

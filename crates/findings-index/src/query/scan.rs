@@ -68,7 +68,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Makes the scan also pass each row's stored-file hash to the `visit` callback.
+    /// Makes the scan pass a hash to the `visit` callback with each row. This is the hash of the row's stored file.
     pub(super) fn with_hashes(self) -> Self {
         Self { reads_hashes: true, ..self }
     }

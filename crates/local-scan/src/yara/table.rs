@@ -78,16 +78,17 @@ pub fn prepare(
     (sources, table)
 }
 
-/// Returns the units to scan with: split by rule if the prefilter is used, and otherwise unsplit.
+/// Converts `sources` into units for scanning. If `prefilter` is set, the sources are split by rule. Otherwise they
+/// stay whole.
 pub fn program(analyzer: &Analyzer<'_>, sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
     Arc::new(if prefilter { analyzer.units(&analyzer.split(sources)) } else { Units::from_whole_sources(sources) })
 }
 
 /// Returns a rule's patterns by name.
 ///
-/// All anonymous patterns are named `$`, so their matches cannot be told apart. But matches of hex patterns are printed
-/// differently. If a rule has both hex and non-hex anonymous patterns, each therefore gets a generated name. The new
-/// names are recorded in `renamed` by source offset.
+/// Hex and non-hex matches are printed differently, but all anonymous patterns share the name `$`. If a rule has
+/// anonymous patterns of both kinds, each gets a generated name so that its matches can be identified. The new names
+/// are recorded in `renamed` by source offset.
 fn patterns(text: &str, rule: &RuleOutline, renamed: &mut BTreeMap<usize, String>) -> BTreeMap<String, PatternEntry> {
     let anonymous = || rule.patterns.iter().filter(|pattern| &text[pattern.name.clone()] == "$");
     let is_mixed = anonymous().any(|pattern| pattern.is_hex) && anonymous().any(|pattern| !pattern.is_hex);

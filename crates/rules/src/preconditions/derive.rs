@@ -32,7 +32,8 @@ pub(crate) struct Request<'a> {
 }
 
 impl<'a> Request<'a> {
-    /// Requests the rules at the given positions, the global rules, and all their dependencies.
+    /// Creates a request to derive preconditions. It covers the rules at the `wanted` positions, the global rules, and
+    /// all their dependencies.
     pub(crate) fn new(text: &'a str, index: &'a SourceIndex, wanted: impl Iterator<Item = usize>) -> Self {
         let mut is_needed: Vec<_> = index.rules.iter().map(|rule| rule.summary.is_global).collect();
         wanted.for_each(|position| is_needed[position] = true);

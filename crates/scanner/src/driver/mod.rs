@@ -195,7 +195,7 @@ impl<T> Driver<T> {
         self.queue(&Request::Scan { program, files }, descriptors)
     }
 
-    /// Sends the queued requests. If a reply is outstanding, then waits up to the poll interval for the reply.
+    /// Sends the queued requests and waits for any outstanding reply. The wait lasts at most one poll interval.
     ///
     /// Afterwards, call [`Driver::next_event`] until it returns `None`.
     pub fn wait(&mut self) {
@@ -297,7 +297,7 @@ impl<T> Driver<T> {
         }))
     }
 
-    /// Returns the time until the lifecycle's next deadline, limited to the poll interval.
+    /// Returns the time until the next deadline in `self.lifecycle`, or the poll interval if that is shorter.
     fn poll_timeout(&self) -> Duration {
         let remaining = self.lifecycle.deadline().map(|deadline| deadline.saturating_sub(self.created_at.elapsed()));
         remaining.map_or(self.poll_interval, |remaining| remaining.min(self.poll_interval))

@@ -15,12 +15,13 @@ pub(crate) use redact::redact;
 
 /// The first log format with audit records.
 pub const AUDIT_FORMAT: u32 = 2;
-/// The first log format with descriptions of changes, denied calls and an archive.
+/// The first log format that supports the audit archive, change descriptions and records of denied calls.
 pub const AUDIT_ARCHIVE_FORMAT: u32 = 6;
 const MAX_TEXT_CHARS: usize = 300;
 const MAX_CHANGE_CHARS: usize = 1_000;
 
-/// An action of a caller. It never holds rule text, file contents or the secret parts of URLs.
+/// A caller's action, as recorded in the audit log. The record never holds rule text, file contents or the secret parts
+/// of URLs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditAction {
     /// A certificate's identity, a local account, or `anyone` where callers are not authenticated.
@@ -116,8 +117,9 @@ impl AuditAction {
         if is_plain { AUDIT_FORMAT } else { AUDIT_ARCHIVE_FORMAT }
     }
 
-    /// Removes the fields that are newer than [`AUDIT_FORMAT`]. Returns `None` for a denied call, which would look like
-    /// a successful one without those fields.
+    /// Removes the fields that are newer than [`AUDIT_FORMAT`].
+    ///
+    /// Returns `None` if the call was denied. Without the newer fields, a denied call would look successful.
     pub fn into_plain(self) -> Option<Self> {
         self.denied.is_none().then(|| Self { change: String::new(), coalesced: 0, archived_through: 0, ..self })
     }

@@ -26,10 +26,11 @@ fn size(segment: &SegmentDescriptor) -> u64 {
 }
 
 impl State {
-    /// Returns the sources of a corpus's next compaction in ascending order, or `None` if it needs none.
+    /// Returns the segments to merge in a corpus's next compaction, in ascending order. Returns `None` if no compaction
+    /// is needed.
     ///
-    /// While files keep arriving, a merge needs 16 sources, or enough to fill a segment. If the corpus `is_quiet`, 2
-    /// sources are enough. Runs in O(segments × log segments), plus a few bitmap operations per ruleset.
+    /// While files keep arriving, a merge needs 16 segments, or enough to fill one new segment. If `is_quiet` is set, 2
+    /// segments are enough. Runs in O(segments × log segments), plus a few bitmap operations per ruleset.
     pub fn compaction_candidates(&self, id: CorpusId, now: Timestamp, is_quiet: bool) -> Option<Vec<SegmentOrdinal>> {
         let corpus = self.corpus(id).filter(|it| !it.spec.no_compaction && it.compaction.lease.is_none())?;
         let small = corpus.segments().filter(|(_, segment)| size(segment) <= FULL / 2).map(|(ordinal, _)| ordinal.0);
@@ -45,7 +46,7 @@ impl State {
         merge.or_else(|| (idle & shrinkable).min().map(|segment| vec![SegmentOrdinal(segment)]))
     }
 
-    /// Returns the `segments` that can be merged and that no active hunt is waiting for.
+    /// Returns the mergeable subset of `segments`. Excludes any segment that an active hunt has yet to scan.
     fn idle_segments(&self, id: CorpusId, corpus: &Corpus, segments: RoaringBitmap, now: Timestamp) -> RoaringBitmap {
         let mut idle = segments - &corpus.leased - self.segments_with_alert_history(corpus);
         idle -= self.segments_with_missing(id);
@@ -78,7 +79,7 @@ impl State {
         groups
     }
 
-    /// Returns the smallest segments of a group that are worth merging.
+    /// Chooses segments to merge from `group`, smallest first. Returns `None` if no merge is worthwhile.
     fn choose(&self, id: CorpusId, group: &RoaringBitmap, min_sources: usize) -> Option<Vec<SegmentOrdinal>> {
         let corpus = self.corpus(id)?;
         let sizes = group.iter().map(SegmentOrdinal).filter_map(|it| Some((size(corpus.segment(it)?), it)));

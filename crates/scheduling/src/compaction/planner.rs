@@ -1,6 +1,7 @@
-//! Limits how often the leader searches for segments to merge, and notices when a corpus has become quiet.
+//! Limits how often the leader searches for segments to merge. Also detects when a corpus is quiet, meaning that no new
+//! files have arrived recently.
 //!
-//! This is not replicated. A new leader waits for the full quiet period again.
+//! This state is not replicated, so a new leader waits for the full quiet period again.
 
 use std::collections::BTreeMap;
 
@@ -32,8 +33,10 @@ struct Watch {
 }
 
 impl MergePlanner {
-    /// Returns the segments to merge in a corpus's next compaction. The caller must check that no listing is running.
-    /// All other conditions for granting the job are met.
+    /// Returns the segments to merge in a corpus's next compaction.
+    ///
+    /// Before granting the job, the caller must check that no listing is running. This method checks all other
+    /// conditions.
     ///
     /// Calls are cheap, because the result of [`State::compaction_candidates`] is cached for 1 s.
     pub fn next(&mut self, state: &State, id: CorpusId, now: Timestamp) -> Option<Vec<SegmentOrdinal>> {

@@ -54,8 +54,10 @@ impl AlertTables {
     }
 }
 
-/// Converts the state's alert histories to rows. A history of an unknown hunt gets the ID 0, which the model never
-/// uses, so it shows up as a difference.
+/// Converts the state's alert histories to model rows.
+///
+/// An unknown corpus or ruleset gets ID 0. The model never uses that ID, so comparing the rows with the model reveals a
+/// mismatch.
 pub(super) fn history_rows(state: &State) -> impl Iterator<Item = (SegmentKey, HistoryRow)> {
     let all = state.all_alerts().flat_map(|(tenant, alerts)| alerts.histories().map(move |it| (tenant, it)));
     all.map(|(tenant, (hunt, segment, history))| {

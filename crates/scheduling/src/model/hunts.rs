@@ -80,7 +80,7 @@ impl Model {
         rows.filter(move |(_, row)| row.version == version)
     }
 
-    /// Counts the files that a scan did not find and that no listing reported as gone.
+    /// Counts the files that were missing at scan time. Excludes files that a listing has reported as gone.
     fn missing_files(&self, key: HuntKey) -> u64 {
         let excepted = self.results_of(key).flat_map(|(segment, row)| {
             row.done.excepted.iter().map(move |(file, exception)| ((key.0, segment, *file), *exception))

@@ -73,14 +73,14 @@ struct HuntRow {
     caught_up_at: Option<Timestamp>,
     /// Whether the hunt was deleted and is hidden from views.
     is_deleted: bool,
-    /// Totals of the results that have no row in the model. Either such a result was replaced before the model was
-    /// initialized, or its segment was dropped.
+    /// Totals of the results that have no row in the model. A result has no row if it was replaced before the model was
+    /// initialized, or if its segment was dropped.
     before: Totals,
-    /// Files that left the corpus after the hunt was superseded. Its receipt still counts them.
+    /// Number of files that left the corpus after the hunt was superseded. The hunt's receipt still counts these files.
     expired_files: u64,
     expired_bytes: u64,
-    /// The last segment found without a result. The next search starts here, because the next segment without a result
-    /// is usually nearby.
+    /// The pending segment that the last search found. The next search starts here, because pending segments are
+    /// usually close together.
     search_from: SegmentOrdinal,
 }
 
@@ -102,7 +102,7 @@ struct ResultRow {
     validity: Validity,
     archive_rescan: Option<ArchiveRescan>,
     is_abandoned: bool,
-    /// Whether [`HuntRow::before`] already counts the result, which is only the case in a superseded hunt.
+    /// Whether this result is already counted in [`HuntRow::before`]. This can be true only for a superseded hunt.
     is_in_totals: bool,
 }
 
@@ -117,9 +117,11 @@ impl ResultRow {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Validity {
     Valid,
-    /// Files without a result await a rescan. The segment does not count as done until a new result arrives.
+    /// The segment's unscanned files are waiting for a rescan. The segment does not count as done until a new result
+    /// arrives.
     PendingRescan,
-    /// Discarded by a full rescan. A result of an earlier version still counts toward that version's hunt.
+    /// The result was discarded by a full rescan. If it belongs to an earlier ruleset version, it still counts toward
+    /// that version's hunt.
     Discarded {
         counts: bool,
     },
@@ -158,7 +160,7 @@ pub struct Model {
     manifests: BTreeSet<(CorpusId, Digest)>,
     gone: BTreeSet<(CorpusId, SegmentOrdinal, FileOrdinal)>,
     expiry: BTreeMap<(CorpusId, SegmentOrdinal), expiry::ExpiryRow>,
-    /// For each source of a failed merge, the number of failures and the end of its backoff.
+    /// The failure count and backoff deadline of each segment that was part of a failed merge.
     merge_backoffs: BTreeMap<(CorpusId, SegmentOrdinal), (u32, Timestamp)>,
     pub(crate) rulesets: BTreeMap<RulesetId, RulesetRow>,
     /// Number of rulesets ever created.
@@ -171,12 +173,14 @@ pub struct Model {
     pub(crate) attempts: BTreeMap<SegmentKey, Attempts>,
     /// Time of each hunt's last full rescan.
     reset_at: BTreeMap<(CorpusId, RulesetId), Timestamp>,
-    /// Whether the results were produced with archive scanning enabled, for each ruleset that has hunted in a corpus.
+    /// Whether archive scanning was enabled when the results were produced. Has an entry for each corpus and ruleset
+    /// that have had a hunt.
     opens_archives: BTreeMap<(CorpusId, RulesetId), bool>,
-    /// The first segment that counts as a new arrival, by corpus and ruleset. It is the first to arrive after the start
-    /// of the hunt or of the hunt's last full rescan.
+    /// The first segment that counts as newly arrived, by corpus and ruleset. Segments count as new if they arrive
+    /// after the hunt starts. A full rescan resets this starting point.
     first_fresh: BTreeMap<(CorpusId, RulesetId), SegmentOrdinal>,
-    /// Merged segments that have no result, and whose sources did not count as new arrivals.
+    /// Merged segments that have no result yet. Includes only those whose source segments did not count as newly
+    /// arrived.
     backdated: BTreeSet<SegmentKey>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
@@ -290,7 +294,8 @@ impl Model {
         self.rulesets[&ruleset].state == RulesetState::Active && self.selects(ruleset, corpus)
     }
 
-    /// Returns whether the segment is pending for an active ruleset's current version, even if it is leased.
+    /// Returns whether the segment still needs to be scanned with the current version of an active ruleset. A leased
+    /// segment can still be pending.
     pub(crate) fn is_pending(&self, corpus: CorpusId, ruleset: RulesetId, segment: SegmentOrdinal) -> bool {
         let done_segments = self.result_row((corpus, ruleset, segment)).filter(|row| row.validity == Validity::Valid);
         self.hunts_in(ruleset, corpus) && done_segments.map(|row| row.version) != Some(self.current(ruleset))
@@ -310,7 +315,8 @@ impl Model {
         backlog
     }
 
-    /// Returns whether a ruleset that hunted in the corpus is retired or no longer selects it.
+    /// Returns whether the ruleset's hunt in the corpus has ended. A hunt ends when the ruleset is retired or stops
+    /// selecting the corpus.
     fn has_ended(&self, corpus: CorpusId, ruleset: RulesetId) -> bool {
         self.has_hunted(corpus, ruleset)
             && self.rulesets[&ruleset].state != RulesetState::Paused

@@ -1,6 +1,7 @@
 //! Finds the listings, look-ups and compactions that may start in a corpus.
 //!
-//! These jobs mostly exclude each other. The kind that has waited longest goes first, so none starves another.
+//! These kinds of job usually cannot run at the same time. To prevent starvation, the kind that has waited longest goes
+//! first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,11 +10,11 @@ use types::{CorpusId, SessionId, Timestamp};
 use super::Reservations;
 use crate::{Corpus, Grant, MAX_RANGES_PER_JOB, MergePlanner, RangeView, State, Work, discovery::contains};
 
-/// Minimum pause before a corpus with key ranges is listed ahead of schedule, as a multiple of the last listing's job
-/// time.
+/// Limits how soon a corpus with key ranges may be listed ahead of schedule. The minimum pause is this factor times the
+/// job time of the last listing.
 const EARLY_COST_FACTOR: u64 = 4;
-/// Maximum number of key ranges that are combined into one listing job. The job may split the ranges, so its result may
-/// exceed this number.
+/// Maximum number of key ranges to combine into one listing job. The job may split them, so its result may contain more
+/// ranges than this.
 const MAX_COALESCED: usize = MAX_RANGES_PER_JOB / 16;
 
 /// The leader's state for scheduling listings, look-ups and compactions.
@@ -24,7 +25,7 @@ pub(super) struct DueJobs {
     /// Corpora that have keys to look up.
     pub(super) look_ups: BTreeSet<CorpusId>,
     merges: MergePlanner,
-    /// For each corpus and [`kind`], the value of `grants` when such a job was last planned.
+    /// Records when each [`kind`] of job was last planned in each corpus. The `grants` counter serves as the clock.
     turns: BTreeMap<CorpusId, [u64; 3]>,
     grants: u64,
     /// Planned range listings that may not have been applied yet.
@@ -75,7 +76,7 @@ impl DueJobs {
         jobs
     }
 
-    /// Returns the sessions that are listing ranges, each with the corpus.
+    /// Returns the session and corpus of each running or planned range listing.
     pub(super) fn range_listers(&mut self, round: Round<'_>) -> BTreeSet<(SessionId, CorpusId)> {
         let Round { state, reservations, .. } = round;
         self.planned.retain(|grant| reservations.listings_of(grant.work.corpus()).any(|work| *work == grant.work));
@@ -116,9 +117,9 @@ fn kind(work: &Work) -> Option<usize> {
     }
 }
 
-/// Returns jobs that list the corpus's key ranges, at most one per session that can run them.
+/// Returns jobs that list the corpus's key ranges. Returns at most one job for each session that can run one.
 ///
-/// Adjacent ranges share a job if their combined file count is at most half that of the largest range ever seen. This
+/// Adjacent ranges share a job if together they hold at most half as many files as the largest range ever seen. This
 /// leaves the combined range room to grow. A range of unknown size gets its own job.
 fn range_jobs(round: Round<'_>, id: CorpusId, corpus: &Corpus) -> Vec<Work> {
     let discovery = &corpus.discovery;

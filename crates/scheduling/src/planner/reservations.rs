@@ -8,7 +8,7 @@ use types::CorpusId;
 
 use crate::Work;
 
-/// The work of grants that were proposed but not yet applied.
+/// Jobs that are reserved because their grants have been proposed to Raft but not yet applied.
 #[derive(Clone, Debug, Default)]
 pub struct Reservations {
     segments: BTreeMap<CorpusId, RoaringBitmap>,

@@ -36,7 +36,8 @@ pub struct Settings {
     pub poll: Duration,
     /// Interval between reads of all cells.
     pub survey: Duration,
-    /// Minimum pause between rounds of the dual write, which forwards a moving tenant's changes to the target cell.
+    /// Minimum pause between dual-write rounds. While a tenant moves, each round forwards its changes to the target
+    /// cell.
     pub round: Duration,
     /// How long a moving tenant's jobs may keep running after draining starts. Jobs that take longer are revoked.
     pub revoke_after: Duration,
@@ -139,7 +140,8 @@ impl Controller {
         }
     }
 
-    /// Starts tracking the open moves that have no driver, and returns them with their epochs.
+    /// Starts tracking each unfinished move that this controller is not yet tracking. Returns the tenant, epoch and
+    /// tracker of each.
     fn track_new_moves(&self) -> Vec<(Tenant, u64, Arc<Tracker>)> {
         let (placement, mut moves, mut new) = (self.placement(), lock(&self.moves), Vec::new());
         for (tenant, open) in placement.iter().flat_map(|placement| placement.open_moves()) {

@@ -84,7 +84,7 @@ pub enum Outcome {
 pub(crate) struct MoveOrder {
     pub(crate) to: Name,
     pub(crate) hold: bool,
-    /// The byte rate limit. With `None`, an open move keeps its limit and a new move gets the default.
+    /// The byte rate limit. If `None`, a move in progress keeps its limit, and a new move gets the default.
     pub(crate) bytes_per_second: Option<u64>,
     pub(crate) objects_per_second: Option<u64>,
     pub(crate) requested_by: String,
@@ -159,7 +159,7 @@ impl Placement {
         Ok(())
     }
 
-    /// Records the outcome of a move. Does nothing unless that move is open.
+    /// Records the outcome of a move. Does nothing if that move is not in progress.
     pub(crate) fn close_move(&mut self, tenant: &Tenant, closed: &ClosedMove) {
         let Some(placed) = self.tenants.get_mut(tenant) else { return };
         let is_same = |open: &mut Move| open.epoch == closed.request.epoch && open.to == closed.request.to;

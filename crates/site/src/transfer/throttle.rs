@@ -19,8 +19,8 @@ pub(super) struct Throttle {
     objects: Bucket,
 }
 
-/// A token bucket. Holds the amount sent ahead of the rate limit, in millionths of a byte or object. A negative value
-/// is credit from a pause.
+/// A token bucket. The value is the amount sent in excess of the rate limit, in millionths of a byte or object. A
+/// negative value is credit that accumulated while idle.
 #[derive(Debug, Default)]
 struct Bucket(i128);
 
@@ -76,7 +76,8 @@ mod tests {
 
     const BATCH: Amount = Amount { objects: 2, bytes: 1000 };
 
-    /// Returns the whole seconds that 100 batches take after an hour's pause, if each timer fires 5 ms late.
+    /// Returns the time needed to send 100 batches, rounded to seconds. The throttle has been idle for 1 hour at the
+    /// start, and each timer fires 5 ms late.
     fn seconds(bytes_per_second: u64, objects_per_second: u64) -> u64 {
         let (start, limits) = (Duration::from_secs(3600), Limits { bytes_per_second, objects_per_second });
         let (mut throttle, mut now) = (Throttle::new(Duration::ZERO), start);

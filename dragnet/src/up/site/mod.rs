@@ -109,7 +109,7 @@ async fn wait_joined(router: &str, cells: &[LocalCell]) {
     }
 }
 
-/// Waits until the router reports the workers of the given number of cells.
+/// Waits until the router reports at least as many worker sessions as there are cells.
 async fn wait_routed(address: &str, cells: usize) {
     while !member_status(address).await.is_ok_and(|status| status.sessions as usize >= cells) {
         sleep(POLL_INTERVAL).await;

@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 pub(super) struct Goal {
     /// The version to switch to as soon as it is open.
     pub(super) serve: Option<VersionId>,
-    /// The dataset version to download and open in advance, without serving it. The version in `serve` has priority, so
-    /// this work waits until `serve` is being served or is failing.
+    /// The dataset version to download and open in advance, without serving it. Preparation starts only after the
+    /// version in `serve` has become active or has failed.
     pub(super) prepare: Option<VersionId>,
     /// The dataset version to keep ready for an immediate rollback. It is opened only when there is no other work.
     pub(super) standby: Option<VersionId>,
@@ -152,7 +152,7 @@ pub enum IdleReason {
     },
     /// The version must be downloaded, but object storage is unreachable.
     Unreachable(VersionId),
-    /// No announced dataset version may be served, or the server's owner (such as the operator) has not selected a
-    /// version.
+    /// There is no dataset version to serve. Either none of the announced versions is allowed, or the server's owner
+    /// (such as the operator) has not selected one.
     NothingAllowed,
 }

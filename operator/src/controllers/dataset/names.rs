@@ -39,7 +39,7 @@ pub(crate) fn worker_password(dataset: &str) -> String {
     format!("{dataset}.kv-server.lookups")
 }
 
-/// Returns the key prefix of the server certificate in the namespace's Secret.
+/// Returns the prefix of the keys under which the namespace's Secret stores the server certificate.
 pub(crate) fn host_certificate(dataset: &str) -> String {
     format!("{dataset}.kv-server")
 }

@@ -6,7 +6,7 @@
 //! cluster's destination ──status──► receipt and conditions
 //! ```
 //!
-//! Only administrators may write these resources, so the operator's put also approves the destination.
+//! Only administrators may write these resources, so the operator approves each destination that it stores.
 
 mod actions;
 mod controller;

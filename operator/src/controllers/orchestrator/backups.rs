@@ -60,8 +60,10 @@ struct LogPosition {
 }
 
 impl BackupState {
-    /// Records the end of a backup. A failed backup does not reset the measurement of Raft log growth. If log growth
-    /// triggered the failed backup, a backup is therefore still due.
+    /// Records the end of a backup.
+    ///
+    /// Only a successful backup resets the baseline for Raft log growth. A backup triggered by log growth therefore
+    /// stays due until it succeeds.
     fn finish(&mut self, is_written: bool, now: Timestamp) {
         self.failed_at = (!is_written).then_some(now);
         let started = self.started_at.take();
@@ -144,15 +146,15 @@ fn failed(spec: &Backup, before: Option<BackupStatus>, error: &Error) -> BackupS
     BackupStatus { error: Some(message), ..before.unwrap_or_default() }
 }
 
-/// Returns the Raft log position from which log growth is measured to trigger the next backup. The position is reset
+/// Returns the baseline for measuring Raft log growth. Enough growth triggers the next backup. The baseline is reset
 /// when the leader changes or restarts.
 fn growth_baseline(baseline: Option<LogPosition>, leader: &MemberReport) -> LogPosition {
     let now = LogPosition { node_id: leader.node_id, log_bytes: leader.log_bytes };
     baseline.filter(|baseline| baseline.node_id == now.node_id && baseline.log_bytes <= now.log_bytes).unwrap_or(now)
 }
 
-/// Returns whether a backup is due. `forced` means that log growth or a user's request calls for a backup, regardless
-/// of the last backup's age.
+/// Returns whether a backup is due. If `forced` is set, the age of the last backup is ignored. A backup can be forced
+/// by log growth or by a user.
 fn is_due(
     before: Option<&BackupStatus>,
     interval: SignedDuration,
@@ -173,7 +175,8 @@ struct BackupRequest {
     cluster_id: String,
     interval: SignedDuration,
     forced: bool,
-    /// Value of the backup annotation that triggered this backup or the previous backup.
+    /// The value of the annotation that triggers backups. If the annotation is absent, the value from the previous
+    /// backup is kept.
     trigger: Option<String>,
     started_at: Timestamp,
 }
@@ -213,8 +216,10 @@ fn unrecorded_backup(
     is_new.then_some(taken_at.min(now))
 }
 
-/// Builds the backup status. `until` is the time up to which the newest backup reflects the cluster's state. The backup
-/// may have been written earlier, because an unchanged state is not written again.
+/// Builds the backup status.
+///
+/// The newest backup is current as of `until`. It may have been written before then, because no new backup is written
+/// while the state is unchanged.
 fn summary(stored: &[StoredBackup], cluster_id: &str, until: Timestamp) -> BackupStatus {
     let own: Vec<&StoredBackup> = stored.iter().filter(|backup| backup.cluster_id == cluster_id).collect();
     let newest = own.first();

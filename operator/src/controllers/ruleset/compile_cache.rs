@@ -34,7 +34,7 @@ pub(crate) struct CompiledEntry {
     pub(crate) locations: Arc<BTreeMap<String, String>>,
 }
 
-/// Compile results, and the rulesets to reconcile when a ConfigMap changes.
+/// A cache of compilation results. Also tracks which rulesets to reconcile when a ConfigMap changes.
 #[derive(Debug, Default)]
 pub(crate) struct CompileCache {
     checked: Mutex<BTreeMap<Name, Checked>>,

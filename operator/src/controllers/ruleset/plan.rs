@@ -1,4 +1,4 @@
-//! Pure decision on the next step for a ruleset. Compares the spec with the orchestrator's copy of the ruleset.
+//! Chooses the next reconcile step for a ruleset by comparing the spec with the orchestrator's copy. Performs no I/O.
 
 use std::{collections::BTreeSet, time::Duration};
 

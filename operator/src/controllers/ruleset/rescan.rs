@@ -18,7 +18,7 @@ pub(crate) const ANSWERS_SINCE: &str = "dragnet.dev/answers-since";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum RescanRequest {
     NotDue,
-    /// Rescan results that are older than this time, in milliseconds since the Unix epoch.
+    /// A rescan is due for results older than this time, in milliseconds since the Unix epoch.
     Since(u64),
     /// The time in the annotation is still in the future. The value is the remaining wait.
     Later(Duration),

@@ -20,8 +20,8 @@ pub(crate) struct History {
     recommended: VecDeque<(Duration, i32)>,
     /// Number of pods that the operator last set. If the current number differs, a user has scaled the pool.
     written: Option<i32>,
-    /// Number of pods that the operator last tried to set, if that request failed. The API server may have applied the
-    /// change anyway.
+    /// The pod count in the operator's last scaling request. Set only if the request failed, because the API server may
+    /// have applied it anyway.
     attempted: Option<i32>,
     manual: Option<Duration>,
     started_at: Option<Duration>,
@@ -71,8 +71,8 @@ pub(crate) fn deletion_costs<'p>(
     costs.collect()
 }
 
-/// Returns the number of cores that a pool has at its maximum size. A pool without autoscaling counts with its fixed
-/// size, because it also takes a share of the work.
+/// Returns the number of cores that a pool has at its maximum size. For a pool without autoscaling, uses its fixed
+/// size. Such pools count because they also take a share of the work.
 pub(crate) fn capacity(spec: &ScanWorkerSpec) -> u64 {
     let autoscaled = spec.autoscaling.as_ref().filter(|_| !spec.paused);
     let pods = autoscaled.map_or(spec.replicas, |autoscaling| autoscaling.max_replicas);

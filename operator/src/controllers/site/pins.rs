@@ -43,8 +43,8 @@ pub(super) struct Pins {
 }
 
 impl Pins {
-    /// Collects the tenants that the spec pins to a cell, and the tenants that the status still records as pinned by
-    /// the spec.
+    /// Collects the tenants that the spec pins to a cell. Also includes any tenant that is still marked
+    /// `pinned_by_spec` in the status.
     pub(super) fn of(site: &Site) -> Self {
         let recorded = site.status.iter().flat_map(|status| &status.tenants).filter(|tenant| tenant.pinned_by_spec);
         let specified = site.spec.tenants.iter().filter(|tenant| tenant.pin.is_some());

@@ -27,7 +27,7 @@ const OFFER_TIMEOUT_MS: u64 = 5_000;
 /// Delay before a busy worker is asked again to share a job, after it had no work to offer. The worker may still be
 /// compiling its rules.
 const OWNER_BACKOFF_MS: u64 = 300;
-/// Time for which a worker may not steal work, after it returned no results for stolen work.
+/// Backoff for a worker that stole work but returned no results. It may not steal again during this time.
 ///
 /// The worker may be unable to read the corpus. Without the backoff, it would keep taking files that other workers
 /// could scan.
@@ -278,8 +278,8 @@ impl StealCoordinator {
 }
 
 impl Backlog {
-    /// Returns the priority of a job owner for help from the next idle worker. More bytes per participating worker mean
-    /// a higher priority. Returns `None` if the owner already has `MAX_BORROWERS` helpers.
+    /// Ranks a busy worker to decide which one the next idle worker helps. The rank grows with the number of bytes per
+    /// participating worker. Returns `None` if `owner` already has `MAX_BORROWERS` helpers.
     fn rank(&self, owner: SessionId) -> Option<(u64, SessionId)> {
         (self.borrowers < MAX_BORROWERS).then(|| (self.bytes / (self.borrowers + 1), owner))
     }

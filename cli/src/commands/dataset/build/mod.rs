@@ -119,8 +119,8 @@ async fn run_step(
     Ok(BuildOutput::Version(Box::new(built)))
 }
 
-/// Lists the source files and stores the list in `build`. Returns the existing version if `--if-changed` skips this
-/// step.
+/// Lists the source files and stores the list in `build`. With `--if-changed`, returns the existing version if the
+/// build's input has not changed.
 async fn inspect_source(args: &Args, build: &mut Build, repository: &Repository) -> Result<Option<Unchanged>> {
     let Some(source) = args.source() else { return Ok(None) };
     let finishing = args.build_id.as_ref().filter(|_| args.finish);

@@ -42,8 +42,8 @@ pub(crate) struct StatusInputs<'a> {
     pub(crate) hunts: Option<&'a [HuntStatus]>,
     /// Corpora in the cluster, if they have been fetched.
     pub(crate) corpora: Option<&'a BTreeSet<String>>,
-    /// Corpus resources in the namespace, including those that the cluster does not have yet. The files of such corpora
-    /// also count as pending.
+    /// The names of the Corpus resources in the namespace. Some may not be registered with the cluster yet. Their files
+    /// still count as pending.
     pub(crate) declared_corpora: &'a BTreeSet<String>,
     /// The reason why the cluster is unreachable, if it is.
     pub(crate) unreachable: Option<&'a Unreachable>,
@@ -244,8 +244,8 @@ fn state(inputs: &StatusInputs<'_>, hunts: &[&HuntStatus]) -> RulesetState {
     }
 }
 
-/// Returns whether the spec selects no existing corpus. A selected corpus counts even if it has no hunt yet, because
-/// the cluster will report that hunt shortly.
+/// Returns `true` if none of the existing corpora is selected by the spec. A corpus counts even if it has no hunt yet,
+/// because the cluster will report the hunt shortly.
 fn has_no_corpus(inputs: &StatusInputs<'_>) -> bool {
     inputs.hunts.is_some()
         && inputs.corpora.is_some_and(|existing| !existing.iter().any(|name| is_selected(inputs, name)))

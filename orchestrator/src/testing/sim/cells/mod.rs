@@ -66,7 +66,8 @@ fn faults_never_lose_or_duplicate_a_moving_tenant() {
     assert_eq!(missing_events(&Trap::all()), [""; 0], "some events never occurred");
 }
 
-/// Returns the names of the traps and expected events that have not occurred yet.
+/// Returns the names of the expected events and traps that have not occurred yet. A trap injects a fault at one step of
+/// a tenant move.
 fn missing_events(traps: &[Trap]) -> Vec<String> {
     let traps: Vec<_> = traps.iter().map(Trap::to_string).collect();
     let mut expected = [history::EVENTS, router::EVENTS, cell::EVENTS].concat();

@@ -100,8 +100,10 @@ fn unknown_fields(served: &Value) -> Vec<String> {
     unknown.collect()
 }
 
-/// Compares the operator's schema (`ours`) with the API server's (`served`). Returns the path of the first field that
-/// is missing from `served` or lacks an enum value there. `path` is the field path that both schemas describe.
+/// Compares the operator's schema (`ours`) with the API server's schema (`served`). Both describe the field at `path`.
+///
+/// Returns the path of the first unknown field. A field is unknown if `served` lacks the field or one of its enum
+/// values.
 fn first_unknown_field(path: &str, ours: &Value, served: &Value) -> Option<String> {
     if served["x-kubernetes-preserve-unknown-fields"] == true {
         return None;

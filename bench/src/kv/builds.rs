@@ -19,7 +19,7 @@ use crate::report::Row;
 
 /// Number of shards in the speed benchmark.
 const SHARDS: u16 = 8;
-/// A `--memory` limit so low that even 1 million keys exceed it, so both dataset sizes are sorted on disk.
+/// A `--memory` limit that forces both benchmark datasets to be sorted on disk. Even 1 million keys exceed it.
 ///
 /// With the default limit, 1 million keys fit in memory, so memory use would still grow with the number of keys.
 const SMALL_MEMORY: &str = "128MiB";

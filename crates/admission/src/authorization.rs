@@ -58,7 +58,8 @@ async fn run(context: &RequestContext, limits: &Limits, mut request: Request, ne
     Ok(next.run(request).await.map(|body| Body::new(GuardedBody { body, _guard: guard })))
 }
 
-/// Returns the user on whose behalf the request is made, or else the connection's own caller.
+/// Returns the effective caller. If the request is made on behalf of a user, this is that user. Otherwise, it is the
+/// client that opened the connection.
 fn resolve_caller(context: &RequestContext, headers: &HeaderMap) -> Result<Caller, Status> {
     let mut values = headers.get_all(CALLER_METADATA).iter();
     let Some(value) = values.next() else { return Ok(context.caller.clone()) };

@@ -37,7 +37,7 @@ pub struct Receipt<'a> {
     /// not add to the receipt's total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_some_rules: Option<RuleFailures<'a>>,
-    /// Counts of the archives among the files that have an outcome. These are not added to the receipt's total.
+    /// Statistics on the archives that have been processed. They are not added to the receipt's total.
     pub archives: ArchiveTotals,
     /// Number of clean files that were not read because the content index excluded them.
     pub index_excluded: u64,
@@ -111,7 +111,8 @@ impl<'a> Receipt<'a> {
         self.outcomes.excepted()
     }
 
-    /// Returns the time from the push until the hunt last caught up, including any wait for new files.
+    /// Returns the time from when the ruleset was pushed until the hunt last caught up. Includes any time spent waiting
+    /// for new files.
     pub fn time(&self) -> Option<Duration> {
         Some(Duration::from_millis(self.caught_up_at_ms?.saturating_sub(self.started_at_ms)))
     }

@@ -16,8 +16,10 @@ use crate::{
     stream::{ChunkBuffer, next_message},
 };
 
-/// Time added to a rule test's time limit to get the request timeout. It covers waiting for a worker and compiling. It
-/// also covers the default time limit, which applies if the request sets none.
+/// Extra time for a rule test request. The request timeout is the test's time limit plus this value.
+///
+/// The extra time covers waiting for a worker and compiling. If the request sets no time limit, it also covers the
+/// default limit.
 const TEST_SETUP_TIMEOUT: Duration = Duration::from_secs(80);
 
 impl Cluster {

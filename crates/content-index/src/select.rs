@@ -12,10 +12,11 @@ use crate::{
     object::Record,
 };
 
-/// Sets a query's work budget: one step per this many bytes in the segment. A step is one test of one file. Once the
-/// budget is spent, scanning the remaining files is faster than trying to exclude them.
+/// Number of segment bytes that add one step to a query's work budget. A step is one test of one file.
+///
+/// Once the budget is spent, scanning the remaining files is faster than trying to exclude them.
 const BYTES_PER_STEP: u64 = 8;
-/// The fixed overhead of scanning a file, expressed as the number of bytes that take equally long to scan.
+/// The fixed cost of scanning a file. It equals the cost of scanning this many bytes.
 const FILE_BYTES: u64 = 16 << 10;
 /// Base work budget of every query, in steps. A step is one test of one file, and this many steps take about 20 ms.
 const MIN_STEPS: u64 = 4 << 20;
@@ -186,7 +187,7 @@ impl Evaluation<'_> {
     }
 }
 
-/// Returns whether the file may have the gram of `key`, given the key's row.
+/// Returns whether the file may contain the n-gram that `key` identifies. `row` is the index row for `key`.
 fn may_have(record: &Record, key: Key, row: &[u8]) -> bool {
     let column = |position| scale(position, record.width * ROWS) - key.row() * record.width;
     key.tier > record.last_tier || key.positions.iter().all(|position| bits::get(row, record.start + column(*position)))

@@ -90,8 +90,8 @@ impl Repository {
 
     /// Removes one dataset version, resuming any interrupted removal.
     ///
-    /// Returns `false` and keeps the version if it was announced, pinned or completed by its build after being selected
-    /// for removal.
+    /// Since the version was selected for removal, it may have been announced or pinned, or its build may have
+    /// finished. In those cases, keeps the version and returns `false`.
     pub async fn remove(&self, removal: &Removal) -> Result<bool, Error> {
         let (version, store) = (removal.version, self.store());
         let (marker, manifest) = (layout::removal_marker(version), layout::manifest(version));

@@ -62,8 +62,8 @@ impl ChangedRules {
         self.0.is_empty()
     }
 
-    /// Returns the reason for holding a feed update if any new or changed rule matched the known-good corpus. `matches`
-    /// covers all rules of the update.
+    /// Checks whether a new or changed rule matched the known-good corpus. If so, returns the reason for holding the
+    /// feed update. `matches` covers all rules in the update.
     pub fn false_positives(&self, corpus: &str, mut matches: Vec<RuleMatches>) -> Option<String> {
         matches.retain(|it| self.0.contains(&(it.namespace.clone(), it.rule.clone())));
         matches.sort_by_key(|it| std::cmp::Reverse(it.findings));

@@ -119,7 +119,9 @@ impl Index {
         }
     }
 
-    /// Returns a consistent view of the index. It takes O(objects) after a change, and otherwise O(runs).
+    /// Returns a consistent view of the index.
+    ///
+    /// The first call after a change takes O(findings objects) time. Later calls take O(index files).
     pub fn snapshot(&self) -> Arc<Snapshot> {
         let mut state = self.lock();
         if state.runs.iter().any(|run| run.is_damaged()) {

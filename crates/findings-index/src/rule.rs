@@ -33,7 +33,7 @@ impl Rule {
         }
     }
 
-    /// Returns the value under which the severity is filtered and counted.
+    /// Returns the severity label used in filters and counts. The label is `none` if the rule has no severity.
     pub(crate) fn severity_label(&self) -> &str {
         self.severity.as_deref().unwrap_or("none")
     }

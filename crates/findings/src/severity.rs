@@ -22,7 +22,8 @@ const NAMES: [&str; 11] = [
     "weight",
 ];
 
-/// Returns the severity from the rule's metadata, which can be any text. Metadata names are matched case-insensitively.
+/// Returns the severity from the rule's metadata. The severity can be any text. Metadata names are matched
+/// case-insensitively.
 pub fn severity(finding: &Finding) -> Option<String> {
     let metadata: Vec<(String, Value)> = serde_json::from_str(&finding.metadata).ok()?;
     let text = |value: &Value| match value {

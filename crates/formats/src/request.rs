@@ -20,7 +20,7 @@ pub struct RequestOptions<'a> {
     pub is_batched: bool,
 }
 
-/// The body of a request, and the ID under which it is signed.
+/// The body of an HTTP request, and the ID to include in its signature.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Request {
     /// The `webhook-id`: the ID of a single alert, or a hash of the IDs in a batch.

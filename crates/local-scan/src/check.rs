@@ -1,4 +1,5 @@
-//! Checks rules in the sandbox, compiling only those that are not known to compile. See [`Analyzer::check`].
+//! Checks rules in the sandbox. Rules that are already known to be valid are not compiled again. See
+//! [`Analyzer::check`].
 //!
 //! The functions return the same results as their counterparts in [`scanner::compiler`].
 
@@ -66,8 +67,8 @@ fn complete<S: Clone, R>(
     results.ok_or_else(|| Error::Refused { reason: "the compiler returned too few results".to_owned() })
 }
 
-/// Returns the warnings of each source, or `None` for a source that is not known to compile. The check defines the
-/// built-in variables and `definitions`.
+/// Returns the warnings for each source. An entry is `None` unless the source is known to compile. Rules may use the
+/// built-in variables and those in `definitions`.
 fn warnings_as_problems(
     analyzer: &Analyzer<'_>,
     sources: &[LoadedSource],

@@ -89,11 +89,13 @@ pub fn cores() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-/// Scans all files that the function `list` produces, and passes every result to the callback `each`. While there are
-/// no new results, periodically calls that callback with `None`.
+/// Scans the files that `list` produces, and calls `each` with every result. While there are no new results, `each` is
+/// called periodically with `None`.
 ///
-/// `list` receives a callback that queues a file and returns whether to continue. `is_cancelled` is polled periodically
-/// on the calling thread; if it returns `true`, the scan ends successfully with the results so far.
+/// `list` is given a function that queues one file. That function returns `false` when the listing should stop.
+///
+/// `is_cancelled` is polled periodically on the calling thread. If it returns `true`, the scan ends successfully with
+/// the results so far.
 ///
 /// Fails if `each` fails or the scanners cannot run. No thread or process outlives the call.
 pub fn scan<E: From<Error>>(

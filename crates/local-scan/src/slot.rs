@@ -32,7 +32,7 @@ use crate::{
 /// the current batch.
 const MAX_BATCHES_IN_FLIGHT: usize = 2;
 
-/// Interval at which the thread of a busy scanner checks the scanner's progress and checks for a stop request.
+/// Poll interval while a scanner is busy. Each poll checks for progress and for a stop request.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Number of consecutive scanner crashes during compilation after which the rules are rejected.

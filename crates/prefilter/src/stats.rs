@@ -15,7 +15,7 @@ const SEARCH_COST: u64 = 4 << 10;
 const HIT_COST: u64 = 1 << 10;
 /// Cost of building a plan, per literal.
 const PLAN_COST: u64 = 8 << 10;
-/// Frequency per position assigned to a literal that occurs in every file.
+/// The assumed frequency of a literal that occurs in every file, in occurrences per byte position.
 const UBIQUITOUS_FREQUENCY: f64 = 1e-4;
 /// Sampling interval: filter hits are recorded for one in this many chunks.
 pub(crate) const SAMPLE_INTERVAL: u32 = 8;
@@ -99,8 +99,10 @@ impl AdaptiveStats {
         f64::from(self.counts[literal as usize].hits) * f64::from(SAMPLE_INTERVAL) / self.positions()
     }
 
-    /// Returns the literal's observed frequency per file position, as a measure of the cost of selecting units by this
-    /// literal. The value reflects both the filter hit rate and the share of files that contain the literal.
+    /// Returns the literal's observed frequency per file position. A frequent literal is expensive to use for selecting
+    /// units.
+    ///
+    /// The value reflects both the filter hit rate and the share of files that contain the literal.
     pub(crate) fn frequency(&self, literal: u32) -> f64 {
         let found = f64::from(self.counts[literal as usize].found) / f64::from(self.files.max(1));
         self.hit_rate(literal).max(found * UBIQUITOUS_FREQUENCY)

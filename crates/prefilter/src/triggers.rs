@@ -9,8 +9,10 @@ use crate::{catalog::Catalog, kind::FileClass, stats::AdaptiveStats, window::Anc
 
 /// Maximum frequency per position of a trigger literal.
 const MAX_TRIGGER_FREQUENCY: f64 = 4e-3;
-/// Maximum observed rate of filter hits, per file position, for a literal that is used to select (trigger) units. At
-/// higher rates, verifying the hits costs more than a separate search for the literal.
+/// Maximum hit rate of a trigger literal, in observed filter hits per file position. A trigger literal selects the
+/// units to evaluate.
+///
+/// Above this rate, verifying the hits costs more than a separate search for the literal.
 const MAX_TRIGGER_HIT_RATE: f64 = 5e-4;
 
 /// The literals chosen for one unit.
@@ -93,8 +95,8 @@ impl<'c> TriggerChooser<'c> {
         }
     }
 
-    /// Chooses trigger literals for each operand in `all`, then keeps only those of the cheapest operands. `wanted` is
-    /// the number of operands to keep.
+    /// Chooses trigger literals for each operand in `all`. Only the cheapest operands keep their triggers. `wanted` is
+    /// the number of such operands.
     fn visit_operands(&mut self, all: &[Precondition], wanted: usize) -> f64 {
         let (first_trigger, first_used, first_operand) = (self.triggers.len(), self.used.len(), self.operands.len());
         for operand in all {

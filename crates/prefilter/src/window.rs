@@ -37,7 +37,7 @@ const BASE_COST: [f64; SHAPES.len()] = [1e-9, 1e-6];
 /// Frequency per file position at which a substring counts as rare enough. Choosing an even rarer substring of the
 /// literal would make no difference.
 const NEGLIGIBLE_FREQUENCY: f64 = 1e-10;
-/// Probability that a 3-byte window passes the Bloom filter although the file's next byte differs from the literal's.
+/// Probability that a 3-byte window passes the Bloom filter when the fourth byte does not match the literal.
 const FOURTH_BYTE_PASS_RATE: f64 = 0.1;
 /// Minimum length of a literal that the filter can search for. With a literal this short, the last search window
 /// extends past the literal's end.

@@ -369,7 +369,8 @@ mod tests {
         Status::from_error(Box::new(io::Error::from(kind)))
     }
 
-    /// Calls two members that give `responses` in turn, with a deadline that is never reached.
+    /// Makes a call to a mock cluster of 2 members. Each attempt receives the next item of `responses`. The deadline is
+    /// too long to affect the test.
     async fn search(limits: SearchLimits, responses: Vec<Result<u32, Status>>) -> Result<u32, Error> {
         let client = LeaderClient::new(vec!["a:1".to_owned(), "b:1".to_owned()]).with_search_limits(limits);
         let responses = ScriptedLeader::new(responses);

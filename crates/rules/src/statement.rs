@@ -19,7 +19,7 @@ pub struct Statement<'a> {
     pub range: Range<usize>,
     pub text: &'a str,
     pub kind: StatementKind<'a>,
-    /// Whether the statement lies inside an unclosed `/*` comment that starts outside any statement.
+    /// Whether the statement is inside an unclosed `/*` comment. Only comments that start at the top level count.
     pub is_commented_out: bool,
 }
 

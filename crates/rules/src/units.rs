@@ -28,7 +28,7 @@ pub struct Units {
     literals: Vec<Literal>,
 }
 
-/// A rule with everything that its result depends on, or a whole source.
+/// A self-contained part of a ruleset. It is either one rule and its dependencies, or a whole source file.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Unit {
     pub digest: Digest,
@@ -256,7 +256,8 @@ impl Selection {
 /// thousands of members each would exhaust memory.
 const MAX_EXPANDED_BYTES: usize = 2 * MAX_RULESET_BYTES;
 
-/// Expands each `prefix*` in a rule set to its members. Returns the source unchanged if the result would be too long.
+/// Replaces each `prefix*` wildcard in a rule set with the names of the matching rules. Returns the source unchanged if
+/// the result would be too long.
 fn expanded(namespace: &str, text: &str) -> RulesetSource {
     let text = expand_wildcards(text).unwrap_or_else(|| text.to_owned());
     RulesetSource { namespace: namespace.to_owned(), text }

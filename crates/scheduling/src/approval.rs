@@ -63,12 +63,12 @@ pub struct Approval {
     pub at: Timestamp,
 }
 
-/// Whether workers may read a corpus's files, and which location they must stay within.
+/// The permission that workers have to read a corpus's files. It may be limited to one location.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Clearance {
     /// A curator added the corpus, so it needs no approval.
     Curated,
-    /// An analyst added the corpus, and workers must not leave this approved location.
+    /// An analyst added the corpus. Workers may read files only under the approved location `url`.
     Within { url: String },
     /// An analyst added the corpus, and the corpus is outside all approved locations.
     Suspended,

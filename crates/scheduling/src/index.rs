@@ -26,7 +26,7 @@ pub enum IndexResult {
     Failed { reason: String },
 }
 
-/// The content indexes of a corpus. It records none while the corpus's index setting is off.
+/// Tracks the content indexes of a corpus. No indexes are recorded while indexing is disabled for the corpus.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct IndexState {
     /// The indexed segments by format. The bitmaps are disjoint and non-empty.
@@ -35,7 +35,7 @@ pub struct IndexState {
     pub(crate) running: RoaringBitmap,
     /// The segments whose last index job failed.
     pub(crate) backoffs: Arc<BTreeMap<SegmentOrdinal, Backoff>>,
-    /// The error of the last failed job, while any segment is waiting for a retry.
+    /// The error of the last failed index job. It is kept only while a segment is waiting for a retry.
     pub last_error: Option<String>,
 }
 

@@ -39,9 +39,9 @@ pub struct DueRechecks {
 
 #[derive(Debug, Default)]
 struct Recheck {
-    /// Whether a retry is due, because a listing completed without confirming that every missing file is gone.
+    /// Whether a retry is due. Set when a listing completes but does not confirm that every missing file is gone.
     is_retry_due: bool,
-    /// Number of retries since the last listing that confirmed every missing file as gone.
+    /// Number of retries so far. Reset when a listing confirms that every missing file is gone.
     retries: u32,
     retry_at: Timestamp,
     /// Number of completed listings that a hunt was waiting for.
@@ -49,7 +49,7 @@ struct Recheck {
     list_at: Timestamp,
 }
 
-/// A full listing in progress, and the state of its corpus's missing files when the listing started.
+/// A full listing in progress. Records which segments had missing files when the listing started.
 #[derive(Debug)]
 struct Listing {
     /// The lease of the listing's first job. Listing a corpus with key ranges takes several jobs.
@@ -107,21 +107,24 @@ impl Rechecks {
         due
     }
 
-    /// Returns whether a corpus's running listing may only confirm that missing files are gone. Such a listing leaves
-    /// new files to the next listing.
+    /// Returns whether the corpus's running listing is confirm-only. Such a listing confirms that missing files are
+    /// gone, and leaves new files to the next listing.
     ///
-    /// A constantly changing file, such as a log, changes again between each listing and the scan. The scan then
-    /// reports the file as missing, so the hunt would never catch up. To break this cycle, every second listing that a
-    /// hunt waits for adds no files.
+    /// A file such as a log may always change between the listing and the scan. The scan then reports the file as
+    /// missing, so the hunt would never catch up. To break this cycle, listings alternate between normal and
+    /// confirm-only while a hunt waits for them.
     pub fn is_confirm_only(&self, corpus: CorpusId) -> bool {
         self.listings.get(&corpus).is_some_and(|listing| listing.confirm_only)
     }
 
-    /// Filters `gone`, a listing's report of deleted or changed files. Removes each file that a scan found missing
-    /// while the listing was running.
+    /// Filters `gone`, the files that a listing reported as deleted or changed. A file is removed from `gone` if a scan
+    /// found it missing during the listing.
     ///
-    /// The scan and the listing may have hit the same short outage, so the next listing decides whether these files are
-    /// gone. Reports of range listings are not filtered, because their new catalog already lacks the reported files.
+    /// The scan and the listing may have hit the same short outage, so the next listing decides whether the file is
+    /// gone.
+    ///
+    /// Has no effect on a listing of a key range. Such a listing writes a new catalog that already omits the reported
+    /// files.
     pub fn defer_recent(&self, state: &State, lease: LeaseId, gone: &mut [(SegmentOrdinal, Vec<FileOrdinal>)]) {
         let Some(Work::List { corpus: id }) = state.lease(lease).map(|lease| &lease.work) else { return };
         let listing = self.listings.get(id).filter(|listing| listing.lease == lease);

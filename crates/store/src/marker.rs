@@ -64,8 +64,8 @@ impl Store {
 
     /// Returns the key of the required marker object, if any.
     ///
-    /// With a marker, an unmounted volume causes its own error. A "not found" error then means that the object is
-    /// really lost.
+    /// If a marker is required, an unmounted volume causes a "marker missing" error. A "not found" error then means
+    /// that the object is really lost.
     pub fn marker(&self) -> Option<&str> {
         self.marker.as_ref().map(|marker| marker.key.as_str())
     }

@@ -55,7 +55,7 @@ pub struct Lifecycle {
     limits: Limits,
     state: State,
     started_at: Duration,
-    /// Number of failures since a scanner last stayed up for the duration `Limits::stable_after`.
+    /// Number of consecutive failures. Reset once a scanner has stayed up for `Limits::stable_after`.
     consecutive_failures: u32,
     failures: u64,
 }

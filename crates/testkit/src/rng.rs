@@ -18,7 +18,7 @@ impl Rng {
         Self(seed)
     }
 
-    /// Creates the generator of seed 0, advanced by `steps` numbers, in O(1).
+    /// Creates a generator with seed 0 and skips its first `steps` numbers. Runs in O(1).
     pub fn at_step(steps: u64) -> Self {
         Self(steps.wrapping_mul(GAMMA))
     }

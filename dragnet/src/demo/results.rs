@@ -22,10 +22,10 @@ pub(super) struct FindingsSummary {
     rules: BTreeMap<(String, String), RuleFindings>,
     /// The first finding in each file of the corpus `incoming`, by file name.
     pub(super) incoming: BTreeMap<String, Finding>,
-    /// Number of findings in files that a dataset has an entry for.
+    /// Number of findings whose file is listed in a dataset.
     pub(super) in_dataset: u64,
     pub(super) unavailable: u64,
-    /// Number of findings for each dataset version that was used to look up their files.
+    /// Number of findings by dataset version. A finding counts towards the version in which its file was looked up.
     pub(super) versions: BTreeMap<String, u64>,
 }
 

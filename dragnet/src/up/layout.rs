@@ -205,7 +205,7 @@ impl Layout {
         &self.root
     }
 
-    /// Returns the directory of a site's cell, which is laid out like that of a cluster.
+    /// Returns the directory of one cell in a site. It has the same layout as a standalone cluster's directory.
     pub(crate) fn cell(&self, name: &str) -> Self {
         Self { root: self.cells().join(name) }
     }

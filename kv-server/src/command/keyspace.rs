@@ -42,8 +42,10 @@ pub(super) fn dbsize(context: &mut Context<'_>, _request: Request<'_>) -> Flow {
     Flow::Done
 }
 
-/// Checks whether the datasets' keys can be counted on this thread. The count excludes keys that another dataset's
-/// longer prefix hides, and finding those keys takes a one-time scan.
+/// Checks whether the datasets' keys can be counted on this thread.
+///
+/// The count excludes shadowed keys, which match the longer prefix of another dataset. Finding those keys takes a
+/// one-time scan.
 ///
 /// Returns `None` if no scan is needed or this thread may run the scan. Otherwise, returns the `Flow` that moves the
 /// request to a suitable thread.
@@ -57,7 +59,8 @@ pub(super) fn require_all_key_counts(context: &Context<'_>) -> Option<Flow> {
     (0..context.serving.databases()).find_map(|db| require_key_counts(context, &open_views(context.serving, db)))
 }
 
-/// Returns the number of keys in a database's open datasets. Excludes keys that another dataset's longer prefix hides.
+/// Returns the number of keys in a database's open datasets. Excludes shadowed keys, which match the longer prefix of
+/// another dataset.
 pub(super) fn open_keys(serving: &Serving, db: usize) -> u64 {
     // Ignore read errors here. They are reported when a client reads from the shard.
     open_views(serving, db).iter().map(|view| view.keys().unwrap_or(view.version.keys())).sum()

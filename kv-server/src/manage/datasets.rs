@@ -20,7 +20,7 @@ impl Datasets {
     /// Creates an `OpenVersions` for each versioned dataset in `catalog`. Each dataset has a directory in `data_dir`.
     ///
     /// If `owned` is true, an external controller such as the operator selects the versions to serve. Otherwise, the
-    /// announcements in object storage do.
+    /// server follows the announcements in object storage.
     pub fn new(catalog: Arc<Catalog>, data_dir: &Path, owned: bool) -> Result<Self, disk::Error> {
         let mut managed = BTreeMap::new();
         for spec in catalog.specs() {

@@ -23,7 +23,7 @@ pub(crate) fn write_placeholder(args: &MetricsAuthArgs) -> Result<(), Error> {
     write(&Authority::new("placeholder".parse().expect("the constant is a valid name"), Timestamp::now())?, dir)
 }
 
-/// Renews the certificate from the operator's CA until the process exits.
+/// Periodically renews the metrics certificate, using the operator's CA. Runs until the process exits.
 pub(crate) async fn renew_forever(args: MetricsAuthArgs, pki: Pki) {
     let Some(dir) = args.metrics_tls else { return std::future::pending().await };
     loop {

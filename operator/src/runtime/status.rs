@@ -37,7 +37,7 @@ where
     Ok(true)
 }
 
-/// Reports in an object's status that it cannot be parsed, and why.
+/// Writes a parse error to the status of the invalid object.
 pub async fn write_invalid<K>(ctx: &Context, kind: Kind, invalid: &InvalidObject) -> Result<(), Error>
 where
     K: Resource<DynamicType = (), Scope = NamespaceResourceScope>,

@@ -21,8 +21,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The UID and generation of a Site, which are `None` if it does not exist.
 type Version = (Option<String>, Option<i64>);
 
-/// The resources of one kind that refer to a Site. Each entry holds the Site's UID and generation as last seen for that
-/// resource.
+/// Tracks which Site each resource refers to, for one resource kind. Each entry also holds the last seen UID and
+/// generation of the Site.
 #[derive(Default)]
 pub(crate) struct SiteUsers(Mutex<BTreeMap<Key, (SiteKey, Version)>>);
 

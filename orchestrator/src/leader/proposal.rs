@@ -24,8 +24,8 @@ pub(crate) enum Origin {
         /// The lease, if the request reports a successful look-up.
         looked_up: Option<LeaseId>,
     },
-    /// Change events that requested a full listing. The events' file keys are queued for look-up once the listing
-    /// request is committed.
+    /// A request for a full listing, caused by file change events. Once the request is committed, the `keys` from those
+    /// events are queued for look-up.
     Relist {
         corpus: CorpusId,
         keys: Vec<Vec<u8>>,

@@ -121,8 +121,10 @@ fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Op
     is_complete.then(|| StolenFileResult { file, sha256, hits, archive: archive.map(|archive| archive.report) })
 }
 
-/// Returns whether the worker that owns the job would hit the same problems when unpacking `archive`. The leader pairs
-/// only workers that support the same archive formats.
+/// Returns whether the result for `archive` is final. It is final if the worker that owns the job would hit the same
+/// unpacking problems.
+///
+/// Both workers support the same archive formats, because the leader requires this for work stealing.
 fn is_final(archive: &ScannedArchive, same_passwords: bool) -> bool {
     let is_shared = |problem| match problem {
         ArchiveProblem::Encrypted

@@ -95,7 +95,7 @@ impl Ledger {
         (self.holding.remove(&lease) && !self.draining).then_some(Message::Ask(v1::Ask { jobs: 1 }))
     }
 
-    /// Assigns a number to a request and retains it until the response arrives.
+    /// Assigns a number to a request. The request is kept until its response arrives.
     pub(super) fn request(&mut self, request: Request) -> (u64, Message) {
         self.last_request += 1;
         let number = self.last_request;

@@ -56,7 +56,8 @@ const LIST_SEGMENTS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for checking that a corpus exists. The timeout is short so that the check cannot delay the worker's
 /// shutdown. A failed check is retried later.
 const CORPUS_CHECK_TIMEOUT: Duration = Duration::from_secs(2);
-/// Lower bound for the limit on files per key range. A range must have room for several stored versions of one key.
+/// Smallest allowed value for the file limit of a key range. A range must have room for several stored versions of one
+/// key.
 const MIN_RANGE_FILES: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +110,7 @@ pub struct Lister {
 struct Job<'a> {
     lease: LeaseId,
     corpus: &'a Corpus,
-    /// Whether to report only which stored files were deleted or changed. New content is then left for the next
+    /// If true, the job only reports the stored files that were deleted or changed. New content is left for the next
     /// listing.
     confirm_only: bool,
     session: &'a leader::Handle,
@@ -136,7 +137,7 @@ impl Lister {
         Self { store, leader, excluded_dirs, buckets, range_files: 100_000, indexes, headers, summaries }
     }
 
-    /// Sets the number of files after which a job stops and leaves the rest to other jobs.
+    /// Sets the file limit of a listing job. A job that reaches the limit leaves the remaining files to other jobs.
     #[must_use]
     pub fn with_range_files(self, files: u64) -> Self {
         let files = u32::try_from(files).unwrap_or(u32::MAX) as usize;

@@ -24,17 +24,19 @@ const GONE_FILES_PER_APPEND: usize = 65_536;
 /// Number of manifests that are written concurrently and reported in one message.
 const SEGMENTS_PER_BATCH: usize = 16;
 
-/// The state of the files that a listing job covered, after the job's changes were committed.
+/// The files that a listing job covered. Reflects the changes that the job has committed.
 pub(super) struct Committed {
     /// The live files, in no particular order.
     pub(super) files: Vec<CatalogEntry>,
-    /// Number of files that could not be read to check for a rewrite.
+    /// Number of files that may have been rewritten, but were unreadable when the job checked them.
     pub(super) unreadable: u64,
 }
 
 impl Lister {
-    /// Commits the changes that a listing found. First checks whether files with a new change time were rewritten. Then
-    /// commits the new files, and finally reports the deleted and changed files.
+    /// Commits the changes that a listing found.
+    ///
+    /// If a file's ctime has changed, first checks whether its content was rewritten. Then commits the new files.
+    /// Finally, reports the deleted and changed files.
     pub(super) async fn commit(
         &self,
         job: &Job<'_>,
@@ -70,8 +72,8 @@ impl Lister {
         Ok(Committed { files: kept, unreadable: rewritten.unreadable })
     }
 
-    /// Stores files as new segments, and adds a catalog entry for each file to `entries`. The new segments get ordinals
-    /// of at least `next`.
+    /// Stores files as new segments, and adds a catalog entry for each file to `entries`. `next` is the lowest ordinal
+    /// that a new segment can get.
     async fn store_files(
         &self,
         job: &Job<'_>,

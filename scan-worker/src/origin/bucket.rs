@@ -104,8 +104,7 @@ impl Bucket {
         OpenError::Outcome(Exception::Unreadable)
     }
 
-    /// Returns the reason that the storage gave for failing to return an object, if an earlier fetch found it
-    /// unreadable.
+    /// Returns the storage's error message if an earlier fetch found the object unreadable.
     pub fn unreadable_reason(&self, entry: &FileEntry) -> Option<String> {
         self.unreadable.lock().unwrap_or_else(PoisonError::into_inner).get(&entry.key).cloned()
     }

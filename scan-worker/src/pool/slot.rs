@@ -41,10 +41,10 @@ const MAX_BYTES_IN_FLIGHT: u64 = 6 << 20;
 /// full-size batch would take minutes.
 const TARGET_BATCH_US: u64 = 50_000;
 
-/// Size limit for the first batch of files, in bytes to scan. Used until the speed of the rules has been measured.
+/// Maximum number of bytes to scan in the first batch of files. Applies until the scan speed has been measured.
 const FIRST_BATCH_WEIGHT: u64 = 256 << 10;
 
-/// A thread and its scanners, one per tenant. It feeds one scanner at a time.
+/// A thread that owns one scanner per tenant. The thread sends files to only one scanner at a time.
 pub(super) struct Slot {
     queue: Arc<Queue>,
     launcher: Launcher,
@@ -98,7 +98,8 @@ impl Slot {
         self.idle.stop();
     }
 
-    /// Charges the time since the last call to the current task. Then starts timing the task whose files are next.
+    /// Charges the current task for the time elapsed since the previous call. Then starts timing the task that owns the
+    /// next files to scan.
     ///
     /// Call this after every wait and before recording results. A result may finish the task, so the task's time must
     /// already be charged.

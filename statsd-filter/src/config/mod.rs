@@ -25,8 +25,8 @@ const DEFAULT_MAX_LINE_BYTES: usize = 8192;
 /// Maximum UDP payload over IPv4.
 pub const MAX_UDP_PAYLOAD_BYTES: usize = 65_507;
 const DEFAULT_PACK_DELAY: Duration = Duration::from_millis(1);
-/// Upper limit on the configured time for which lines may wait to fill a datagram. A longer delay would skew the
-/// timestamps that the metrics agent assigns.
+/// Maximum configurable time to buffer lines while a datagram fills. A longer delay would skew the timestamps that the
+/// metrics agent assigns.
 const MAX_PACK_DELAY: Duration = Duration::from_secs(1);
 /// Default receive buffer size. Holds 5,000 small datagrams including kernel overhead, or 10 ms of traffic from one
 /// core.

@@ -16,7 +16,7 @@ pub(super) fn check(_workspace: &Workspace) -> Result<Vec<String>> {
     Ok(missing(&features(&["--package", BUNDLE])?, &features(&["--workspace"])?))
 }
 
-/// Returns one line per package and feature set in the normal and build dependencies.
+/// Lists the normal and build dependencies. Each line names a package and its enabled features.
 fn features(selection: &[&str]) -> Result<BTreeSet<String>> {
     let tree = ["tree", "--locked", "--edges", "normal,build", "--prefix", "none", "--format", "{p} {f}"];
     let output = cargo(&[&tree, selection].concat()).output()?;

@@ -22,7 +22,7 @@ pub(super) type Responses = BTreeMap<String, Result<v1::StatusResponse>>;
 
 pub(super) struct Survey {
     pub(super) responses: Responses,
-    /// Members that are in contact with the leader, but that this client did not query or could not reach.
+    /// Members that only the leader has reached. This client either did not query them or could not reach them.
     pub(super) reachable_by_leader: BTreeSet<u64>,
     /// Cells that did not respond to a router.
     pub(super) missing_cells: Vec<String>,
@@ -62,8 +62,9 @@ async fn query_leader(cluster: &Cluster) -> Option<(String, v1::StatusResponse)>
     Some((address, status))
 }
 
-/// Requests the status of the configured addresses, and then of any other members that the responses list. Also returns
-/// the cells that did not respond to a router.
+/// Requests the status of each configured address. Then queries any other members named in the responses.
+///
+/// Returns the responses and the names of any cells that a router could not reach.
 async fn query_all(cluster: &Cluster) -> (Responses, Vec<String>) {
     let (mut responses, mut missing) = (Responses::new(), BTreeSet::new());
     let mut next: BTreeSet<String> = cluster.addresses().iter().cloned().collect();

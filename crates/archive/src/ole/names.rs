@@ -33,7 +33,7 @@ pub(super) fn decode(name: &str) -> String {
     decoded
 }
 
-/// Returns the name prefix for the members of a storage. The prefix is empty or ends with a slash.
+/// Returns the name prefix for the members of an OLE storage (a directory). The prefix is empty or ends with a slash.
 pub(super) fn prefix(storage: &Path) -> String {
     storage.iter().skip(1).map(|name| decode(&name.to_string_lossy()) + "/").collect()
 }

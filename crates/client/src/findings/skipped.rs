@@ -1,4 +1,4 @@
-//! Skips missing or corrupt findings objects, so that a caller can use the rest and fail at the end.
+//! Skips missing or corrupt findings objects. The caller can process all other objects before it reports the failure.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Keeps the analysis of single rules between runs.
+//! Caches the analysis of each rule between runs. Entries are stored in files called packs.
 //!
 //! ```text
 //!  Analyzer ──get──► packs in the directory, most recently used first

@@ -339,7 +339,7 @@ impl Hex<'_> {
         }
     }
 
-    /// Adds an alternation. Each alternative has a precondition, and a literal if its length is fixed.
+    /// Adds an alternation. Every branch has a precondition. A branch of fixed length also has a literal.
     fn alternatives(&mut self, branches: Vec<(Precondition, Option<Literal>)>) {
         let (preconditions, literals): (Vec<_>, Vec<_>) = branches.into_iter().unzip();
         let literals: Option<Vec<_>> = literals.into_iter().collect();

@@ -5,9 +5,10 @@
 //!                               └──general─────────┘
 //! ```
 //!
-//! `yara-x-parser` (`general`) defines what is valid and how it is tokenized. Unit digests are stored, so that must not
-//! change. `tokens` and `grammar` give the same result 20 times as fast for the forms that nearly all rules use, and
-//! leave every other statement to `general`.
+//! The `general` module uses `yara-x-parser`, which defines the valid syntax and its tokens. These definitions must not
+//! change, because stored unit digests depend on them. The `tokens` and `grammar` modules are a fast path for the
+//! syntax that nearly all rules use. They give the same result 20 times as fast, and leave all other statements to
+//! `general`.
 
 mod bounds;
 mod cost;

@@ -15,11 +15,12 @@ use crate::{
     wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
 };
 
-/// Total size of an archive's hits above which details are dropped. Each further hit keeps only its first pattern
+/// Size limit for the detailed hits in one archive. Above this total, each further hit keeps only its first pattern
 /// match.
 const DETAILED_HIT_BYTES: usize = 8 << 20;
-/// Total size of an archive's hits at which unpacking stops. This is enough for about 50,000 findings. The limit leaves
-/// room in the scanner's reply for member hashes and for the other files in the batch.
+/// Size limit for all hits in one archive. Unpacking stops at this limit, which allows about 50,000 findings.
+///
+/// The limit leaves room in the scanner's reply for member hashes and for the other files in the batch.
 const MAX_HIT_BYTES: usize = 32 << 20;
 
 /// A top-level file whose archive members are to be scanned.

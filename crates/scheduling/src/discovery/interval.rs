@@ -4,14 +4,18 @@ use types::Timestamp;
 
 use crate::Corpus;
 
-/// The adaptive listing interval, as a multiple of the last listing's job time. Listing then takes at most 5% of one
-/// job slot. With `COST_FACTOR_WITH_EVENTS`, it takes 0.05%.
+/// Multiplier for the adaptive listing interval. The interval is this factor times the total duration of the last
+/// listing's jobs.
+///
+/// Listings therefore use at most 5% of one job slot, or 0.05% with `COST_FACTOR_WITH_EVENTS`.
 const COST_FACTOR: u64 = 20;
 const COST_FACTOR_WITH_EVENTS: u64 = 2_000;
 const MIN_INTERVAL_WITH_EVENTS_MS: u64 = 3_600_000;
 const MAX_ADAPTIVE_INTERVAL_MS: u64 = 7 * 24 * 3_600_000;
-/// Limit on the number of files that no catalog lists yet. Workers keep the list of these files in memory. A listing
-/// therefore becomes due when their number exceeds both this limit and 1% of the corpus.
+/// Limit on the number of files that are not yet in a catalog. The limit exists because workers track these files in
+/// memory.
+///
+/// A listing becomes due when the number exceeds both this limit and 1% of the corpus.
 const MAX_TAIL_FILES: u64 = 200_000;
 
 impl Corpus {

@@ -17,7 +17,7 @@ pub(super) fn check(step: &Step<'_>) {
     assert_eq!(step.after.backlog().leased_segments, scans);
 }
 
-/// Returns whether a running job must keep a later one in the same corpus from starting.
+/// Returns whether the job `later` must wait for the running job `earlier`. Both jobs belong to the same corpus.
 fn excludes(earlier: &Work, later: &Work) -> bool {
     match (earlier, later) {
         (Work::Scan { segment, .. }, Work::Scan { segment: other, .. })

@@ -33,7 +33,7 @@ impl Model {
         vec![Event::RescanScheduled { corpus, ruleset, segments }]
     }
 
-    /// Returns the segments that are being scanned for the hunt, each with its archive rescan, if any.
+    /// Returns the segments that the hunt is scanning. Each segment is paired with its archive rescan, if it has one.
     pub(super) fn leased_rescans(
         &self,
         corpus: CorpusId,
@@ -52,7 +52,8 @@ impl Model {
         rescans
     }
 
-    /// Ends the leases of the segments whose rescan has changed since `before`.
+    /// Ends a segment's scan lease if its archive rescan has changed. `before` is an earlier result of
+    /// `leased_rescans`.
     pub(super) fn end_widened_scans(
         &mut self,
         corpus: CorpusId,

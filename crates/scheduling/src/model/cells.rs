@@ -1,5 +1,5 @@
-//! The reference model's rules for site membership, for allowed prefixes, and for rejecting the commands of tenants
-//! that the cell does not serve.
+//! Implements site membership and allowed prefixes in the reference model. Also rejects a command if the cell does not
+//! serve its tenant.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,8 +55,10 @@ impl CellRows {
 }
 
 impl Model {
-    /// Removes the parts of a command that concern fenced tenants, for which this cell rejects changes. Returns the
-    /// rejection for the first such tenant. Fails if the whole command concerns a fenced tenant.
+    /// Removes the parts of a command that affect fenced tenants. A tenant is fenced if this cell rejects changes to
+    /// it.
+    ///
+    /// Returns the rejection for the first fenced tenant. Fails if the whole command applies to a fenced tenant.
     pub(super) fn gate(&self, command: &mut Command) -> Result<Option<Rejection>> {
         let fence = |tenant: &Tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting, Phase::Draining]);
         let of_corpus = |corpus: &CorpusId| fence(&self.corpora.get(corpus)?.key.tenant);
@@ -101,7 +103,8 @@ impl Model {
         self.cell.fence(&self.corpora[&corpus].key.tenant, &writable).is_some()
     }
 
-    /// Returns whether the status of the corpus's tenant in this cell prevents new jobs.
+    /// Returns whether this cell must not start new jobs for the corpus. This depends on the status of the tenant that
+    /// owns the corpus.
     pub(super) fn is_halted(&self, corpus: CorpusId) -> bool {
         let tenant = self.corpora.get(&corpus).map(|row| &row.key.tenant);
         tenant.is_some_and(|tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting]).is_some())

@@ -42,7 +42,7 @@ impl CorpusRow {
         self.discovery.ranges.values().map(|range| range.backoff.failures).max().unwrap_or(0)
     }
 
-    /// Returns the first segment that some range's catalog does not cover.
+    /// Returns the first segment that is not yet covered by the catalogs of all key ranges.
     pub(super) fn first_uncovered(&self) -> SegmentOrdinal {
         self.discovery.ranges.values().map(|range| range.through).min().unwrap_or_default()
     }
@@ -94,8 +94,10 @@ impl CorpusRow {
         Ok(())
     }
 
-    /// Returns the ranges that replace the job's old ranges, whose start keys are `old`. An old boundary is kept if it
-    /// lies in a range that is still pending.
+    /// Builds the key ranges that replace the ranges of a finished job. `old` holds the start keys of the replaced
+    /// ranges.
+    ///
+    /// An old start key remains a boundary if it falls in a range that the job did not list.
     fn new_ranges(
         &self,
         through: SegmentOrdinal,

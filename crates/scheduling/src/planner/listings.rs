@@ -24,8 +24,10 @@ pub(super) struct Listings<'a> {
 }
 
 impl<'a> Listings<'a> {
-    /// Collects the due listings. The iterator `waiting` yields the tenants with grantable segments, and the argument
-    /// `jobs` is the number of running jobs plus free slots.
+    /// Collects the listings that are due.
+    ///
+    /// `waiting` yields the tenants whose segments are ready to be assigned. `jobs` is the number of running jobs plus
+    /// the number of free slots.
     pub(super) fn new(
         round: Round<'a>,
         due_jobs: &mut DueJobs,

@@ -7,7 +7,7 @@ use types::{CorpusId, LeaseId, SegmentOrdinal};
 use super::{State, truncate_error};
 use crate::{Event, IndexReport, IndexResult, IndexState, Rejection, Work};
 
-/// The backoff after a failed index job doubles up to about 4.5 hours.
+/// Maximum number of times that the backoff doubles after failed index jobs. The longest backoff is about 4.5 hours.
 const MAX_DOUBLINGS: u32 = 14;
 
 impl State {

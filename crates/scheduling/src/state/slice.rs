@@ -10,8 +10,9 @@ use super::State;
 use crate::{Compaction, Corpus, Discovery, IndexReport, Work, model::Slice};
 
 impl State {
-    /// Returns a valid state with the slice's segments, renumbered, and their results and leases. Its totals are
-    /// recomputed from those results.
+    /// Returns a valid copy of the state that has only the segments in `slice`.
+    ///
+    /// The segments are renumbered and keep their results and leases. Totals are recomputed from those results.
     pub(crate) fn slice(&self, slice: Slice) -> Self {
         let mut sliced = self.clone();
         for (id, corpus) in &mut sliced.corpora {

@@ -55,7 +55,7 @@ pub(crate) struct SupportingObjects {
     pub(crate) budget: PodDisruptionBudget,
 }
 
-/// Returns the name of the StatefulSet and the client Service, which is also the prefix of the pod names.
+/// Returns the name shared by the StatefulSet and the client Service. Pod names start with this name.
 pub(crate) fn set_name(orchestrator: &Orchestrator) -> String {
     format!("{}-orchestrator", orchestrator.name_any())
 }
@@ -138,10 +138,10 @@ pub(crate) fn certificates(orchestrator: &Orchestrator) -> Result<[SecretEntry; 
     Ok([entry(member), entry(admin)])
 }
 
-/// Configures the member's certificate, and the admin certificate for `dragnet` in its pod.
+/// Mounts the member's certificate. Also mounts an admin certificate for `dragnet` commands that run in the pod.
 ///
-/// The member is configured with flags rather than environment variables. An image that does not support authentication
-/// then fails on the unknown flags, instead of ignoring the variables and accepting every client.
+/// The member is configured with flags so that an image without authentication support fails to start. Such an image
+/// would ignore environment variables and accept every client.
 fn mount_identity(container: &mut Container, orchestrator: &Orchestrator, access: Access) -> Volume {
     const DIR: &str = "/etc/dragnet/identity";
     let arguments = [format!("--access={access}"), format!("--identity={DIR}/{}", Role::Member)];

@@ -33,8 +33,8 @@ pub(crate) struct Observed {
     pub(crate) resize_error: Option<String>,
     /// Kubernetes' reason why pods do not start.
     pub(crate) problem: Option<String>,
-    /// Time since which this process has seen no sign of a quorum. `None` if there is a sign of a quorum now, or if
-    /// this is the first reconcile.
+    /// Time when this process first noticed that the cluster appears to have no quorum. `None` if the cluster appears
+    /// to have a quorum now, or if this is the first reconcile.
     pub(crate) no_quorum_since: Option<Timestamp>,
     pub(crate) now: Timestamp,
 }
@@ -44,8 +44,8 @@ pub(crate) struct Set {
     pub(crate) replicas: i32,
     /// Authentication mode of the StatefulSet's pod template.
     pub(crate) access: Access,
-    /// Digest of the pod template with which the StatefulSet was applied. `requested` is the digest of that template's
-    /// inputs.
+    /// Digest of the pod template that was last applied to the StatefulSet. `requested` is the digest of that
+    /// template's inputs.
     pub(crate) template: String,
     pub(crate) requested: String,
     /// Generation of the resource when the StatefulSet was applied.
@@ -139,7 +139,7 @@ impl Observed {
         self.leader().is_some() || self.pods.values().any(is_alive)
     }
 
-    /// Returns how long this process has seen no sign of a working cluster.
+    /// Returns how long the cluster has appeared to lack a quorum, as observed by this process.
     pub(crate) fn time_without_quorum(&self) -> SignedDuration {
         self.no_quorum_since.map_or(SignedDuration::ZERO, |since| self.now.duration_since(since))
     }

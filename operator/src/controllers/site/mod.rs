@@ -94,8 +94,9 @@ fn with_recorded_settings(ctx: &Context, stored: &Site) -> Site {
     site
 }
 
-/// Issues or renews the Site's certificates, including those for connecting to its cells. Covers cells that were
-/// removed from the spec, as long as pods still mount their certificates.
+/// Issues or renews the Site's certificates, including those for connecting to its cells.
+///
+/// If a cell is removed from the spec, its certificates are renewed for as long as pods mount them.
 async fn issue_certificates(ctx: &Context, site: &Site) -> Result<(), Error> {
     let mut cells = objects::cell_names(site);
     let namespace = site.namespace().unwrap_or_default();

@@ -22,5 +22,5 @@ const ORCHESTRATOR: &str = "dragnet.dev/orchestrator";
 /// Annotation on a CertificateSigningRequest. It names the Site to log in to, as NAMESPACE/NAME. Used instead of the
 /// Orchestrator annotation.
 const SITE: &str = "dragnet.dev/site";
-/// Annotation with the user's namespace, on a CertificateSigningRequest for a Site. Default: the Site's namespace.
+/// Annotation on a CertificateSigningRequest for a Site. It names the user's namespace. Default: the Site's namespace.
 const TENANT: &str = "dragnet.dev/tenant";

@@ -3,8 +3,8 @@
 //! A corpus has no recorded author if it was created by an older release, during a rolling upgrade, or before the
 //! cluster required certificates.
 //!
-//! An analyst's corpus is suspended unless its location is approved. To avoid suspending any corpus, this module infers
-//! an analyst only for locations that an approval will cover.
+//! An analyst's corpus is suspended unless its location is approved. This module must not suspend any corpus. It
+//! therefore attributes a corpus to an analyst only if the location will be approved.
 
 use std::collections::BTreeMap;
 

@@ -1,9 +1,9 @@
-//! Checks corpus changes against the approved locations, and proposes the changes in a log format that every member can
+//! Checks changes to corpora against the approved locations. Proposes each change in a log format that every member can
 //! read.
 //!
-//! The authors of corpora are not written to the log in two cases: until all members are upgraded, and in standalone
-//! clusters without certificates. In these cases the leader infers the authors in a copy of the state, and checks
-//! changes against the copy.
+//! The log does not record the authors of corpora until all members are upgraded. It also omits them in standalone
+//! clusters without certificates. In both cases, the leader adds inferred authors to a copy of the state, and checks
+//! changes against that copy.
 
 mod adoption;
 
@@ -39,7 +39,7 @@ impl Approvals {
         Self { replica, proposer, log_versions, has_certificates }
     }
 
-    /// Returns the command with which `caller` adds or updates a corpus.
+    /// Builds the command that adds or updates a corpus on behalf of `caller`.
     pub(crate) async fn put_corpus_command(
         &self,
         caller: &Caller,

@@ -55,8 +55,8 @@ pub(super) fn plan(
 
 /// Like [`DestinationSecrets::update`], but uses the client's `default_secret` instead of generating a secret.
 ///
-/// If `default_secret` is already stored, the request is a retry. The secret is then reported as generated again, so
-/// that the retry gets the same response.
+/// If `default_secret` is already stored, the request is a retry. The result still marks the secret as generated, so
+/// that the retry gets the same response as the first attempt.
 fn update(
     old: Option<&DestinationSecrets>,
     change: SecretsChange<'_>,

@@ -72,7 +72,8 @@ fn select(segments: &[u32], size: SampleSize, seed: u32) -> Vec<(u32, Vec<u32>)>
     nonempty().filter_map(pick_files).collect()
 }
 
-/// Systematic sampling: picks an item whenever the sum of the probabilities passes an integer.
+/// A systematic sampler. It keeps a running sum of the items' probabilities, and picks an item whenever the sum reaches
+/// the next integer.
 struct Picker(f64);
 
 impl Picker {

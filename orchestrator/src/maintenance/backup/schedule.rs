@@ -228,7 +228,7 @@ impl BackupRunner {
     }
 }
 
-/// Returns whether the state is unchanged between a backup's log index, `backed_up`, and the log index `index`.
+/// Returns whether a backup is still current at log index `index`. `backed_up` is the log index of the backup.
 ///
 /// Pruning old backups writes an audit record, which does not count as a change. Otherwise each backup would cause
 /// another, and an idle cluster would replace its older backups with copies of the same state.
@@ -239,7 +239,7 @@ fn is_up_to_date(backed_up: u64, index: u64, state: &State) -> bool {
 
 /// Returns the retry delay after a failed backup.
 ///
-/// If only the pruning of old backups failed, waits until the next regular backup. An earlier attempt to prune would
+/// If the backup was written but pruning failed, the delay lasts until the next regular backup. Retrying sooner would
 /// probably fail again.
 fn retry_delay(period: Duration, until_next: Duration) -> Duration {
     until_next.max(period.min(RETRY_DELAY))

@@ -175,8 +175,10 @@ impl World {
         }
     }
 
-    /// Waits briefly for the worst moment for a power failure: a member has applied an entry that a majority of disks
-    /// could lose. With correct disks this never happens, and the wait times out.
+    /// Waits until a member has applied an entry that a majority of disks have not flushed. This is the worst moment
+    /// for a power failure.
+    ///
+    /// With correct disks this never happens, and the wait ends after a short timeout.
     async fn wait_for_worst_moment(&self) {
         for _ in 0..500 {
             let applied = self.cluster.processes().values().filter_map(|it| it.view.last_applied()).max();

@@ -77,7 +77,7 @@ async fn read_segment(store: Store, sample: v1::SegmentSample) -> Result<Vec<Sam
     Ok(sample.files.into_iter().filter_map(file).collect())
 }
 
-/// Returns a manifest, and its files' hashes if an earlier scan has stored them.
+/// Reads a manifest. Also returns the hashes of its files if an earlier scan has stored them.
 async fn read_manifest(store: &Store, digest: Digest) -> Result<(Manifest, Option<Hashes>), Failure> {
     let (manifest_key, hashes_key) = (keys::manifest(&digest), keys::hashes(&digest));
     let (manifest, hashes) =

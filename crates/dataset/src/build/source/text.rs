@@ -41,7 +41,7 @@ pub(super) struct Text {
 pub(super) enum FileKind {
     Gzip,
     Zstd,
-    /// A Parquet file, which is neither compressed as a whole nor text.
+    /// A Parquet file. It is binary, and its compression applies only to parts of the file.
     Parquet,
     /// An unsupported format: its name and the command that unpacks it.
     Other(&'static str, &'static str),

@@ -18,11 +18,12 @@ use crate::{
     dataset::Dataset,
 };
 
-/// Delay before the background task processes answers that arrive in an idle queue. The delay combines small lookups
-/// into batches. It also lets the original lookup finish before the comparison starts.
+/// Time that the background task waits after an answer arrives in an idle queue.
+///
+/// Waiting combines small lookups into batches. It also lets the original lookup finish before the comparison starts.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 
-/// A key, its answer, and the spellings that the lookup tried.
+/// A queued comparison. Holds a key, the reply for that key, and the variants of the key that the lookup tried.
 type Queued<'a> = (&'a [u8], Reply<'a>, Variants);
 
 impl DarkRead {
@@ -127,10 +128,10 @@ fn deduplicate<'a>(batch: &[Queued<'a>]) -> (Vec<Queued<'a>>, Vec<usize>) {
     (distinct, positions)
 }
 
-/// Infers the dataset version of `reply` from `later`, a later answer from the same source.
+/// Infers the dataset version of `reply`. `later` is a more recent answer from the same source.
 ///
-/// If the values are equal, `reply` takes the version of `later`. Otherwise `reply` must come from an earlier version,
-/// and gets the placeholder version `earlier`.
+/// If the two values are equal, `reply` gets the same version as `later`. Otherwise, `reply` came from an older
+/// version, and its version is set to the placeholder string `"earlier"`.
 fn with_version_of<'a>(reply: Reply<'a>, later: &'a Lookup) -> Reply<'a> {
     match Reply::of(later).filter(|later| later.version.is_some()) {
         Some(later) if later.value == reply.value => later,

@@ -152,7 +152,8 @@ fn render_stateful_set(settings: &Settings, dataset: &BatchDataset, owner_env: V
     }
 }
 
-/// Returns the server container and the volumes with its storage and client credentials.
+/// Returns the server container and its credential volumes. The volumes hold the credentials for object storage and for
+/// client authentication.
 fn server(settings: &Settings, dataset: &BatchDataset) -> (Container, Vec<Volume>) {
     let (name, spec) = (dataset.name_any(), &dataset.spec);
     let prefix = spec.source.as_ref().map_or("", |source| source.prefix.as_str());

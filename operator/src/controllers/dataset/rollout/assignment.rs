@@ -21,12 +21,11 @@ pub(crate) fn initial_assignment(owner: &str, status: &BatchDatasetStatus, now: 
     next_assignment(owner, &decision, &[], None, now)
 }
 
-/// Returns the assignment of dataset versions to servers that carries out `decision`. If there is no version to assign,
-/// returns the previous assignment, `known`.
+/// Assigns dataset versions to servers according to `decision`. If there is no version to assign, returns the previous
+/// assignment, `known`.
 ///
-/// The assignment's generation number increases whenever its content changes. The number also increases if a server
-/// holds a different assignment with the same or a higher generation. That server would otherwise reject the new
-/// assignment as stale.
+/// The generation number increases whenever the assignment changes. It also increases if a server holds a different
+/// assignment with the same or a higher generation. That server would otherwise reject the new assignment as stale.
 pub(crate) fn next_assignment(
     owner: &str,
     decision: &Decision,

@@ -1,4 +1,4 @@
-//! Pure decision on which version each server should serve during a canary rollout.
+//! Decides which version each server should serve during a canary rollout. The functions are pure.
 //!
 //! ```text
 //! Preparing ──canaries have it──► Canary ──they serve it──► Waiting ──rollout.wait──► Everywhere ──► done
@@ -7,15 +7,16 @@
 //! ```
 //!
 //! A rollout fails if a server with the new version is unready for 30 s, restarts, has too few keys or fails too many
-//! reads, if verification fails, or if the deadline passes.
+//! reads. It also fails if verification fails or the deadline passes.
 //!
 //! A failed version is retried only when the spec changes and names that version, so a rollout must not fail on weak
 //! evidence. A server that is terminating, was already unready, or does not respond therefore does not fail the
 //! rollout. Such a server delays the rollout until the server returns, and meanwhile a newer version may supersede the
 //! rollout.
 //!
-//! The `assignment` module turns a decision into the desired state of owned servers. Older servers need switch requests
-//! instead, also when they are new and would start with the announced version.
+//! The `assignment` module converts a decision to the desired state of each server that accepts assignments. Servers
+//! from older releases need switch requests instead. This includes servers that are still starting, which would
+//! otherwise load the announced version.
 
 mod assignment;
 
@@ -33,7 +34,8 @@ use super::observed::{Server, latest_announcement};
 
 pub(crate) use assignment::{initial_assignment, next_assignment};
 
-/// Poll interval while something changes. A poll costs one request per server and none to the Kubernetes API.
+/// Poll interval while the servers' state is changing. A poll sends one request to each server. It does not call the
+/// Kubernetes API.
 pub(crate) const ACTIVE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// Poll interval while nothing changes.
 pub(crate) const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(20);
@@ -172,8 +174,8 @@ fn start(inputs: &RolloutInputs<'_>, version: &str, from: &str) -> RolloutStatus
     }
 }
 
-/// Returns the decision when no rollout is running. Servers with the wrong dataset version are switched to the current
-/// version. So are starting servers that are about to load the wrong version.
+/// Decides what to do when no rollout is running. A server is switched to the current dataset version if it serves
+/// another version, or is about to load one at startup.
 fn steady_state(inputs: &RolloutInputs<'_>, decision: Decision) -> Decision {
     let Some(version) = decision.serving.clone() else { return decision };
     let is_bad = |version: &str| decision.bad.iter().any(|it| it.version == version);
@@ -329,14 +331,17 @@ fn switch_targets<'a>(inputs: &RolloutInputs<'a>, rollout: &RolloutStatus) -> Ve
     }
 }
 
-/// Returns the servers that must have prepared or switched to the version before this phase ends.
+/// Returns the servers that the current phase waits for.
+///
+/// In the `Preparing` phase, these servers must prepare the new version. In later phases, they must switch to it.
 fn awaited<'a>(inputs: &RolloutInputs<'a>, rollout: &RolloutStatus) -> Vec<&'a Server> {
     if rollout.phase == Phase::Preparing { canaries(inputs) } else { switch_targets(inputs, rollout) }
 }
 
-/// Returns the server's baseline, which is its recorded state before the switch. Returns `None` if the server has no
-/// baseline, was unready in it, or is terminating now. The failures of such a server cannot be attributed to the new
-/// version.
+/// Returns the server's baseline, which is its recorded state before the version switch.
+///
+/// Returns `None` if the server has no baseline, was unready before the switch, or is terminating now. The failures of
+/// such a server cannot be attributed to the new version.
 fn valid_baseline<'a>(rollout: &'a RolloutStatus, server: &Server) -> Option<&'a Baseline> {
     rollout.before.get(&server.pod).filter(|before| before.ready && !server.terminating)
 }

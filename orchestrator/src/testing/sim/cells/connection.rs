@@ -43,7 +43,7 @@ impl Connection {
         self.cell.call(self.caller, Duration::ZERO, serve).boxed()
     }
 
-    /// Makes a call that advances a move. The call may trigger a prepared fault (a `Trap`), or arrive late.
+    /// Makes the call for one step of a tenant move. The call may arrive late or trigger an injected fault (a `Trap`).
     fn step<T, F>(&self, call: Call, serve: impl FnOnce(Arc<Services>) -> F + Send + 'static) -> Reply<'_, T>
     where
         T: Send + 'static,

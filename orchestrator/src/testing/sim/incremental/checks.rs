@@ -43,7 +43,8 @@ impl Bucket {
         contents.check_alerts(step, corpus);
     }
 
-    /// Returns whether the state describes exactly the existing files, and needs no more merges or index jobs.
+    /// Returns whether the corpus has converged. The state must list exactly the files that exist, and no compaction or
+    /// index job may remain.
     pub(in crate::testing::sim) fn has_converged(&self, state: &State) -> bool {
         let contents = lock(&self.0);
         let Some((id, corpus)) = find_corpus(state) else { return false };

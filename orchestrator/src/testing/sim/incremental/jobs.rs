@@ -8,7 +8,8 @@ use super::{Bucket, Contents, File, find_corpus, is_match};
 use crate::testing::sim::{lock, worker::JobContext};
 
 impl Bucket {
-    /// Returns a worker's messages for a job in this corpus, or `None` for any other job.
+    /// Simulates a job and returns the messages that the worker would send. Returns `None` if the job belongs to
+    /// another corpus.
     pub(in crate::testing::sim) fn work(
         &self,
         state: &State,

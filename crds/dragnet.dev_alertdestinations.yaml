@@ -76,7 +76,7 @@ spec:
                 description: 'Findings that cause an alert. A finding must match every field that is set. Default: all findings.'
                 properties:
                   corpora:
-                    description: Names of corpora, any of which may match.
+                    description: Names of corpora. A finding must come from one of these corpora.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -85,7 +85,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   minSeverity:
-                    description: Lowest severity, which is read from the rule's metadata.
+                    description: Minimum severity that causes an alert. A finding's severity comes from its rule's metadata.
                     enum:
                     - informational
                     - low
@@ -96,7 +96,7 @@ spec:
                     nullable: true
                     type: string
                   rules:
-                    description: Glob patterns of rule names, such as `ransom_*`, any of which may match.
+                    description: Glob patterns of rule names, such as `ransom_*`. A finding's rule must match one of the patterns.
                     items:
                       maxLength: 128
                       minLength: 1
@@ -105,7 +105,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   rulesets:
-                    description: Names of rulesets, any of which may match.
+                    description: Names of rulesets. A finding must come from one of these rulesets.
                     items:
                       maxLength: 63
                       minLength: 1
@@ -114,7 +114,7 @@ spec:
                     type: array
                     x-kubernetes-list-type: set
                   tags:
-                    description: Rule tags, any of which may match.
+                    description: Rule tags. A finding's rule must have at least one of these tags.
                     items:
                       maxLength: 128
                       minLength: 1
@@ -124,7 +124,9 @@ spec:
                     x-kubernetes-list-type: set
                 type: object
               format:
-                description: Format of the alerts. `json`, `ocsf` and `ecs` are webhooks that are signed as Standard Webhooks specifies.
+                description: |-
+                  Format of the alerts. `json`, `ocsf` and `ecs` are sent as webhooks, and are signed according to the Standard
+                  Webhooks specification.
                 enum:
                 - json
                 - ocsf
@@ -138,8 +140,8 @@ spec:
                 type: boolean
               maxPerRulePerHour:
                 description: |-
-                  Maximum number of alerts per rule and hour, or 0 for no limit. A later notice reports how many were held back.
-                  Default: 10 for Slack, and otherwise 0.
+                  Maximum number of alerts that each rule may send per hour, or 0 for no limit. Alerts over the limit are not
+                  sent, and a later notice reports how many were suppressed. Default: 10 for Slack, and otherwise 0.
                 format: int32
                 nullable: true
                 type: integer
@@ -176,7 +178,9 @@ spec:
                     type: string
                   name:
                     default: dragnet-alerts
-                    description: Name of the Secret. The operator needs permission to read it; see the chart's value `rbac.userSecrets`.
+                    description: |-
+                      Name of the Secret. The operator needs permission to read the Secret; see the Helm chart's value
+                      `rbac.userSecrets`.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -184,7 +188,7 @@ spec:
                 - key
                 type: object
               siteRef:
-                description: Site that sends the alerts, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+                description: Site that sends the alerts, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
                 nullable: true
                 properties:
                   name:
@@ -206,7 +210,9 @@ spec:
                 description: Also sends an alert for each file that could not be scanned.
                 type: boolean
               url:
-                description: URL of the receiver. Everyone who can view this resource can read it, so use `urlFrom` if it contains a secret.
+                description: |-
+                  URL of the receiver. If the URL contains a secret, use `urlFrom` instead: this field is visible to everyone who
+                  can view the resource.
                 maxLength: 2048
                 nullable: true
                 type: string
@@ -224,7 +230,9 @@ spec:
                     type: string
                   name:
                     default: dragnet-alerts
-                    description: Name of the Secret. The operator needs permission to read it; see the chart's value `rbac.userSecrets`.
+                    description: |-
+                      Name of the Secret. The operator needs permission to read the Secret; see the Helm chart's value
+                      `rbac.userSecrets`.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -232,7 +240,9 @@ spec:
                 - key
                 type: object
               webUrl:
-                description: 'URL of the web UI to which alerts link. Default: that of `spec.web` of the Orchestrator or Site.'
+                description: |-
+                  Base URL of the web UI, for the links in alerts. Default: the URL of the web server in `spec.web` of the
+                  Orchestrator or Site.
                 maxLength: 300
                 nullable: true
                 type: string
@@ -335,7 +345,9 @@ spec:
                     type: integer
                   uncountedResults:
                     default: 0
-                    description: Number of scan results that the leader has not read yet. Their alerts are not included in `due` and `pending`.
+                    description: |-
+                      Number of scan results that the orchestrator leader has not checked for alerts yet. Alerts from these results
+                      are not included in `due` and `pending`.
                     format: int64
                     type: integer
                 required:
@@ -346,7 +358,9 @@ spec:
                 - pending
                 type: object
               replayed:
-                description: Last value of the annotation `dragnet.dev/replay` for which all current findings were queued.
+                description: |-
+                  Last value of the `dragnet.dev/replay` annotation that the operator acted on. A replay queues alerts for all
+                  current findings.
                 nullable: true
                 type: string
               site:
@@ -354,7 +368,7 @@ spec:
                 nullable: true
                 type: string
               test:
-                description: Result of the last test that the annotation `dragnet.dev/test` requested.
+                description: Result of the last test alert. Set the annotation `dragnet.dev/test` to send a test alert.
                 nullable: true
                 properties:
                   delivered:
@@ -364,7 +378,7 @@ spec:
                     description: The receiver's response, or the error.
                     type: string
                   request:
-                    description: Value of the annotation.
+                    description: Value of the `dragnet.dev/test` annotation that requested the test.
                     type: string
                 required:
                 - delivered

@@ -59,10 +59,10 @@ spec:
             properties:
               access:
                 description: |-
-                  Client authentication mode: `strict` requires a client certificate (mTLS), `open` gives every client full access
-                  without TLS, and `both` accepts certificates but also gives clients without one full access. A change is applied
-                  as a rolling update. Default: the chart's `access` value (`strict`) for a new cluster, and `open` for a cluster
-                  created before this field existed.
+                  Client authentication mode. `strict` requires a client certificate (mTLS). `open` gives every client full access
+                  without TLS. `both` accepts certificates, but also gives full access to clients without a certificate. A change
+                  is applied as a rolling update. Default: the Helm chart's `access` value (`strict`) for a new cluster, and
+                  `open` for a cluster created before this field existed.
                 enum:
                 - open
                 - both
@@ -71,8 +71,8 @@ spec:
                 type: string
               allowedFeeds:
                 description: |-
-                  URLs at or below which the feeds of YaraRulesets are approved, such as `https://github.com/acme`. Other
-                  feeds wait for `dragnet feeds approve`.
+                  URL prefixes of trusted rule feeds, such as `https://github.com/acme`. A YaraRuleset's feed is approved
+                  automatically if the feed's URL is at or below one of these prefixes. Other feeds need `dragnet feeds approve`.
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -84,8 +84,8 @@ spec:
                   rule: self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))
               allowedQueues:
                 description: |-
-                  URLs at or below which a Corpus may choose its SQS queue. Workers read and delete its messages.
-                  Removing a URL does not change the corpora that already use it.
+                  URL prefixes of the SQS queues that a Corpus may use for change events. Workers read and delete the messages in
+                  these queues. Removing a prefix does not affect the corpora that already use it.
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -101,8 +101,8 @@ spec:
                 properties:
                   credentials:
                     description: |-
-                      Separate credentials for the backups, so that they survive the loss or compromise of the main storage. Default:
-                      the credentials of `storage`.
+                      Separate credentials for the backup location, so that the backups survive the loss or compromise of the main
+                      storage. Default: the credentials of `storage`.
                     nullable: true
                     properties:
                       allowHttp:
@@ -223,9 +223,9 @@ spec:
                 type: object
               forgetAfter:
                 description: |-
-                  Retention period of superseded ruleset versions, of the hunts and findings of retired rulesets, and of the
-                  records and findings of deleted files. Backups younger than this period can be restored in full.
-                  Default: keep everything.
+                  Retention period for obsolete data: superseded ruleset versions, the hunts and findings of retired rulesets, and
+                  the records and findings of deleted files. Backups younger than this period can be restored in full. Default:
+                  keep everything.
                 maxLength: 16
                 minLength: 2
                 nullable: true
@@ -311,8 +311,8 @@ spec:
                     type: string
                   serviceAccountName:
                     description: |-
-                      Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
-                      creates.
+                      Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
+                      creates a ServiceAccount.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -559,7 +559,7 @@ spec:
                     properties:
                       whenDeleted:
                         default: Retain
-                        description: Policy after the resource is deleted.
+                        description: Policy for the volumes when this resource is deleted.
                         enum:
                         - Retain
                         - Delete
@@ -602,7 +602,9 @@ spec:
                 nullable: true
                 properties:
                   ingress:
-                    description: 'An Ingress for the server. It also opens the server''s port to all sources in the NetworkPolicy. Default: none.'
+                    description: |-
+                      An Ingress for the web server. Setting this field also opens the server's port to all sources in the
+                      NetworkPolicy. Default: none.
                     nullable: true
                     properties:
                       annotations:
@@ -658,8 +660,8 @@ spec:
                         type: object
                       clientId:
                         description: |-
-                          ID of the client that is registered with the provider. Its redirect URL is the public URL followed by
-                          `/api/v1/auth/oidc/callback`.
+                          ID of the client that is registered with the provider. The client's redirect URL is the web server's public URL
+                          followed by `/api/v1/auth/oidc/callback`.
                         maxLength: 512
                         minLength: 1
                         type: string
@@ -813,8 +815,8 @@ spec:
                         type: string
                       serviceAccountName:
                         description: |-
-                          Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
-                          creates.
+                          Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
+                          creates a ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -905,8 +907,8 @@ spec:
                     type: object
                   publicUrl:
                     description: |-
-                      URL at which users reach the server, without a path. Default: derived from `ingress`, or without one
-                      `http://localhost:7680`, for `kubectl port-forward`.
+                      URL at which users reach the server, without a path. Default: derived from `ingress` if that field is set, and
+                      otherwise `http://localhost:7680`, which works with `kubectl port-forward`.
                     maxLength: 300
                     nullable: true
                     type: string
@@ -952,8 +954,8 @@ spec:
                     type: object
                   uploads:
                     description: |-
-                      Object storage for uploaded files. Each tenant's corpus `uploads` is at `url`/TENANT, which the workers must be
-                      able to read. Default: files can be scanned but not stored.
+                      Object storage for uploaded files. A tenant's files are stored under `url`/TENANT and form its corpus `uploads`.
+                      Workers must be able to read this location. Default: uploaded files can be scanned but not stored.
                     nullable: true
                     properties:
                       allowHttp:
@@ -1045,12 +1047,15 @@ spec:
                     type: string
                   signer:
                     description: |-
-                      Signer name for users' CertificateSigningRequests. If absent, users read a certificate from the Secret
-                      `dragnet-viewer`, `dragnet-analyst`, `dragnet-curator` or `dragnet-admin`, as far as RBAC permits.
+                      Signer name that users put in a CertificateSigningRequest to obtain a client certificate. If this field is
+                      absent, users instead read a certificate from the Secret `dragnet-viewer`, `dragnet-analyst`, `dragnet-curator`
+                      or `dragnet-admin`. RBAC controls who may read each Secret.
                     nullable: true
                     type: string
                   wanted:
-                    description: Last value of `spec.access`, or the default chosen at creation. It applies while `spec.access` is unset.
+                    description: |-
+                      Target authentication mode: the last value of `spec.access`, or the default chosen at creation. It stays in
+                      effect if `spec.access` is removed.
                     enum:
                     - open
                     - both
@@ -1061,7 +1066,9 @@ spec:
                 - wanted
                 type: object
               adopted:
-                description: Whether the cluster was adopted from retained volumes. If so, `bootstrap` was ignored.
+                description: |-
+                  Whether the operator found an existing cluster on retained volumes and reused it. If so, `bootstrap` was
+                  ignored.
                 type: boolean
               architecture:
                 description: |-
@@ -1102,7 +1109,7 @@ spec:
                     nullable: true
                     type: string
                   error:
-                    description: Error of the last attempt, if it failed.
+                    description: Error of the last backup attempt, if that attempt failed.
                     nullable: true
                     type: string
                   kept:
@@ -1117,8 +1124,8 @@ spec:
                     type: integer
                   lastTime:
                     description: |-
-                      Time up to which the newest backup is current. The backup itself may be older, because an unchanged state is not
-                      written again.
+                      Latest time at which the newest backup was known to match the cluster's state. The backup itself may be older,
+                      because no new backup is written while the state is unchanged.
                     format: date-time
                     type: string
                   lastUrl:
@@ -1128,8 +1135,8 @@ spec:
                 type: object
               clusterId:
                 description: |-
-                  ID of the Raft cluster. It is recorded before bootstrap, so that the cluster is bootstrapped only once. The
-                  cluster exists once `founded` is true.
+                  ID of the Raft cluster. The operator records the ID before bootstrapping, so that a retry cannot create a second
+                  cluster. The cluster exists once `founded` is true.
                 nullable: true
                 type: string
               conditions:
@@ -1229,8 +1236,8 @@ spec:
                 type: integer
               recoveredFrom:
                 description: |-
-                  Recovery request that was completed, recorded so that it runs only once. This field is cleared when the
-                  `dragnet.dev/recover-from` annotation is removed.
+                  Last completed recovery request. The operator records the request so as not to run the same recovery twice. This
+                  field is cleared when the `dragnet.dev/recover-from` annotation is removed.
                 nullable: true
                 type: string
               recovery:
@@ -1243,7 +1250,7 @@ spec:
                     description: Backup that was selected.
                     type: string
                   from:
-                    description: Recovery request, as it was given.
+                    description: Value of the `dragnet.dev/recover-from` annotation that started the recovery.
                     type: string
                   lostClusterId:
                     description: ID of the cluster that was lost.
@@ -1263,14 +1270,14 @@ spec:
                 properties:
                   aside:
                     description: |-
-                      Whether the update is exempt from the `upgradesAtATime` limit, because a change to this resource's spec caused
-                      the update, or because members were already missing.
+                      Whether this rolling update is exempt from `upgradesAtATime`, the limit on concurrent updates. An update is
+                      exempt if a change to this resource's spec caused it, or if members were already missing.
                     type: boolean
                   staged:
                     default: false
                     description: |-
-                      Whether the update was caused by an operator upgrade and waits until the updates of other clusters have
-                      finished.
+                      Whether this rolling update is queued behind the updates of other clusters. Only updates caused by an operator
+                      upgrade are queued.
                     type: boolean
                   template:
                     description: Digest of the target pod template.
@@ -1299,8 +1306,8 @@ spec:
                 type: integer
               webUrl:
                 description: |-
-                  URL of the web UI to which the members' alerts link by default, from `web.publicUrl` or `web.ingress` of this
-                  resource or its Site.
+                  Default base URL for the web UI links in alerts. It comes from `web.publicUrl` or `web.ingress` of this resource
+                  or its Site.
                 nullable: true
                 type: string
             type: object

@@ -54,8 +54,8 @@ spec:
             properties:
               allowedFeeds:
                 description: |-
-                  URLs at or below which the feeds of all tenants are approved, such as `https://github.com/acme`. Other
-                  feeds wait for `dragnet feeds approve`.
+                  URL prefixes of trusted rule feeds, such as `https://github.com/acme`. Any tenant's feed is approved
+                  automatically if the feed's URL is at or below one of these prefixes. Other feeds need `dragnet feeds approve`.
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -67,8 +67,8 @@ spec:
                   rule: self.all(item, item.matches('^https?://[^/?#@ ]+(/[^?# ]*)?$'))
               allowedQueues:
                 description: |-
-                  URLs at or below which a Corpus of any tenant may choose its SQS queue. A tenant with `allowedPrefixes`
-                  also needs an administrator to set the queue once with `dragnet corpus set`.
+                  URL prefixes of the SQS queues that any tenant's Corpus may use for change events. For a tenant with
+                  `allowedPrefixes`, an administrator must also set the queue once with `dragnet corpus set`.
                 items:
                   maxLength: 1024
                   minLength: 1
@@ -94,7 +94,9 @@ spec:
                         rule: self.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
                     spare:
                       default: false
-                      description: Reserves the cell for a single tenant, which is pinned to it or exceeds `isolateAboveFiles`.
+                      description: |-
+                        Reserves the cell for a single tenant. The cell stays empty until a tenant is pinned to it or exceeds
+                        `isolateAboveFiles`.
                       type: boolean
                   required:
                   - name
@@ -112,7 +114,7 @@ spec:
                   pods: {}
                   replicas: 2
                   resources: {}
-                description: The controller, which joins cells to the site and carries out moves.
+                description: The site controller, which adds cells to the site and moves tenants between cells.
                 properties:
                   pods:
                     default: {}
@@ -180,8 +182,8 @@ spec:
                         type: string
                       serviceAccountName:
                         description: |-
-                          Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
-                          creates.
+                          Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
+                          creates a ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -333,7 +335,7 @@ spec:
                   rule: self.matches('^([0-9]{1,6}h)?([0-9]{1,6}m)?([0-9]{1,6}s)?$')
               paused:
                 default: false
-                description: Suspends reconciliation. Pods keep running, and moves continue.
+                description: Suspends reconciliation. Pods keep running, and tenant moves between cells continue.
                 type: boolean
               router:
                 default:
@@ -408,8 +410,8 @@ spec:
                         type: string
                       serviceAccountName:
                         description: |-
-                          Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
-                          creates.
+                          Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
+                          creates a ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -538,8 +540,8 @@ spec:
                 type: object
               storage:
                 description: |-
-                  Object storage for the placement of tenants and the progress of moves. It must be outside the storage of
-                  every cell.
+                  Object storage in which the site records each tenant's cell and the progress of moves between cells. This
+                  location must be outside the storage of every cell.
                 properties:
                   allowHttp:
                     description: Allows an unencrypted `http://` endpoint.
@@ -607,14 +609,17 @@ spec:
                 - message: 'storage.url cannot change: the site would lose the placement of its tenants'
                   rule: self.url == oldSelf.url
               tenants:
-                description: Namespaces whose Corpora, YaraRulesets and AlertDestinations may name this Site in `siteRef`. Each is one tenant.
+                description: |-
+                  Namespaces whose Corpora, YaraRulesets and AlertDestinations may name this Site in `siteRef`. Each namespace is
+                  one tenant.
                 items:
                   description: A tenant of a site.
                   properties:
                     allowedPrefixes:
                       description: |-
-                        URLs below which the tenant's corpora must be, such as `s3://samples/red`. Required, because the workers of a
-                        cell can read the files of all its tenants.
+                        URL prefixes that the tenant's corpora may use, such as `s3://samples/red`. This field is required. A cell's
+                        workers can read the files of every tenant in the cell, so an unrestricted tenant could scan another tenant's
+                        files.
                       items:
                         maxLength: 1024
                         minLength: 1
@@ -631,8 +636,8 @@ spec:
                         rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
                     pin:
                       description: |-
-                        Cell to which the tenant moves and in which it stays. Default: the site chooses, and `kubectl dragnet tenant
-                        move` can move the tenant.
+                        Cell to pin the tenant to. The tenant moves there if necessary, and stays there. Default: the site chooses a
+                        cell, and `kubectl dragnet tenant move` can move the tenant.
                       maxLength: 39
                       minLength: 1
                       nullable: true
@@ -651,7 +656,9 @@ spec:
                 nullable: true
                 properties:
                   ingress:
-                    description: 'An Ingress for the server. It also opens the server''s port to all sources in the NetworkPolicy. Default: none.'
+                    description: |-
+                      An Ingress for the web server. Setting this field also opens the server's port to all sources in the
+                      NetworkPolicy. Default: none.
                     nullable: true
                     properties:
                       annotations:
@@ -707,8 +714,8 @@ spec:
                         type: object
                       clientId:
                         description: |-
-                          ID of the client that is registered with the provider. Its redirect URL is the public URL followed by
-                          `/api/v1/auth/oidc/callback`.
+                          ID of the client that is registered with the provider. The client's redirect URL is the web server's public URL
+                          followed by `/api/v1/auth/oidc/callback`.
                         maxLength: 512
                         minLength: 1
                         type: string
@@ -862,8 +869,8 @@ spec:
                         type: string
                       serviceAccountName:
                         description: |-
-                          Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
-                          creates.
+                          Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
+                          creates a ServiceAccount.
                         maxLength: 253
                         minLength: 1
                         nullable: true
@@ -954,8 +961,8 @@ spec:
                     type: object
                   publicUrl:
                     description: |-
-                      URL at which users reach the server, without a path. Default: derived from `ingress`, or without one
-                      `http://localhost:7680`, for `kubectl port-forward`.
+                      URL at which users reach the server, without a path. Default: derived from `ingress` if that field is set, and
+                      otherwise `http://localhost:7680`, which works with `kubectl port-forward`.
                     maxLength: 300
                     nullable: true
                     type: string
@@ -1001,8 +1008,8 @@ spec:
                     type: object
                   uploads:
                     description: |-
-                      Object storage for uploaded files. Each tenant's corpus `uploads` is at `url`/TENANT, which the workers must be
-                      able to read. Default: files can be scanned but not stored.
+                      Object storage for uploaded files. A tenant's files are stored under `url`/TENANT and form its corpus `uploads`.
+                      Workers must be able to read this location. Default: uploaded files can be scanned but not stored.
                     nullable: true
                     properties:
                       allowHttp:
@@ -1155,7 +1162,7 @@ spec:
                 type: integer
               openMoves:
                 default: 0
-                description: Number of moves that have not ended.
+                description: Number of tenant moves in progress.
                 format: int32
                 type: integer
               placedTenants:
@@ -1164,7 +1171,7 @@ spec:
                 format: int32
                 type: integer
               readyCells:
-                description: Cells that respond and all cells, such as `2/3`.
+                description: 'Number of cells that respond, out of all cells: `2/3`.'
                 nullable: true
                 type: string
               readyControllers:
@@ -1186,14 +1193,16 @@ spec:
                 nullable: true
                 type: string
               tenants:
-                description: Up to 1000 placed tenants, those of the spec first. The last known list is kept while the router is unreachable.
+                description: |-
+                  Tenants that are placed in a cell, up to 1000. Tenants in `spec.tenants` are listed first. The last known list
+                  is kept while the router is unreachable.
                 items:
                   properties:
                     cell:
                       description: Cell that serves the tenant.
                       type: string
                     move:
-                      description: The tenant's move, if one is open.
+                      description: The tenant's move to another cell, if one is in progress.
                       nullable: true
                       properties:
                         error:
@@ -1214,7 +1223,9 @@ spec:
                       description: Name of the tenant.
                       type: string
                     pinnedBySpec:
-                      description: Whether the pin comes from the spec. Such a pin is removed when the spec no longer has it.
+                      description: |-
+                        Whether `pinnedTo` comes from this tenant's `pin` in the spec. If so, removing `pin` from the spec unpins the
+                        tenant.
                       type: boolean
                     pinnedTo:
                       description: Cell to which the tenant is pinned.

@@ -102,9 +102,9 @@ spec:
                     type: string
                   credentialsSecret:
                     description: |-
-                      Secret with the keys `url`, `password` (or a token) and optionally `username`. The credentials are used only if
-                      the feed's URL is at or below that `url`. The operator needs permission to read the Secret; see the chart's
-                      value `rbac.userSecrets`.
+                      Secret with the feed's credentials. Its keys are `url`, `password` (which may hold a token) and optionally
+                      `username`. The credentials are used only if the feed's URL is at or below the Secret's `url`. The operator
+                      needs permission to read the Secret; see the Helm chart's value `rbac.userSecrets`.
                     nullable: true
                     properties:
                       name:
@@ -153,14 +153,18 @@ spec:
                     - message: feed.interval must be between 10s and 720h
                       rule: duration(self) >= duration('10s') && duration(self) <= duration('720h')
                   knownGood:
-                    description: Corpus of harmless files. An update is held if its new rules match any of them.
+                    description: |-
+                      Corpus of harmless files, used to detect false positives. If an update's new rules match any of these files, the
+                      update is held until a user accepts it.
                     maxLength: 63
                     minLength: 1
                     nullable: true
                     type: string
                   maxLossPercent:
                     default: 50
-                    description: Percentage of the rules that an update may remove. An update that removes more is held.
+                    description: |-
+                      Maximum percentage of the rules that an update may remove. An update that removes more is held until a user
+                      accepts it.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -206,7 +210,7 @@ spec:
                 - urgent
                 type: string
               siteRef:
-                description: Site that manages this ruleset, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+                description: Site that manages this ruleset, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
                 nullable: true
                 properties:
                   name:
@@ -324,7 +328,7 @@ spec:
             nullable: true
             properties:
               archives:
-                description: Totals of the corpora that open archives. Absent if none does.
+                description: Results of scanning inside archives, summed over all corpora. Absent if no corpus has archive scanning enabled.
                 nullable: true
                 properties:
                   expandedBytes:
@@ -336,7 +340,9 @@ spec:
                     format: int64
                     type: integer
                   incomplete:
-                    description: Number of archives that were not fully scanned. Those without a finding also count as `excepted`.
+                    description: |-
+                      Number of archives that were not fully scanned. If such an archive has no finding, it is also counted in
+                      `excepted`.
                     format: int64
                     type: integer
                   members:
@@ -347,7 +353,7 @@ spec:
                     additionalProperties:
                       format: int64
                       type: integer
-                    description: Number of incomplete archives for each reason, such as `encrypted`. An archive may have several.
+                    description: Number of incomplete archives for each reason, such as `encrypted`. One archive may count under several reasons.
                     type: object
                 required:
                 - expandedBytes
@@ -401,7 +407,7 @@ spec:
                 items:
                   properties:
                     archives:
-                      description: Absent if the corpus does not open archives.
+                      description: Results of scanning inside archives. Absent if the corpus has archive scanning disabled.
                       nullable: true
                       properties:
                         expandedBytes:
@@ -413,7 +419,9 @@ spec:
                           format: int64
                           type: integer
                         incomplete:
-                          description: Number of archives that were not fully scanned. Those without a finding also count as `excepted`.
+                          description: |-
+                            Number of archives that were not fully scanned. If such an archive has no finding, it is also counted in
+                            `excepted`.
                           format: int64
                           type: integer
                         members:
@@ -424,7 +432,7 @@ spec:
                           additionalProperties:
                             format: int64
                             type: integer
-                          description: Number of incomplete archives for each reason, such as `encrypted`. An archive may have several.
+                          description: Number of incomplete archives for each reason, such as `encrypted`. One archive may count under several reasons.
                           type: object
                       required:
                       - expandedBytes
@@ -498,19 +506,21 @@ spec:
                   allowed:
                     default: false
                     description: |-
-                      Whether `spec.allowedFeeds` of the Orchestrator or Site covers the feed. If it stops doing so, the approval is
-                      withdrawn.
+                      Whether `spec.allowedFeeds` of the Orchestrator or Site allows the feed's URL. Removing the URL from that list
+                      withdraws the feed's approval.
                     type: boolean
                   approved:
                     default: false
-                    description: Whether the feed is approved. Until then, its source is not contacted.
+                    description: Whether the feed is approved. The source of an unapproved feed is not contacted.
                     type: boolean
                   blockedRevision:
-                    description: Newer revision that was held or rejected. The condition `Degraded` gives the reason.
+                    description: |-
+                      Newer revision of the feed that was rejected or is waiting for a user to accept it. The condition `Degraded`
+                      gives the reason.
                     nullable: true
                     type: string
                   revision:
-                    description: Commit, or SHA-256 of the download, that was last applied.
+                    description: 'Last applied revision: a commit ID for a git repository, or the SHA-256 of the file for a URL.'
                     nullable: true
                     type: string
                 type: object
@@ -589,7 +599,7 @@ spec:
                 maxItems: 100
                 type: array
               version:
-                description: Active version.
+                description: Number of the ruleset's active version.
                 format: int64
                 nullable: true
                 type: integer

@@ -134,9 +134,9 @@ spec:
                       rule: duration(self) >= duration('10s') && duration(self) <= duration('168h')
                   keep:
                     description: |-
-                      Number of newest versions to keep in object storage after a build. The announced, pinned, served and previous
-                      versions are also kept, as is every version that this resource names. Default: keep all. Do not set this field
-                      if other resources serve the same versions.
+                      Number of newest dataset versions to keep in object storage after a build. Default: keep all. An older version
+                      is also kept if it is announced, pinned, served, the previous version, or named in this resource. Do not set
+                      this field if other resources serve the same versions.
                     format: int32
                     nullable: true
                     type: integer
@@ -236,7 +236,7 @@ spec:
                 format: int32
                 type: integer
                 x-kubernetes-validations:
-                - message: 'keep must be between 2 and 100: the previous version is needed for going back to it'
+                - message: 'keep must be between 2 and 100: the previous version is needed for a rollback'
                   rule: self >= 2 && self <= 100
               maxAge:
                 description: |-
@@ -322,8 +322,8 @@ spec:
                     type: string
                   serviceAccountName:
                     description: |-
-                      Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
-                      creates.
+                      Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
+                      creates a ServiceAccount.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -477,8 +477,8 @@ spec:
                   deadline:
                     default: 30m
                     description: |-
-                      Time that servers may take to download and open the version before the rollout stops. The deadline is suspended
-                      while a server does not respond or its pod is terminating.
+                      Time limit for the servers to download and open the new version. The rollout stops if the limit is exceeded. The
+                      limit is suspended while a server does not respond or its pod is terminating.
                     maxLength: 16
                     minLength: 2
                     type: string
@@ -507,7 +507,7 @@ spec:
                       rule: self >= 0 && self <= 100
                   wait:
                     default: 1m
-                    description: Time for which the canaries serve the version before the other servers switch.
+                    description: Time for which the canary servers serve the new version before the other servers switch.
                     maxLength: 16
                     minLength: 2
                     type: string
@@ -661,7 +661,9 @@ spec:
                   rule: '!has(self.partitioned) || !self.partitioned || !has(self.onDuplicate) || self.onDuplicate == ''error'''
               version:
                 default: latest
-                description: 'Version to serve: `latest`, or a version name, which pins that version and overrides a pin in storage.'
+                description: |-
+                  Dataset version to serve: `latest` or a version name. A name pins the servers to that version, even if a
+                  different version is pinned in object storage.
                 maxLength: 128
                 minLength: 1
                 type: string
@@ -670,8 +672,8 @@ spec:
                   rule: self == 'latest' || self.matches('^[0-9]{6,10}-[0-9a-f]{8}$')
               versions:
                 description: |-
-                  Object storage location of the versions. The operator builds versions from the input in `source`, or you build
-                  them elsewhere with `dragnet dataset build`.
+                  Object storage location of the dataset's versions. The operator builds versions from the input in `source`.
+                  Alternatively, build them yourself with `dragnet dataset build`.
                 properties:
                   allowHttp:
                     description: Allows an unencrypted `http://` endpoint.
@@ -754,7 +756,7 @@ spec:
                     properties:
                       whenDeleted:
                         default: Retain
-                        description: Policy after the resource is deleted.
+                        description: Policy for the volumes when this resource is deleted.
                         enum:
                         - Retain
                         - Delete
@@ -813,9 +815,11 @@ spec:
                 nullable: true
                 type: string
               badVersions:
-                description: Versions whose rollout was stopped or rolled back, newest first. They are never selected automatically again.
+                description: |-
+                  Versions whose rollout was stopped or rolled back, newest first. The operator never selects them again
+                  automatically.
                 items:
-                  description: A version that is excluded from automatic selection.
+                  description: A dataset version whose rollout failed. The operator does not select it again automatically.
                   properties:
                     message:
                       default: ''
@@ -865,8 +869,8 @@ spec:
                     type: string
                   rolledBack:
                     description: |-
-                      Version that was built from the same files and then rolled back. The build was skipped so that this version's
-                      data does not return.
+                      Name of an earlier version that was built from the same source files and then rolled back. If this field is set,
+                      the build was skipped to avoid publishing the same bad data again.
                     nullable: true
                     type: string
                   shardsDone:
@@ -1007,8 +1011,8 @@ spec:
                 properties:
                   absent:
                     description: |-
-                      Servers that do not respond or whose pods are terminating. The rollout waits for them, and the deadline restarts
-                      when they return.
+                      Servers that do not respond or whose pods are terminating. The rollout waits for these servers.
+                      `rollout.deadline` starts again when they return.
                     items:
                       type: string
                     maxItems: 1024
@@ -1027,7 +1031,7 @@ spec:
                           type: integer
                         ready:
                           default: false
-                          description: Whether the server was ready. Failures of a server that was already unready do not count against the version.
+                          description: Whether the server was ready before the rollout. If it was not, its failures are not blamed on the new version.
                           type: boolean
                         requests:
                           default: 0
@@ -1061,8 +1065,8 @@ spec:
                     additionalProperties:
                       type: string
                     description: |-
-                      Time since which each server with the new version has been unready, by pod name. The rollout fails if a server
-                      stays unready for too long.
+                      Servers that have the new version but are not ready. Maps each pod name to the time at which the server became
+                      unready. The rollout fails if a server stays unready for too long.
                     type: object
                   version:
                     type: string
@@ -1081,7 +1085,7 @@ spec:
                 nullable: true
                 type: string
               staleTime:
-                description: Time from which the served version is stale. See `spec.maxAge`.
+                description: Time at which the served version becomes stale. See `spec.maxAge`.
                 nullable: true
                 type: string
               targetVersion:

@@ -56,8 +56,8 @@ spec:
             properties:
               adaptiveListing:
                 description: |-
-                  Whether the time between listings grows with their cost. `listingInterval` is then the minimum. Default: true if
-                  `listingInterval` has its default value.
+                  Whether to wait longer between listings when listings are expensive. `listingInterval` is then the minimum wait.
+                  Default: true if `listingInterval` has its default value.
                 nullable: true
                 type: boolean
               archives:
@@ -101,8 +101,9 @@ spec:
                 type: boolean
               datasets:
                 description: |-
-                  BatchDatasets in which files are looked up, from this namespace or, with `siteRef`, the Site's. If several
-                  datasets contain a file, rules see the values from the dataset that is listed first.
+                  Names of the BatchDatasets in which scanned files are looked up. The datasets must be in this namespace, or in
+                  the Site's namespace if `siteRef` is set. If several datasets contain a file, rules see the values from the
+                  first such dataset in this list.
                 items:
                   maxLength: 63
                   minLength: 1
@@ -115,7 +116,7 @@ spec:
                 nullable: true
                 properties:
                   queueUrl:
-                    description: URL of the SQS queue. `spec.allowedQueues` of the Orchestrator or Site must cover it.
+                    description: URL of the SQS queue. It must be at or below a URL in `spec.allowedQueues` of the Orchestrator or Site.
                     maxLength: 1024
                     nullable: true
                     type: string
@@ -135,7 +136,7 @@ spec:
                 - message: events.queueUrl is required with the source SQS, and not allowed with others
                   rule: has(self.queueUrl) == (self.source == 'SQS')
               exclude:
-                description: Glob patterns of the files to skip, relative to the URL. They take precedence over `include`.
+                description: Glob patterns of the files to skip, relative to the URL. These patterns take precedence over `include`.
                 items:
                   maxLength: 256
                   minLength: 1
@@ -204,7 +205,7 @@ spec:
                 description: Suspends reconciliation. Listings and scans continue.
                 type: boolean
               siteRef:
-                description: Site that manages this corpus, instead of an Orchestrator. Its `spec.tenants` must list this namespace.
+                description: Site that manages this corpus, instead of an Orchestrator. The Site's `spec.tenants` must list this namespace.
                 nullable: true
                 properties:
                   name:
@@ -301,7 +302,7 @@ spec:
                 nullable: true
                 type: integer
               missedByEvents:
-                description: Number of new files that only a listing found. Absent without `spec.events`.
+                description: Number of new files that a listing found but that no change event reported. Absent without `spec.events`.
                 format: int64
                 nullable: true
                 type: integer

@@ -55,8 +55,8 @@ spec:
             properties:
               archivePasswordsSecret:
                 description: |-
-                  Secret with a `passwords` key that lists passwords for encrypted archives, one per line. `infected` is always
-                  tried. Running pods pick up changes. Use the same Secret for all pools of an Orchestrator.
+                  Secret with a `passwords` key that lists passwords for encrypted archives, one per line. The password `infected`
+                  is always tried. Running pods pick up changes. Use the same Secret for all ScanWorkers of an Orchestrator.
                 nullable: true
                 properties:
                   name:
@@ -87,9 +87,7 @@ spec:
                     - message: autoscaling.maxStepDown must be between 1 and 10000
                       rule: self >= 1 && self <= 10000
                   maxStepUp:
-                    description: |-
-                      Maximum number of pods added in one step. Default: the current number of pods, which doubles the pool, and at
-                      least 4.
+                    description: 'Maximum number of pods added in one scaling step. Default: the current number of pods or 4, whichever is larger.'
                     format: int32
                     nullable: true
                     type: integer
@@ -99,8 +97,9 @@ spec:
                   minReplicas:
                     default: 0
                     description: |-
-                      Minimum number of pods. With 0, the pool scales to zero when no work is pending. Each corpus listing that
-                      becomes due starts a pod again, so set the `listingInterval` of corpora well above `stabilization`.
+                      Minimum number of pods. With 0, the pool scales to zero when no work is pending. A pod starts again whenever a
+                      corpus is due to be listed. To let the pool stay at zero, set each corpus's `listingInterval` well above
+                      `stabilization`.
                     format: int32
                     type: integer
                     x-kubernetes-validations:
@@ -142,30 +141,38 @@ spec:
                 - message: cores must be between 1 and 256
                   rule: self >= 1 && self <= 256
               darkReads:
-                description: Candidates that may replace some of `datasets`. Changing a percentage restarts no pod, and takes about a minute.
+                description: |-
+                  Dark reads, which test a replacement for an entry of `datasets` by also sending a percentage of its lookups to
+                  another BatchDataset. A changed percentage takes effect in about a minute, without restarting pods.
                 items:
-                  description: A candidate source for a dataset, and the share of lookups that use it.
+                  description: A possible replacement for a dataset, and the percentage of lookups that are sent to the replacement.
                   properties:
                     candidate:
-                      description: 'The candidate source: another BatchDataset in this namespace.'
+                      description: Name of the BatchDataset to test as a replacement for `dataset`. It must be in this namespace.
                       maxLength: 63
                       minLength: 1
                       type: string
                     compare:
                       default: 0.0
-                      description: Percentage of looked-up keys that are also read from the other source and compared in the background.
+                      description: |-
+                        Percentage of looked-up keys that are read from both `dataset` and `candidate`. The two values are compared in
+                        the background.
                       format: double
                       maximum: 100.0
                       minimum: 0.0
                       type: number
                     dataset:
-                      description: 'The current source: a BatchDataset that is listed in `datasets`. Corpora keep using this name.'
+                      description: |-
+                        Name of the BatchDataset that is currently in use. It must be listed in `datasets`. Corpora keep using this
+                        name.
                       maxLength: 63
                       minLength: 1
                       type: string
                     live:
                       default: 0.0
-                      description: Percentage of keys that the candidate answers. Its values reach rules and stay in findings.
+                      description: |-
+                        Percentage of keys that are served by `candidate` instead of `dataset`. For these keys, rules and findings use
+                        the values from `candidate`.
                       format: double
                       maximum: 100.0
                       minimum: 0.0
@@ -175,7 +182,7 @@ spec:
                   - dataset
                   type: object
                   x-kubernetes-validations:
-                  - message: a candidate in darkReads must be another BatchDataset than its dataset
+                  - message: a candidate in darkReads must differ from its dataset
                     rule: self.candidate != self.dataset
                 maxItems: 16
                 type: array
@@ -310,8 +317,8 @@ spec:
                     type: string
                   serviceAccountName:
                     description: |-
-                      Existing ServiceAccount to run as, for example one with a cloud IAM role. Default: one that the operator
-                      creates.
+                      Existing ServiceAccount for the pods to run as, for example to use a cloud IAM role. Default: the operator
+                      creates a ServiceAccount.
                     maxLength: 253
                     minLength: 1
                     nullable: true
@@ -576,7 +583,7 @@ spec:
                 format: int32
                 type: integer
               recommendedReplicas:
-                description: Number of pods that the backlog calls for, within the limits. Absent without `autoscaling`.
+                description: Number of pods needed for the backlog, limited by `minReplicas` and `maxReplicas`. Absent without `autoscaling`.
                 format: int32
                 nullable: true
                 type: integer

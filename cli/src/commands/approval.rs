@@ -159,7 +159,7 @@ async fn call<Request: Clone, Reply, Fut: Future<Output = Result<Response<Reply>
     });
     match response.await {
         Err(CallError::Rejected(status)) if status.code() == Code::Unimplemented => {
-            bail!("the leader runs a release without approvals; upgrade every orchestrator first")
+            bail!("the leader runs a release that does not support approvals; upgrade every orchestrator first")
         }
         response => Ok(require_all_cells(response?)?),
     }

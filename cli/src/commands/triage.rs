@@ -94,7 +94,7 @@ fn read_ids(mut input: impl BufRead) -> Result<Vec<FindingId>> {
             ids.push(parse_id(id).with_context(|| format!("line {number} of standard input"))?);
         }
         if ids.len() > MAX_TRIAGED_FINDINGS {
-            bail!("too many IDs; a tenant can have {} triaged findings", count(MAX_TRIAGED_FINDINGS as u64));
+            bail!("too many IDs; a tenant can have at most {} triaged findings", count(MAX_TRIAGED_FINDINGS as u64));
         }
     }
     Ok(ids)

@@ -42,8 +42,8 @@ pub struct Corpus {
     /// The status of segment merges. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub compaction: Compaction,
-    /// Tracks when deleted or changed files expire, for the segments that retention has examined. Added in log format
-    /// 11.
+    /// The expiry state of each segment's deleted and changed files. A segment has an entry once the retention task has
+    /// examined it. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) expiry: Arc<BTreeMap<SegmentOrdinal, Expiry>>,
     /// The status of key ranges and look-ups. Added in log format 11.

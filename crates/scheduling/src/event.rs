@@ -154,7 +154,7 @@ pub enum Rejection {
     NotPending,
     #[error("the lease is for a different kind of job")]
     WrongWork,
-    #[error("a corpus keeps its url; add another corpus for {url:?}")]
+    #[error("the URL of a corpus cannot be changed; add another corpus for {url:?}")]
     #[serde(rename = "UrlFixed")]
     UrlImmutable { url: String },
     #[error(
@@ -172,7 +172,7 @@ pub enum Rejection {
     /// yet active.
     #[error("tenant {tenant} {}", whereabouts(.moved_to.as_ref()))]
     NotHere { tenant: Tenant, moved_to: Option<Name> },
-    /// The request does not fit the tenancy's epoch or phase.
+    /// The request conflicts with the tenant's current state in this cell (its epoch or phase).
     #[error("{what}")]
     TenancyConflict { what: String },
     #[error("this cluster is not a cell of a site")]
@@ -188,15 +188,17 @@ pub enum Rejection {
         MAX_TRIAGE_TEXT_BYTES >> 20
     )]
     TriageFull,
-    #[error("a tenant can have {MAX_TOKENS} tokens, and a user {MAX_TOKENS_PER_OWNER}; revoke one first")]
+    #[error(
+        "a tenant can have at most {MAX_TOKENS} tokens, and a user at most {MAX_TOKENS_PER_OWNER}; revoke one first"
+    )]
     TooManyTokens,
     #[error("there is no such token")]
     UnknownToken,
     #[error("there is no such destination; `dragnet alerts list` shows them")]
     UnknownDestination,
-    #[error("a tenant can have {MAX_DESTINATIONS} destinations; remove one first")]
+    #[error("a tenant can have at most {MAX_DESTINATIONS} destinations; remove one first")]
     TooManyDestinations,
-    #[error("the destination was replaced, or its position has changed")]
+    #[error("the destination was replaced, or its delivery position has changed")]
     StaleProgress,
     #[error(
         "the replay does not fit into the tenant's outbox; narrow the destination's filter, or wait until pending \
@@ -205,7 +207,7 @@ pub enum Rejection {
     OutboxFull,
     #[error("there is no such feed; `dragnet feeds list` shows them")]
     UnknownFeed,
-    #[error("a tenant can have {MAX_FEEDS} feeds; remove one first")]
+    #[error("a tenant can have at most {MAX_FEEDS} feeds; remove one first")]
     TooManyFeeds,
     #[error("the feed changed during the poll or is not approved; poll it again")]
     StalePoll,

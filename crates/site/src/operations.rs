@@ -143,7 +143,9 @@ impl Site {
 
     async fn current_move(&self, placement: &Placement, tenant: &Tenant) -> Result<v1::TenantMove, Status> {
         let placed = placement.tenants.get(tenant).ok_or_else(|| no_such_tenant(tenant))?;
-        self.describe_move(tenant, placed).await.ok_or_else(|| Status::internal("the placement lacks the move"))
+        self.describe_move(tenant, placed)
+            .await
+            .ok_or_else(|| Status::internal("the move is missing from the site's tenant placement"))
     }
 
     async fn describe_move(&self, tenant: &Tenant, placed: &PlacedTenant) -> Option<v1::TenantMove> {

@@ -15,7 +15,9 @@ const STEP: u16 = 10;
 /// is true if the cluster already exists and cannot change its ports.
 pub(super) async fn check_free(first: u16, members: u16, others: &[u16], timeout: Duration, fixed: bool) -> Result<()> {
     if first.checked_add(members).is_none() {
-        bail!("port {first} leaves no room for {members} orchestrators; choose a lower one with --port");
+        bail!(
+            "port {first} is too high to be followed by the ports of {members} orchestrators; choose a lower one with --port"
+        );
     }
     let started = Instant::now();
     loop {

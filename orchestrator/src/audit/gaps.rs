@@ -62,8 +62,9 @@ impl GapDetector {
         Some(v1::AuditRecord { tenant, ..self.record(index, text, gap) })
     }
 
-    /// Returns a gap report for the records up to `through_index`, which may have been dropped before archiving began.
-    /// Returns `None` if the reader did not request any of these records.
+    /// Returns a notice that audit records may have been dropped before archiving began.
+    ///
+    /// The notice covers the log up to `through_index`. Returns `None` if the request excludes that range.
     pub(super) fn dropped(&self, through_index: u64) -> Option<v1::AuditRecord> {
         let text = format!("records up to log index {through_index} may have been dropped before archiving began");
         let gap = v1::AuditGap { after_index: self.after, through_index, records: 0, retryable: false };

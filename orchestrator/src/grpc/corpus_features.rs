@@ -82,7 +82,7 @@ fn authorize_queue(state: &State, caller: &Caller, key: &CorpusKey, queue: &Even
     }
     if state.corpora().any(|(_, other)| other.key != *key && other.spec.events.as_ref() == Some(queue)) {
         return Err(Status::failed_precondition(
-            "another corpus uses this queue, and each would delete the other's events; create a queue for each corpus",
+            "another corpus uses this queue, and the two would delete each other's events; create a queue for each corpus",
         ));
     }
     Ok(())

@@ -90,9 +90,12 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
     let own = caller.role().unwrap_or(Role::Admin);
     let role = if requested.is_empty() { Some(own) } else { requested.parse().ok() };
     let role = role.filter(|role| !role.is_program());
-    let role = role.ok_or_else(|| Status::invalid_argument("a token's role is viewer, analyst, curator or admin"))?;
+    let role =
+        role.ok_or_else(|| Status::invalid_argument("a token's role must be viewer, analyst, curator or admin"))?;
     if role > own {
-        return Err(Status::permission_denied(format!("your role is {own}, so you cannot create a token as {role}")));
+        return Err(Status::permission_denied(format!(
+            "your role is {own}, so you cannot create a token with the role {role}"
+        )));
     }
     Name::new(role.as_str()).map_err(|error| Status::internal(error.to_string()))
 }
@@ -125,7 +128,7 @@ fn about_token(action: AuditAction, tenant: &Tenant, digest: &Digest) -> AuditAc
 }
 
 fn parse_digest(bytes: &[u8]) -> Result<Digest, Status> {
-    Digest::try_from(bytes).map_err(|_| Status::invalid_argument("a token's SHA-256 has 32 bytes"))
+    Digest::try_from(bytes).map_err(|_| Status::invalid_argument("a token's SHA-256 must be 32 bytes long"))
 }
 
 fn to_wire(tenant: &Tenant, digest: &Digest, token: &Token) -> v1::ApiToken {

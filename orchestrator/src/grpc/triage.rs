@@ -72,7 +72,7 @@ impl triage_server::Triage for Service {
         if after == latest {
             return Ok(Response::new(stream::iter([Ok(header)]).boxed()));
         }
-        let busy = |_| Status::resource_exhausted("too many clients are reading triage; try again");
+        let busy = |_| Status::resource_exhausted("too many clients are reading triage states; try again");
         let permit = READ_PERMITS.try_acquire().map_err(busy)?;
         let read = move || (state.triage(&tenant).map(|triage| messages(triage, after, &header)), permit);
         let (messages, permit) = spawn_blocking(read).await.map_err(|error| Status::internal(error.to_string()))?;
@@ -100,7 +100,7 @@ fn parse_command(request: v1::SetTriageRequest, user: String) -> Result<SetTriag
         v1::TriageState::FalsePositive => TriageState::FalsePositive,
     };
     let (findings, []) = request.findings.as_chunks() else {
-        return Err(Status::invalid_argument("a finding ID has 16 bytes"));
+        return Err(Status::invalid_argument("a finding ID must be 16 bytes long"));
     };
     let findings = findings.iter().copied().map(u128::from_be_bytes).collect();
     let command = SetTriage { tenant: parse_tenant(&request.tenant)?, findings, state, note: request.note, user };

@@ -41,7 +41,7 @@ pub struct OutboxEntry {
     /// recent scans failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub previous: Vec<FindingsObject>,
-    /// The files to report as unscanned, sorted. Except in a replay, files that were already reported are left out.
+    /// The files to report as unscanned, sorted. A file is reported again only if the user replays alerts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unscanned: Vec<(FileOrdinal, Exception)>,
     /// The corpus's location. Paths in the manifest are relative to it. Empty if the entry has no unscanned files.

@@ -22,8 +22,8 @@ pub enum TenantObject {
     Findings(ScanAttempt),
     /// The list of rules that failed in a scan.
     ///
-    /// The list is copied only if the scan had findings. Its storage key includes the scan's lease ID, which the state
-    /// does not record for other scans.
+    /// The list is copied only if the scan had findings. Its storage key includes the scan's lease ID, and the state
+    /// records that ID only for scans with findings.
     RuleFailures(ScanAttempt),
     /// The catalog of a key range.
     Catalog(Digest),

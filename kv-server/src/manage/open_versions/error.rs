@@ -15,7 +15,7 @@ pub enum VersionError {
     Pinned { pin: VersionId },
     #[error("no good version is ready or announced; specify a version")]
     NothingReady,
-    #[error("no good local version to roll back to")]
+    #[error("there is no good local version to roll back to")]
     NoPreviousVersion,
     #[error(
         "this server's owner selects its version; change spec.version of the BatchDataset, or use `dragnet dataset \

@@ -173,19 +173,24 @@ fn build_show_get_verify_pin_and_rollback() {
 }
 
 /// Returns a process's peak memory in bytes, or `None` if it has exited.
+///
+/// Excludes mapped files, because the resident part of the executable varies with the build and the page cache.
 #[cfg(target_os = "linux")]
 fn peak(process: u32) -> Option<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?;
-    line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok().map(|kib| kib << 10)
+    let kib = |field: &str| {
+        let line = status.lines().find_map(|line| line.strip_prefix(field))?;
+        line.trim().strip_suffix(" kB")?.trim().parse::<u64>().ok()
+    };
+    Some(kib("VmHWM:")?.saturating_sub(kib("RssFile:")?) << 10)
 }
 
 #[cfg(target_os = "linux")]
 #[test]
 fn build_stays_within_its_memory_limit() {
     const MEMORY: u64 = 32 << 20;
-    /// Memory for the program, thread stacks, RocksDB and the allocator. Most of it is needed even for a single row.
-    const OVERHEAD: u64 = 48 << 20;
+    /// Memory for static data, thread stacks, RocksDB and the allocator. Most of it is needed even for a single row.
+    const OVERHEAD: u64 = 20 << 20;
     let fixture = Fixture::new();
     let source = fixture.dir.path().join("rows.csv");
     let mut out = std::io::BufWriter::new(File::create(&source).unwrap());

@@ -82,7 +82,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Start to log in with OpenID Connect */
+        /** Start logging in with OpenID Connect */
         get: operations["start_oidc_login"];
         put?: never;
         post?: never;
@@ -138,7 +138,7 @@ export interface paths {
         };
         /**
          * Get the current user
-         * @description For a user of all tenants, the list has `default` and every tenant that has a corpus or a ruleset.
+         * @description If the user has access to all tenants, `tenants` lists `default` and every tenant that has a corpus or a ruleset.
          */
         get: operations["get_session"];
         put?: never;
@@ -208,7 +208,7 @@ export interface paths {
         post?: never;
         /**
          * Remove a corpus
-         * @description Ends its hunts, and removes its receipts and findings. Its files are not deleted.
+         * @description Ends the corpus's hunts, and removes their receipts and findings. The scanned files are not deleted.
          */
         delete: operations["delete_corpus"];
         options?: never;
@@ -236,7 +236,8 @@ export interface paths {
         delete?: never;
         /**
          * Validate a CloudEvents subscription
-         * @description Answers the handshake of the CloudEvents webhook specification, which Event Grid uses for that schema.
+         * @description Answers the validation handshake of the CloudEvents webhook specification. Event Grid sends it for subscriptions
+         *     that use the CloudEvents schema.
          */
         options: operations["validate_events_subscription"];
         head?: never;
@@ -274,8 +275,9 @@ export interface paths {
         get: operations["get_destination"];
         /**
          * Add a destination or replace its settings
-         * @description A new destination starts with the next finding. Nothing is sent to it until it is approved. An admin's request
-         *     approves it. Another user's change of the origin, `ca_pem` or `include_matches` withdraws the approval.
+         * @description A new destination receives only future findings. Nothing is sent until the destination is approved. Destinations
+         *     that an admin saves are approved automatically. If any other user changes the URL's origin, `ca_pem` or
+         *     `include_matches`, the approval is withdrawn.
          */
         put: operations["put_destination"];
         post?: never;
@@ -324,8 +326,8 @@ export interface paths {
         put?: never;
         /**
          * Replay findings
-         * @description Queues all current findings that pass the destination's filter, including those that it has received. They keep
-         *     their IDs.
+         * @description Queues all current findings that pass the destination's filter, including findings that were already delivered. The
+         *     alerts keep their original IDs.
          */
         post: operations["replay_destination"];
         delete?: never;
@@ -345,8 +347,8 @@ export interface paths {
         put?: never;
         /**
          * Rotate a signing secret
-         * @description Gives a webhook a new secret. For 24 hours, requests are signed with both the new and the previous one. The
-         *     approval does not change.
+         * @description Gives a webhook a new secret. For 24 hours, requests are signed with both the new and the previous secret. The
+         *     destination's approval does not change.
          */
         post: operations["rotate_destination_secret"];
         delete?: never;
@@ -366,7 +368,7 @@ export interface paths {
         put?: never;
         /**
          * Send a test alert
-         * @description Makes one attempt, also if the destination is paused. A test does not count in the receipt.
+         * @description Makes one attempt, even if the destination is paused. Test alerts are not counted in the receipt.
          */
         post: operations["test_destination"];
         delete?: never;
@@ -406,8 +408,9 @@ export interface paths {
         get: operations["get_feed"];
         /**
          * Add a feed or replace its settings
-         * @description The first update creates the ruleset, or replaces its rules. Nothing is fetched until the feed is approved. An
-         *     admin's request approves it. Another user's change of the source or `ca_pem` withdraws the approval.
+         * @description The feed's first update creates the ruleset, or replaces an existing ruleset's rules. Nothing is fetched until the
+         *     feed is approved. Feeds that an admin saves are approved automatically. If any other user changes the source or
+         *     `ca_pem`, the approval is withdrawn.
          */
         put: operations["put_feed"];
         post?: never;
@@ -432,7 +435,7 @@ export interface paths {
         put?: never;
         /**
          * Accept a held update
-         * @description Polls the feed, and applies the held revision although it loses many rules or matches the known-good corpus.
+         * @description Polls the feed and applies the held revision, even though it removes many rules or matches the known-good corpus.
          */
         post: operations["accept_feed_revision"];
         delete?: never;
@@ -491,7 +494,8 @@ export interface paths {
         };
         /**
          * Get a file's findings
-         * @description Returns every rule that matched this content, the paths that have it, and its dataset values.
+         * @description Returns every rule that matched the content with this hash, the paths at which the content was found, and the
+         *     content's dataset values.
          */
         get: operations["get_file"];
         put?: never;
@@ -511,7 +515,7 @@ export interface paths {
         };
         /**
          * Get a file's hashes and archive members
-         * @description A worker reads the file, and the audit log records that.
+         * @description A worker reads the file, and the read is recorded in the audit log.
          */
         get: operations["get_file_details"];
         put?: never;
@@ -531,8 +535,8 @@ export interface paths {
         };
         /**
          * Download a file
-         * @description Returns a ZIP archive with the password `infected`, whose only entry is named by the file's SHA-256. Requires the
-         *     role curator or admin. The audit log records every download.
+         * @description Returns a ZIP archive with the password `infected`. The archive's only entry is named after the file's SHA-256.
+         *     Requires the role curator or admin. The audit log records every download.
          */
         get: operations["download_file"];
         put?: never;
@@ -572,8 +576,9 @@ export interface paths {
         };
         /**
          * Export findings
-         * @description Streams all findings that match a filter, newest first. In CSV, a cell that a spreadsheet would evaluate starts with
-         *     an apostrophe. If some findings cannot be read from object storage, the file is named `findings-incomplete`.
+         * @description Streams all findings that match a filter, newest first. In CSV, cells that look like spreadsheet formulas are
+         *     prefixed with an apostrophe. If some findings cannot be read from object storage, the file is named
+         *     `findings-incomplete`.
          */
         get: operations["export_findings"];
         put?: never;
@@ -593,7 +598,8 @@ export interface paths {
         };
         /**
          * Count findings
-         * @description Counts the findings that match a filter by rule, severity, tag, corpus, ruleset, triage state and time.
+         * @description Counts the findings that match a filter. The counts are broken down by rule, severity, tag, corpus, ruleset, triage
+         *     state and time.
          */
         get: operations["get_finding_facets"];
         put?: never;
@@ -635,8 +641,8 @@ export interface paths {
         put?: never;
         /**
          * Triage findings
-         * @description Sets the state and note of the findings with the given IDs, or of all findings that match a filter. Each 10,000
-         *     findings are changed atomically, and a request that fails can be repeated.
+         * @description Sets the state and note of the findings with the given IDs, or of all findings that match a filter. Findings are
+         *     changed in atomic batches of 10,000. A failed request is safe to repeat.
          */
         post: operations["triage_findings"];
         delete?: never;
@@ -674,8 +680,8 @@ export interface paths {
         };
         /**
          * Get the bytes around a finding's matches
-         * @description A worker reads the file, and the audit log records that. If the file cannot be read, the response has only the
-         *     matched bytes that the finding stores, and gives the reason.
+         * @description A worker reads the file, and the read is recorded in the audit log. If the file cannot be read, the response gives
+         *     the reason and contains only the matched bytes stored in the finding.
          */
         get: operations["get_match_context"];
         put?: never;
@@ -695,7 +701,7 @@ export interface paths {
         };
         /**
          * List hunts
-         * @description Returns one hunt for each ruleset and each corpus that it hunts in, sorted by ruleset and corpus.
+         * @description Returns one hunt for each pair of a ruleset and a corpus that the ruleset scans, sorted by ruleset and corpus.
          */
         get: operations["list_hunts"];
         put?: never;
@@ -716,8 +722,8 @@ export interface paths {
         /**
          * Watch hunts
          * @description Sends the response of `list_hunts` as a server-sent event at once, and again after each change, at most twice per
-         *     second. The stream ends when the session or token does, or when the server stops. If the cluster refuses the user
-         *     or is unavailable for 60 s, the last event is named `failure` and holds an error response.
+         *     second. The stream ends when the session or token is no longer valid, or when the server stops. If the cluster
+         *     refuses the user or is unavailable for 60 s, the last event is named `failure` and holds an error response.
          */
         get: operations["watch_hunts"];
         put?: never;
@@ -874,8 +880,8 @@ export interface paths {
         get: operations["get_ruleset"];
         /**
          * Save a ruleset
-         * @description Compiles the sources, stores them as a new version and starts hunting with it. Only new and changed rules run over
-         *     files that the previous version scanned.
+         * @description Compiles the sources, stores them as a new version and starts hunting with that version. Files that the previous
+         *     version scanned are rescanned with only the new and changed rules.
          */
         put: operations["save_ruleset"];
         post?: never;
@@ -934,9 +940,9 @@ export interface paths {
         put?: never;
         /**
          * Search files
-         * @description Searches the next part of the corpora for about 2 s, and returns the files that contain the pattern. The content
-         *     index rules out files, and the others are read. Repeat the request with `next_cursor` until that is null. A file that
-         *     compaction moves between two requests may be reported twice. The audit log records the pattern's SHA-256.
+         * @description Searches the next part of the corpora for about 2 s, and returns the files that contain the pattern. Files are read
+         *     unless the content index rules them out. Repeat the request with `next_cursor` until `next_cursor` is null. A file
+         *     that compaction moves between two requests may be reported twice. The audit log records the pattern's SHA-256.
          */
         post: operations["search_files"];
         delete?: never;
@@ -954,14 +960,15 @@ export interface paths {
         };
         /**
          * List API tokens
-         * @description Returns the user's tokens that have not expired, newest first. An admin gets all of the tenant's. A request with a
-         *     token of a lower role than admin gets only that token.
+         * @description Returns the user's unexpired tokens, newest first. An admin gets all of the tenant's tokens. A request that is
+         *     authenticated with a non-admin token gets only that token.
          */
         get: operations["list_tokens"];
         put?: never;
         /**
          * Create an API token
-         * @description The token belongs to the user and is valid only in this tenant. A request with a token cannot create another.
+         * @description The token belongs to the user and is valid only in this tenant. A request that is authenticated with a token cannot
+         *     create tokens.
          */
         post: operations["create_token"];
         delete?: never;
@@ -1017,10 +1024,10 @@ export type webhooks = Record<string, never>;
 export interface components {
     schemas: {
         AcceptRevision: {
-            /** @description The feed's `blocked.revision`, or at least 7 of its first digits. */
+            /** @description The feed's `blocked.revision`, or a prefix of it with at least 7 digits. */
             revision: string;
         };
-        /** @description Selects findings. A finding must match one item of every list that is not empty. */
+        /** @description Selects the findings to send alerts for. In each non-empty list, at least one item must match the finding. */
         AlertFilter: {
             corpora?: string[];
             min_severity?: components["schemas"]["AlertSeverity"] | null;
@@ -1053,17 +1060,17 @@ export interface components {
              */
             version: number;
         };
-        /** @description An admin's permission to contact a destination or a feed's source. */
+        /** @description An admin's approval for the cluster to contact an alert destination or a feed's source. */
         Approval: {
             at: components["schemas"]["Time"];
             user: string;
         };
         ApproveDestination: {
-            /** @description The destination's `origin`, as the admin reviewed it. */
+            /** @description The `origin` that the admin reviewed. The request fails if the destination now has a different origin. */
             origin: string;
         };
         ApproveFeed: {
-            /** @description The feed's `source`, as the admin reviewed it. */
+            /** @description The `source` that the admin reviewed. The request fails if the feed now has a different source. */
             source: string;
         };
         /** @description A change, a read of findings or files, a refused call, or a gap in the log. */
@@ -1087,7 +1094,7 @@ export interface components {
             id: string;
             /**
              * Format: int64
-             * @description The index in the Raft log. Several records may share one.
+             * @description The record's index in the Raft log. Several records may have the same index.
              */
             index: number;
             /** @description The affected corpus, ruleset or file, or the description of a gap. It may be empty. */
@@ -1096,19 +1103,25 @@ export interface components {
             refused: string | null;
             role: components["schemas"]["UserRole"] | null;
             time: components["schemas"]["Time"];
-            /** @description The user's name, or the whole caller if it has no such name. */
+            /** @description The user's name. If `caller` contains no user name, this is the full value of `caller`. */
             user: string;
         };
-        /** @description The ways to log in that the server offers in addition to login links. */
+        /** @description The login methods that the server offers in addition to login links. */
         AuthConfig: {
             oidc: components["schemas"]["OidcProvider"] | null;
         };
         /** @description A newer revision that a feed did not apply. */
         BlockedRevision: {
             at: components["schemas"]["Time"];
-            /** @description True if the revision can be accepted. False if it was rejected, for example because it does not compile. */
+            /**
+             * @description True if the revision is held for review and a user can accept it. False if the revision was rejected, for
+             *     example because it does not compile.
+             */
             held: boolean;
-            /** @description Viewers get only a summary, because the reason may quote rules. */
+            /**
+             * @description The reason why the revision was not applied. Viewers get only a summary, because the full reason may quote
+             *     rules.
+             */
             reason: string;
             revision: string;
         };
@@ -1122,7 +1135,10 @@ export interface components {
         ContextSource: "file" | "finding";
         /** @description A directory or bucket prefix whose files are scanned. */
         Corpus: {
-            /** @description Whether the time between listings grows with their cost. `listing_interval_ms` is then the minimum. */
+            /**
+             * @description Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
+             *     minimum interval.
+             */
             adaptive_listing: boolean;
             archives: components["schemas"]["CorpusArchives"];
             /**
@@ -1174,7 +1190,7 @@ export interface components {
         };
         /** @description Whether the files inside archives are scanned, and the limits for each stored file. */
         CorpusArchives: {
-            /** @description Changing this rescans the corpus. */
+            /** @description Whether to scan the files inside archives. Changing this rescans the corpus. */
             enabled: boolean;
             /**
              * Format: int32
@@ -1183,7 +1199,7 @@ export interface components {
             max_depth?: number | null;
             /**
              * Format: int64
-             * @description Maximum number of members. Default: 100,000.
+             * @description Maximum number of archive members. Default: 100,000.
              */
             max_members?: number | null;
             /**
@@ -1192,29 +1208,29 @@ export interface components {
              */
             max_total_bytes?: number | null;
         };
-        /** @description The progress and health of listings and events. */
+        /** @description The progress and health of file discovery, through both listings and change events. */
         CorpusDiscovery: {
             /** @description The reason why events are not arriving, if one is known. */
             events_error: string | null;
             /**
              * Format: int64
-             * @description The number of files that were stored because of an event.
+             * @description The number of files that were discovered through change events.
              */
             files_from_events: number;
             /**
              * Format: int64
-             * @description The number of new files that only a listing found while events were on.
+             * @description The number of new files that change events missed and a listing found. Counted only while events are enabled.
              */
             files_missed_by_events: number;
             next_listing_at: components["schemas"]["Time"] | null;
             /**
              * Format: int32
-             * @description The number of ranges that the current listing has not finished.
+             * @description The number of key ranges that the current listing has not finished.
              */
             pending_ranges: number;
             /**
              * Format: int32
-             * @description The number of key ranges, or 0 if one job lists the whole corpus.
+             * @description The number of key ranges into which the corpus is split for listing, or 0 if one job lists the whole corpus.
              */
             ranges: number;
         };
@@ -1229,7 +1245,7 @@ export interface components {
         CreateToken: {
             /**
              * Format: int32
-             * @description Default: 90.
+             * @description The token's lifetime in days. Default: 90.
              */
             expires_in_days?: number | null;
             /** @description A description of the token's purpose. */
@@ -1243,7 +1259,10 @@ export interface components {
         };
         /** @description The effect of removing a corpus. */
         DeletedCorpus: {
-            /** @description Analysts' corpora that are now suspended, because the removed corpus was their only approval. */
+            /**
+             * @description The corpora that this removal suspended. Analysts had added them in locations that only the removed corpus's
+             *     approval covered.
+             */
             suspended: string[];
         };
         /** @enum {string} */
@@ -1254,7 +1273,7 @@ export interface components {
             error: string | null;
             failing_since: components["schemas"]["Time"] | null;
             last_delivered_at: components["schemas"]["Time"] | null;
-            /** @description The reason why an alert was last counted as failed. */
+            /** @description The cause of the most recent permanent failure, which the receipt counts as `failed`. */
             last_loss: string | null;
             next_attempt_at: components["schemas"]["Time"] | null;
             oldest_pending_at: components["schemas"]["Time"] | null;
@@ -1271,7 +1290,7 @@ export interface components {
             include_matches: boolean;
             /**
              * Format: int64
-             * @description 0 means no cap.
+             * @description Maximum number of alerts per rule per hour, or 0 for no limit.
              */
             max_per_rule_per_hour: number;
             name: string;
@@ -1299,7 +1318,8 @@ export interface components {
             failed: number;
             /**
              * Format: int64
-             * @description False positives, findings over the cap, and retroactive findings that were summarized.
+             * @description Alerts that were deliberately not sent: false positives, findings over the hourly limit per rule, and
+             *     retroactive findings that a summary replaced.
              */
             held_back: number;
             /** Format: int64 */
@@ -1326,7 +1346,7 @@ export interface components {
             error: string | null;
             /**
              * Format: int32
-             * @description Null if the receiver did not respond.
+             * @description The HTTP status of the receiver's response. Null if the receiver did not respond.
              */
             http_status: number | null;
         };
@@ -1343,12 +1363,12 @@ export interface components {
         EventsAccepted: {
             /**
              * Format: int32
-             * @description The number of keys that were looked up.
+             * @description The number of reported files that were checked for changes.
              */
             accepted: number;
             /**
              * Format: int32
-             * @description The number of keys that are outside the corpus.
+             * @description The number of reported files that were ignored because they are outside the corpus.
              */
             ignored: number;
             /** @description The code of an Event Grid subscription validation. */
@@ -1369,13 +1389,13 @@ export interface components {
             count: number;
             value: string;
         };
-        /** @description A source of rules that a ruleset follows, without its credentials. */
+        /** @description A source of rules that keeps a ruleset up to date. The source's credentials are omitted. */
         Feed: {
             applied: components["schemas"]["AppliedRevision"] | null;
             approval: components["schemas"]["Approval"] | null;
             blocked: components["schemas"]["BlockedRevision"] | null;
             ca_pem: string | null;
-            /** @description Empty means all of the tenant's corpora. */
+            /** @description The corpora to hunt in. Empty means all of the tenant's corpora. */
             corpora: string[];
             definitions: string[];
             has_credentials: boolean;
@@ -1445,7 +1465,7 @@ export interface components {
             archive: components["schemas"]["FileArchive"] | null;
             /** @description The first 256 bytes. */
             head_hex: string;
-            /** @description The place that was read. */
+            /** @description The stored file or archive member that was read. */
             location: components["schemas"]["FileLocation"];
             md5: string;
             sha1: string;
@@ -1479,9 +1499,9 @@ export interface components {
              */
             size: number;
         };
-        /** @description The findings for one file content. */
+        /** @description The findings for all files with one SHA-256. */
         FileSummary: {
-            /** @description The results of looking up this content in datasets, from its newest finding. */
+            /** @description The dataset lookup results for this content, taken from the newest finding. */
             datasets: components["schemas"]["FindingDatasetValue"][];
             /** @description The findings in this content and in its archive members, newest first. At most 200. */
             findings: components["schemas"]["FindingSummary"][];
@@ -1510,7 +1530,7 @@ export interface components {
             summary: string;
             /** @description The whole value as text, if the state is `found`. */
             value: string | null;
-            /** @description Empty if unknown. */
+            /** @description The dataset version that was queried. Empty if unknown. */
             version: string;
         };
         /** @description A finding with its matches, its rule's metadata and its dataset values. */
@@ -1534,14 +1554,17 @@ export interface components {
              */
             version: number;
         };
-        /** @description Counts of findings. Each facet ignores the filter on its own field, so that it also counts the alternatives. */
+        /**
+         * @description Counts of findings by field. Each facet ignores the filter on its own field. For example, when filtering by one
+         *     corpus, the corpus facet still has counts for the other corpora.
+         */
         FindingFacets: {
             corpus: components["schemas"]["Facet"];
             coverage: components["schemas"]["FindingsCoverage"];
             rule: components["schemas"]["Facet"];
             ruleset: components["schemas"]["Facet"];
             severity: components["schemas"]["Facet"];
-            /** @description All 4 states, in the order of the workflow. */
+            /** @description The counts for all 4 triage states, in workflow order. */
             state: components["schemas"]["Facet"];
             tag: components["schemas"]["Facet"];
             time: components["schemas"]["TimeHistogram"];
@@ -1552,8 +1575,8 @@ export interface components {
             total: number;
         };
         /**
-         * @description Selects findings. A finding must match every field, and any one value of a list. A list has at most 100
-         *     values, and a value at most 4,096 bytes.
+         * @description Selects findings. A finding must match every field. A list field matches if any of its values matches. A list has at
+         *     most 100 values, each of at most 4,096 bytes.
          */
         FindingFilter: {
             /**
@@ -1562,7 +1585,8 @@ export interface components {
              */
             corpus?: string[];
             /**
-             * @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file.
+             * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
+             *     grouping by file.
              * @default null
              */
             file_sha256?: string | null;
@@ -1587,7 +1611,8 @@ export interface components {
              */
             ruleset?: string[];
             /**
-             * @description Severities as the rules state them, in any case. `none` also selects rules that state no severity.
+             * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
+             *     severity.
              * @default []
              */
             severity?: string[];
@@ -1612,8 +1637,8 @@ export interface components {
             until?: components["schemas"]["Time"] | null;
         };
         /**
-         * @description The findings of one rule or one file. To list them, filter by the `ruleset` and `rule`, or the `sha256`, of
-         *     `latest`.
+         * @description The findings of one rule or one file. To list a rule's findings, filter by `latest.ruleset` and `latest.rule`. To
+         *     list a file's findings, pass `latest.sha256` as `file_sha256`.
          */
         FindingGroup: {
             /**
@@ -1638,11 +1663,11 @@ export interface components {
         };
         /** @description One match of one pattern. */
         FindingMatch: {
-            /** @description The stored bytes in hex. */
+            /** @description The matched bytes that the finding stores, in hex. */
             hex: string;
             /**
              * Format: int64
-             * @description The length in bytes, which may exceed that of the stored data.
+             * @description The length of the match in bytes. `hex` and `text` may hold only the start of a long match.
              */
             length: number;
             /**
@@ -1652,11 +1677,11 @@ export interface components {
             offset: number;
             /** @description The pattern's identifier, with its `$`. */
             pattern: string;
-            /** @description The stored bytes, with all but printable ASCII escaped. */
+            /** @description The matched bytes that the finding stores, as text. Bytes other than printable ASCII are escaped. */
             text: string;
             /**
              * Format: int32
-             * @description The key of a pattern with the `xor` modifier.
+             * @description The XOR key, if the pattern has the `xor` modifier.
              */
             xor_key: number | null;
         };
@@ -1674,14 +1699,14 @@ export interface components {
         /** @description One entry of a rule's `meta` section. */
         FindingMetadata: {
             name: string;
-            /** @description Numbers and Booleans are converted to text. */
+            /** @description The entry's value. Numbers and Booleans are converted to text. */
             value: string;
         };
         /** @description One page of findings, newest first. */
         FindingPage: {
             coverage: components["schemas"]["FindingsCoverage"];
             items: components["schemas"]["FindingSummary"][];
-            /** @description Null on the last page. */
+            /** @description The `cursor` parameter that requests the next page, or null on the last page. */
             next_cursor: string | null;
             /**
              * Format: int64
@@ -1717,14 +1742,14 @@ export interface components {
         };
         /** @description The latest triage decision about a finding. */
         FindingTriage: {
-            /** @description Empty if there is no note. */
+            /** @description The user's note. Empty if there is no note. */
             note: string;
             state: components["schemas"]["TriageState"];
             time: components["schemas"]["Time"] | null;
-            /** @description Null if the finding was never triaged. */
+            /** @description The user who made the decision. Null if the finding was never triaged. */
             user: string | null;
         };
-        /** @description Describes the findings that a response could not consider. */
+        /** @description Reports whether a response is based on all findings, and how many were unavailable. */
         FindingsCoverage: {
             /** @description True if the response considers every finding that the cluster has recorded. */
             complete: boolean;
@@ -1756,13 +1781,13 @@ export interface components {
             bytes: number;
             /**
              * Format: double
-             * @description The progress between the server's recent readings. Null unless the hunt is running and was read at least 1 s
-             *     and at most 5 minutes earlier.
+             * @description Recent throughput, computed from the hunt's progress between requests to this server. Null unless the hunt is
+             *     running and an earlier request read the hunt between 1 s and 5 minutes ago.
              */
             bytes_per_second: number | null;
             caught_up_at: components["schemas"]["Time"] | null;
             corpus: string;
-            /** @description The SHA-256 of that version's sources. */
+            /** @description The SHA-256 of the ruleset version's sources. */
             digest: string;
             /**
              * Format: int64
@@ -1781,7 +1806,7 @@ export interface components {
             files: number;
             /**
              * Format: double
-             * @description Measured like `bytes_per_second`.
+             * @description Recent throughput in files, measured in the same way as `bytes_per_second`.
              */
             files_per_second: number | null;
             /**
@@ -1797,8 +1822,8 @@ export interface components {
             outcomes: components["schemas"]["HuntOutcomes"];
             /**
              * Format: int64
-             * @description The number of files on which some rules failed, plus the number of archives that were not fully scanned. Each is
-             *     also counted in `outcomes`.
+             * @description The number of partly scanned files: files on which some rules failed, plus archives that were not fully scanned.
+             *     These files are also counted in `outcomes`.
              */
             partial_files: number;
             ruleset: string;
@@ -1815,7 +1840,7 @@ export interface components {
             /** @description Problems that need attention, such as a failed listing. */
             warnings: string[];
         };
-        /** @description The archives among the files that have an outcome. */
+        /** @description Counts of the archives that a hunt has processed so far. */
         HuntArchives: {
             /** Format: int64 */
             files: number;
@@ -1826,7 +1851,7 @@ export interface components {
             incomplete: number;
             /**
              * Format: int64
-             * @description The number of members that were scanned, at all depths.
+             * @description The number of archive members that were scanned, at all nesting depths.
              */
             members: number;
         };
@@ -1834,13 +1859,13 @@ export interface components {
         HuntEvent: {
             /** @description The response of `list_hunts`, or an error response, as JSON. */
             data: string;
-            /** @description `failure` if `data` is an error response. Other events have no name. */
+            /** @description The event's name, which is `failure` if `data` is an error response. Other events have no name. */
             event?: string | null;
         };
         /** @description A file that lacks a complete result. */
         HuntFile: {
             /**
-             * @description The field of the receipt's `outcomes` that counts the file.
+             * @description The file's outcome, as the name of a field of the hunt's `outcomes`.
              * @example unreadable
              */
             outcome: string;
@@ -1895,7 +1920,7 @@ export interface components {
             unreadable: number;
         };
         /**
-         * @description The state of a hunt. One that has caught up scans new files as they arrive.
+         * @description The state of a hunt. A hunt that has caught up keeps scanning new files as they arrive.
          * @enum {string}
          */
         HuntState: "running" | "caught_up" | "paused" | "retired";
@@ -1915,30 +1940,30 @@ export interface components {
             truncated: boolean;
             /** @description The reason why the file could not be read. Null unless `source` is `finding`. */
             unavailable_reason: string | null;
-            /** @description One window for each of the first 64 matches, ordered by offset. Windows may overlap. */
+            /** @description The bytes around each of the first 64 matches, ordered by offset. The byte ranges may overlap. */
             windows: components["schemas"]["MatchWindow"][];
         };
-        /** @description A match and the bytes around it. Offsets refer to the archive member if the finding is in one. */
+        /** @description A match and the bytes around it. For a finding in an archive member, offsets are relative to the member. */
         MatchWindow: {
-            /** @description The window's bytes, at most 1 KiB. */
+            /** @description Up to 1 KiB of the match and its surrounding bytes, encoded as hex. */
             data_hex: string;
             /**
              * Format: int64
-             * @description Length of the match in bytes. A long match extends past the end of the window.
+             * @description Length of the match in bytes. A long match extends past the end of `data_hex`.
              */
             match_length: number;
             /** Format: int64 */
             match_offset: number;
             /**
              * Format: int64
-             * @description Offset of the window's first byte. A multiple of 16 if `source` is `file`.
+             * @description Offset of the first byte of `data_hex`. A multiple of 16 if `source` is `file`.
              */
             offset: number;
             /** @description The pattern's identifier, with its `$`. */
             pattern: string;
             /**
              * Format: int32
-             * @description The key, if the pattern has the `xor` modifier.
+             * @description The XOR key, if the pattern has the `xor` modifier.
              */
             xor_key: number | null;
         };
@@ -1978,27 +2003,27 @@ export interface components {
             /** @description One of `shared`, `spare` and `dedicated`. */
             kind: string;
             name: string;
-            /** @description Its tenants. A user of one tenant sees only that tenant. */
+            /** @description The cell's tenants. A user who is limited to one tenant sees only that tenant. */
             tenants: string[];
         };
         /** @description A dataset in which files are looked up. */
         OverviewDataset: {
-            /** @description The corpora that use it. */
+            /** @description The corpora that use the dataset. */
             corpora: string[];
             name: string;
-            /** @description The problems that workers have reported for it. */
+            /** @description The problems that workers have reported for the dataset. */
             warnings: string[];
         };
         /** @description A member of the Raft cluster. */
         OverviewMember: {
             address: string;
-            /** @description Whether it has responded to the leader in the last 5 s. */
+            /** @description Whether the member has responded to the leader in the last 5 s. */
             healthy: boolean;
             /** Format: int64 */
             id: number;
             /**
              * Format: int64
-             * @description The number of log entries that it lacks, if known.
+             * @description The number of Raft log entries by which the member lags, if known.
              */
             lag: number | null;
             role: components["schemas"]["OverviewMemberRole"];
@@ -2013,12 +2038,12 @@ export interface components {
             connected_at: components["schemas"]["Time"];
             /**
              * Format: double
-             * @description Its throughput over about the last minute.
+             * @description The worker's throughput over about the last minute.
              */
             files_per_second: number;
             /**
              * Format: int32
-             * @description The number of jobs that it holds, for any tenant.
+             * @description The number of jobs that the worker holds, across all tenants.
              */
             jobs: number;
             name: string;
@@ -2045,7 +2070,7 @@ export interface components {
                 id: string;
                 /**
                  * Format: int64
-                 * @description The index in the Raft log. Several records may share one.
+                 * @description The record's index in the Raft log. Several records may have the same index.
                  */
                 index: number;
                 /** @description The affected corpus, ruleset or file, or the description of a gap. It may be empty. */
@@ -2054,7 +2079,7 @@ export interface components {
                 refused: string | null;
                 role: components["schemas"]["UserRole"] | null;
                 time: components["schemas"]["Time"];
-                /** @description The user's name, or the whole caller if it has no such name. */
+                /** @description The user's name. If `caller` contains no user name, this is the full value of `caller`. */
                 user: string;
             }[];
             /** @description The `cursor` parameter that requests the next page, or null on the last page. */
@@ -2063,7 +2088,10 @@ export interface components {
         /** @description One page of a list. */
         Page_Corpus: {
             items: {
-                /** @description Whether the time between listings grows with their cost. `listing_interval_ms` is then the minimum. */
+                /**
+                 * @description Whether the interval between listings grows when listings take longer. If true, `listing_interval_ms` is the
+                 *     minimum interval.
+                 */
                 adaptive_listing: boolean;
                 archives: components["schemas"]["CorpusArchives"];
                 /**
@@ -2128,7 +2156,7 @@ export interface components {
                 include_matches: boolean;
                 /**
                  * Format: int64
-                 * @description 0 means no cap.
+                 * @description Maximum number of alerts per rule per hour, or 0 for no limit.
                  */
                 max_per_rule_per_hour: number;
                 name: string;
@@ -2150,7 +2178,7 @@ export interface components {
                 approval: components["schemas"]["Approval"] | null;
                 blocked: components["schemas"]["BlockedRevision"] | null;
                 ca_pem: string | null;
-                /** @description Empty means all of the tenant's corpora. */
+                /** @description The corpora to hunt in. Empty means all of the tenant's corpora. */
                 corpora: string[];
                 definitions: string[];
                 has_credentials: boolean;
@@ -2183,13 +2211,13 @@ export interface components {
                 bytes: number;
                 /**
                  * Format: double
-                 * @description The progress between the server's recent readings. Null unless the hunt is running and was read at least 1 s
-                 *     and at most 5 minutes earlier.
+                 * @description Recent throughput, computed from the hunt's progress between requests to this server. Null unless the hunt is
+                 *     running and an earlier request read the hunt between 1 s and 5 minutes ago.
                  */
                 bytes_per_second: number | null;
                 caught_up_at: components["schemas"]["Time"] | null;
                 corpus: string;
-                /** @description The SHA-256 of that version's sources. */
+                /** @description The SHA-256 of the ruleset version's sources. */
                 digest: string;
                 /**
                  * Format: int64
@@ -2208,7 +2236,7 @@ export interface components {
                 files: number;
                 /**
                  * Format: double
-                 * @description Measured like `bytes_per_second`.
+                 * @description Recent throughput in files, measured in the same way as `bytes_per_second`.
                  */
                 files_per_second: number | null;
                 /**
@@ -2224,8 +2252,8 @@ export interface components {
                 outcomes: components["schemas"]["HuntOutcomes"];
                 /**
                  * Format: int64
-                 * @description The number of files on which some rules failed, plus the number of archives that were not fully scanned. Each is
-                 *     also counted in `outcomes`.
+                 * @description The number of partly scanned files: files on which some rules failed, plus archives that were not fully scanned.
+                 *     These files are also counted in `outcomes`.
                  */
                 partial_files: number;
                 ruleset: string;
@@ -2248,7 +2276,7 @@ export interface components {
         /** @description One page of a list. */
         Page_RuleExample: {
             items: {
-                /** @description The kinds of files that it finds. */
+                /** @description The kinds of files that the ruleset finds. */
                 description: string;
                 name: string;
                 rules: number;
@@ -2296,19 +2324,23 @@ export interface components {
         /** @description The settings of a corpus. Omitted settings get their defaults, unless their description says otherwise. */
         PutCorpus: {
             /**
-             * @description Lengthen the time between listings according to their cost. If omitted, it is true for a new corpus without
-             *     `listing_interval_ms`, and an existing corpus keeps its setting unless that interval changes.
+             * @description Increase the interval between listings when listings take longer. For a new corpus, the default is true unless
+             *     `listing_interval_ms` is set. An existing corpus keeps its setting by default, unless `listing_interval_ms`
+             *     changes.
              */
             adaptive_listing?: boolean | null;
             archives?: components["schemas"]["CorpusArchives"] | null;
             /**
-             * @description Merge small segments in the background. If omitted, it is true for a new corpus, and an existing one keeps its
-             *     setting.
+             * @description Merge small segments in the background. If omitted, a new corpus has compaction enabled and an existing corpus
+             *     keeps its setting.
              */
             compaction?: boolean | null;
             /** @description Fail with status 409 if the corpus exists. */
             create_only?: boolean;
-            /** @description Datasets in which each file's SHA-256 is looked up. The first that has a value wins. */
+            /**
+             * @description Datasets in which each file's SHA-256 is looked up. The value from the first dataset that contains the hash is
+             *     used.
+             */
             datasets?: string[];
             events?: components["schemas"]["CorpusEvents"] | null;
             /** @description Glob patterns for the relative paths to skip. They take precedence over `include`. */
@@ -2318,7 +2350,7 @@ export interface components {
             /**
              * Format: int32
              * @description The size of the content index as a percentage of the files' size: 2 to 8, usually 4, or 0 for no index. If
-             *     omitted, a new corpus has no index and an existing one keeps its setting.
+             *     omitted, a new corpus has no index and an existing corpus keeps its setting.
              */
             index_percent?: number | null;
             /**
@@ -2328,7 +2360,8 @@ export interface components {
             listing_interval_ms?: number | null;
             /**
              * Format: int64
-             * @description Larger files get the outcome `too_large`, and keep it until they are rescanned. Default: 512 MiB.
+             * @description The maximum size of a file to scan. Larger files have the outcome `too_large` until they are rescanned. Default:
+             *     512 MiB.
              */
             max_file_bytes?: number | null;
             /**
@@ -2355,16 +2388,20 @@ export interface components {
             include_matches?: boolean;
             /**
              * Format: int64
-             * @description A rule's further findings are held back; 0 means no cap. Default: 10 for Slack, and otherwise 0.
+             * @description Maximum number of alerts per rule per hour, or 0 for no limit. Further findings are held back. Default: 10 for
+             *     Slack, and otherwise 0.
              */
             max_per_rule_per_hour?: number | null;
             /** @description Keep alerts pending instead of sending them. */
             paused?: boolean;
-            /** @description Treat an admin's request like an analyst's, which grants no approval. */
+            /**
+             * @description Do not approve the destination, even if the user is an admin. As for an analyst, changing the URL's origin,
+             *     `ca_pem` or `include_matches` then withdraws an existing approval.
+             */
             request_approval?: boolean;
             /**
-             * @description A webhook's signing secret (`whsec_` and Base64), or a Splunk HEC token. If omitted, the stored one is kept,
-             *     unless the origin changes. A webhook that would have no secret gets a generated one.
+             * @description A webhook's signing secret (`whsec_` followed by Base64), or a Splunk HEC token. If omitted, the stored secret
+             *     is kept, unless the URL's origin changes. A secret is generated for a webhook that would otherwise have none.
              */
             secret?: string | null;
             /** @description Also send alerts for files that could not be scanned. */
@@ -2383,7 +2420,7 @@ export interface components {
             ca_pem?: string | null;
             /** @description Delete the stored credentials. */
             clear_credentials?: boolean;
-            /** @description The corpora to hunt in. Default: all of the tenant's. */
+            /** @description The corpora to hunt in. Default: all of the tenant's corpora. */
             corpora?: string[];
             /** @description Fail with status 409 instead of changing an existing feed. */
             create_only?: boolean;
@@ -2395,11 +2432,12 @@ export interface components {
              */
             interval_ms?: number | null;
             kind: components["schemas"]["FeedKind"];
-            /** @description A corpus of harmless files. An update whose rules match one is held. */
+            /** @description A corpus of harmless files. An update is held if its rules match any of these files. */
             known_good?: string | null;
             /**
              * Format: int32
-             * @description An update that loses a larger share of the rules is held. Default: 50.
+             * @description Maximum percentage of the rules that an update may remove. An update that removes more is held for review.
+             *     Default: 50.
              */
             max_loss_percent?: number | null;
             /**
@@ -2407,23 +2445,26 @@ export interface components {
              *     changes.
              */
             password?: string | null;
-            /** @description A directory or file in the repository, for git. Default: all of it. */
+            /** @description For git, a directory or file in the repository. Default: the whole repository. */
             path?: string | null;
             /** @description A branch or tag, for git. Default: the repository's default branch. */
             reference?: string | null;
-            /** @description Treat an admin's request like an analyst's, which grants no approval. */
+            /**
+             * @description Do not approve the feed, even if the user is an admin. As for an analyst, changing the source or `ca_pem` then
+             *     withdraws an existing approval.
+             */
             request_approval?: boolean;
             /** @description Skip the rules that do not compile, instead of rejecting the update. */
             skip_invalid?: boolean;
             /**
-             * @description An HTTP or HTTPS URL. Other users can see it, so it must not have credentials or a query.
+             * @description An HTTP or HTTPS URL. The URL is visible to other users, so it must not contain credentials or a query string.
              * @example https://git.example/security/rules.git
              */
             url: string;
             /** @description The user name for `password`. */
             username?: string | null;
         };
-        /** @description A request to scan files again. Their findings are shown until new ones replace them. */
+        /** @description A request to scan files again. Existing findings remain visible until the rescan replaces them. */
         RescanRequest: {
             scope: components["schemas"]["RescanScope"];
         };
@@ -2450,7 +2491,7 @@ export interface components {
         };
         /** @description A bundled example ruleset. */
         RuleExample: {
-            /** @description The kinds of files that it finds. */
+            /** @description The kinds of files that the ruleset finds. */
             description: string;
             name: string;
             rules: number;
@@ -2459,7 +2500,10 @@ export interface components {
         /** @description An error or warning. Lines and columns start at 1, and columns count Unicode code points. */
         RuleProblem: {
             column: number;
-            /** @description The column after the last marked character, in the same line. Equals `column` for a problem of the whole file. */
+            /**
+             * @description The exclusive end column of the problem, on the same line. Equals `column` if the problem concerns the whole
+             *     file.
+             */
             end_column: number;
             /** @description Advice on fixing the problem. */
             hint: string | null;
@@ -2474,7 +2518,8 @@ export interface components {
         /** @description A YARA source file. */
         RuleSource: {
             /**
-             * @description A relative path that ends in `.yar` or `.yara`. Without the extension, it is the namespace of the file's rules.
+             * @description A relative path that ends in `.yar` or `.yara`. The path without its extension is the namespace of the file's
+             *     rules.
              * @example webshells.yar
              */
             path: string;
@@ -2494,9 +2539,12 @@ export interface components {
             /** @description Up to 200 findings in the known-good corpus. */
             false_positives: components["schemas"]["RuleTestMatch"][];
             known_good: components["schemas"]["RuleTestSample"] | null;
-            /** @description Up to 200 findings in `corpora`, shared evenly between the rules. `corpora` and `rules` count all of them. */
+            /**
+             * @description Up to 200 findings in `corpora`, divided evenly among the rules. The counts in `corpora` and `rules` are not
+             *     limited.
+             */
             matches: components["schemas"]["RuleTestMatch"][];
-            /** @description Every rule that is not private, those with the most false positives, findings and scan time first. */
+            /** @description All rules except private ones, sorted in descending order by false positives, then findings, then scan time. */
             rules: components["schemas"]["RuleTestRule"][];
             /** @description Up to 200 sampled files that have no result, or only a partial one. */
             unscanned: components["schemas"]["RuleTestUnscanned"][];
@@ -2504,7 +2552,7 @@ export interface components {
         RuleTestEstimate: {
             /**
              * Format: int64
-             * @description The bytes to scan, which excludes files above a corpus's size limit and `index_excluded_bytes`.
+             * @description The number of bytes to scan. It does not include `index_excluded_bytes`, or files above a corpus's size limit.
              */
             bytes: number;
             /** Format: int64 */
@@ -2513,12 +2561,12 @@ export interface components {
             findings: number;
             /**
              * Format: int64
-             * @description The bytes that content indexes rule out. Null if no sampled corpus has one.
+             * @description The number of bytes that content indexes exclude from the scan. Null if no sampled corpus has a content index.
              */
             index_excluded_bytes: number | null;
             /**
              * Format: double
-             * @description The duration if the workers have no other work.
+             * @description The estimated duration of the hunt, assuming that the workers have no other work.
              */
             seconds: number;
             /**
@@ -2549,7 +2597,7 @@ export interface components {
             length: number;
             /** Format: int64 */
             offset: number;
-            /** @description The identifier with its `$`. */
+            /** @description The pattern's identifier, including the leading `$`. */
             pattern: string;
             /** @description The first matched bytes, with `\xNN` escapes for those that are not printable ASCII. */
             text: string;
@@ -2625,8 +2673,8 @@ export interface components {
         RuleTestUnscanned: {
             corpus: string;
             /**
-             * @description `timed_out`, `crashed`, `too_large`, `unreadable`, `gone`, or `partial` for a file that matched although a rule
-             *     failed on it or it is an archive that was not fully scanned.
+             * @description One of `timed_out`, `crashed`, `too_large`, `unreadable`, `gone` and `partial`. A `partial` file matched, but
+             *     either a rule failed on it or it is an archive that was not fully scanned.
              */
             outcome: string;
             path: string;
@@ -2651,14 +2699,14 @@ export interface components {
          * @enum {string}
          */
         RulesetPriority: "urgent" | "sweep" | "background";
-        /** @description A version with its sources. Includes are already expanded, and variables are replaced by their values. */
+        /** @description A ruleset version with its sources. Includes are already expanded, and variables are replaced by their values. */
         RulesetSources: {
             /** @description SHA-256 of the sources. */
             digest: string;
             name: string;
             /** @description The rules and files that `dragnet rules push --skip-invalid` left out. */
             skipped: components["schemas"]["SkippedRule"][];
-            /** @description Sorted by path. */
+            /** @description The source files, sorted by path. */
             sources: components["schemas"]["RuleSource"][];
             /** Format: int32 */
             version: number;
@@ -2679,7 +2727,7 @@ export interface components {
             units_new: number;
             /**
              * Format: int32
-             * @description The number of units whose findings are reused from the previous version.
+             * @description The number of units whose findings are reused from the previous version. A unit is usually one rule.
              */
             units_reused: number;
             /** Format: int32 */
@@ -2688,7 +2736,8 @@ export interface components {
         SaveRuleset: {
             /**
              * Format: int32
-             * @description The version that was edited, or 0 to create the ruleset. The request fails if it is not the current version.
+             * @description The ruleset version that the edit is based on, or 0 to create the ruleset. The request fails if this is no
+             *     longer the current version.
              */
             base_version: number;
             /** @description The corpora to hunt in; empty means all. If omitted, an existing ruleset keeps its corpora. */
@@ -2703,7 +2752,7 @@ export interface components {
             generated_secret: string | null;
         };
         SavedRuleset: {
-            /** @description False if the current version already had these sources. */
+            /** @description Whether a new version was created. False if the current version already had these sources. */
             created: boolean;
             /** @description The corpora that the ruleset names but that do not exist yet. */
             missing_corpora: string[];
@@ -2744,7 +2793,7 @@ export interface components {
              */
             members: number;
             name: string;
-            /** @description The reasons why the file, or a part of it, has no result for some rule. */
+            /** @description The reasons why the scan is incomplete: some rules have no result for the file or for a part of it. */
             problems: string[];
             /** @description The rulesets that ran. */
             rulesets: components["schemas"]["ScanRuleset"][];
@@ -2795,7 +2844,7 @@ export interface components {
             unreadable_files: number;
         };
         SearchFiles: {
-            /** @description The corpora to search. Empty means all of the tenant's. */
+            /** @description The corpora to search. Empty means all of the tenant's corpora. */
             corpora?: string[];
             /** @description The `next_cursor` of the previous page. */
             cursor?: string | null;
@@ -2827,7 +2876,10 @@ export interface components {
             /** @description SHA-256 of the stored file. */
             sha256: string;
         };
-        /** @description The result of searching a part of the corpora. A page may have no matches although later ones do. */
+        /**
+         * @description One page of search results, which covers a part of the corpora. Even if a page has no matches, later pages may have
+         *     some.
+         */
         SearchPage: {
             counts: components["schemas"]["SearchCounts"];
             /** @description The parts of the corpora that could not be searched. Their files count as unreadable. */
@@ -2841,9 +2893,12 @@ export interface components {
              * @description The number of files that later pages will cover.
              */
             remaining_files: number;
-            /** @description The name of this page's corpus if it has no content index, so that all of its files are read. */
+            /**
+             * @description The name of the corpus that this page searched, set only if the corpus has no content index. Every file in such
+             *     a corpus has to be read.
+             */
             unindexed_corpus: string | null;
-            /** @description Up to 200 of the files that `counts.unreadable_files` counts. */
+            /** @description Up to 200 of the unreadable files. `counts.unreadable_files` has their total number. */
             unreadable: components["schemas"]["RuleTestUnscanned"][];
         };
         /** @description The current user and the user's permissions. */
@@ -2902,12 +2957,12 @@ export interface components {
             line: number;
             message: string;
             path: string;
-            /** @description Null if a whole file or another kind of statement was skipped. */
+            /** @description The name of the skipped rule. Null if a whole file or a statement other than a rule was skipped. */
             rule: string | null;
         };
         /** @description A file that was stored in the tenant's upload corpus. */
         StoredUpload: {
-            /** @description Name of the corpus. Its hunts record findings for the file shortly afterwards. */
+            /** @description Name of the corpus. The corpus's hunts record findings for the file shortly after the upload. */
             corpus: string;
             /** @description The file's path in the corpus, `SHA256/NAME`. Unsafe characters in the name are replaced. */
             key: string;
@@ -2980,13 +3035,13 @@ export interface components {
         TriageRequest: {
             /**
              * Format: int64
-             * @description The number of findings that the caller expects to change. If another number is selected, nothing changes and the
-             *     status is 409.
+             * @description The number of findings that the caller expects to change. If the request selects a different number of findings,
+             *     it fails with status 409 and changes nothing.
              */
             expected?: number | null;
             filter?: components["schemas"]["FindingFilter"] | null;
             ids?: string[] | null;
-            /** @description Replaces the previous note. If it is absent, each finding keeps its note. */
+            /** @description A note that replaces each finding's previous note. If omitted, the existing notes are kept. */
             note?: string | null;
             state: components["schemas"]["TriageState"];
         };
@@ -2994,7 +3049,7 @@ export interface components {
         TriageResponse: {
             /**
              * Format: int64
-             * @description Number of findings that were selected and now have the state.
+             * @description Number of findings that were selected and now have the requested triage state.
              */
             updated: number;
         };
@@ -3010,7 +3065,7 @@ export interface components {
             state: components["schemas"]["RulesetState"];
         };
         /**
-         * @description A user's role. Each includes the permissions of those before it.
+         * @description A user's role. Each role includes the permissions of the roles listed before it.
          * @enum {string}
          */
         UserRole: "viewer" | "analyst" | "curator" | "admin";
@@ -4011,7 +4066,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The corpus exists and has another location, or `create_only` is set */
+            /** @description The corpus exists, and its location differs or `create_only` is set */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -5107,7 +5162,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The destination has another origin; nothing was approved */
+            /** @description The destination has a different origin; nothing was approved */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -6183,7 +6238,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The feed has another source; nothing was approved */
+            /** @description The feed has a different source; nothing was approved */
             409: {
                 headers: {
                     [name: string]: unknown;
@@ -6632,7 +6687,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description No stored file has this content any more, or only an archive member has */
+            /** @description The content is no longer stored, or exists only inside an archive */
             404: {
                 headers: {
                     [name: string]: unknown;
@@ -6693,7 +6748,10 @@ export interface operations {
             query?: {
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /** @description Severities as the rules state them, in any case. `none` also selects rules that state no severity. */
+                /**
+                 * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
+                 *     severity.
+                 */
                 severity?: string[];
                 /** @description Rule tags. */
                 tag?: string[];
@@ -6709,7 +6767,10 @@ export interface operations {
                 until?: components["schemas"]["Time"];
                 /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
                 sha256?: string;
-                /** @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file. */
+                /**
+                 * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
+                 *     grouping by file.
+                 */
                 file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
@@ -6813,7 +6874,10 @@ export interface operations {
                 format: "csv" | "json";
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /** @description Severities as the rules state them, in any case. `none` also selects rules that state no severity. */
+                /**
+                 * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
+                 *     severity.
+                 */
                 severity?: string[];
                 /** @description Rule tags. */
                 tag?: string[];
@@ -6829,7 +6893,10 @@ export interface operations {
                 until?: components["schemas"]["Time"];
                 /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
                 sha256?: string;
-                /** @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file. */
+                /**
+                 * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
+                 *     grouping by file.
+                 */
                 file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
@@ -6939,7 +7006,10 @@ export interface operations {
             query?: {
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /** @description Severities as the rules state them, in any case. `none` also selects rules that state no severity. */
+                /**
+                 * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
+                 *     severity.
+                 */
                 severity?: string[];
                 /** @description Rule tags. */
                 tag?: string[];
@@ -6955,7 +7025,10 @@ export interface operations {
                 until?: components["schemas"]["Time"];
                 /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
                 sha256?: string;
-                /** @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file. */
+                /**
+                 * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
+                 *     grouping by file.
+                 */
                 file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
@@ -7055,7 +7128,10 @@ export interface operations {
                 by: "rule" | "file";
                 /** @description Rule names. `*` matches any characters and `?` matches one. */
                 rule?: string[];
-                /** @description Severities as the rules state them, in any case. `none` also selects rules that state no severity. */
+                /**
+                 * @description Severities as the rules state them, compared case-insensitively. `none` also selects rules that state no
+                 *     severity.
+                 */
                 severity?: string[];
                 /** @description Rule tags. */
                 tag?: string[];
@@ -7071,7 +7147,10 @@ export interface operations {
                 until?: components["schemas"]["Time"];
                 /** @description The SHA-256 of the stored file or of the archive member, or at least its first 4 digits. */
                 sha256?: string;
-                /** @description The SHA-256 of the stored file, or at least its first 4 digits. Selects the findings of a group by file. */
+                /**
+                 * @description The SHA-256 of the stored file, or at least its first 4 digits. Use it to list the findings of one group when
+                 *     grouping by file.
+                 */
                 file_sha256?: string;
                 /** @description Text that the path, including member names, must contain. ASCII case is ignored. */
                 path?: string;
@@ -7187,7 +7266,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The findings have the state. */
+            /** @description The findings were set to the requested state. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -7223,7 +7302,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description An ID is not that of a current finding. Nothing was changed. */
+            /** @description An ID matches no current finding. Nothing was changed. */
             404: {
                 headers: {
                     [name: string]: unknown;
@@ -7804,7 +7883,7 @@ export interface operations {
     list_hunt_files: {
         parameters: {
             query?: {
-                /** @description The part of the receipt. Default: all files that lack a complete result. */
+                /** @description The category of files to list. Default: all files that lack a complete result. */
                 outcome?: "timed_out" | "crashed" | "too_large" | "unreadable" | "gone" | "abandoned" | "partial";
                 /** @description The `next_cursor` of the previous page. */
                 cursor?: string;
@@ -9544,7 +9623,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description The list of tokens does not have this ID */
+            /** @description No token with this ID is visible to the user */
             404: {
                 headers: {
                     [name: string]: unknown;
@@ -9669,7 +9748,7 @@ export interface operations {
                     "application/json": components["schemas"]["ErrorResponse"];
                 };
             };
-            /** @description Uploads are not configured, the corpus is suspended or elsewhere, no ruleset is active, or no worker is connected */
+            /** @description Uploads are not configured, the corpus is suspended or has a different location, no ruleset is active, or no worker is connected */
             409: {
                 headers: {
                     [name: string]: unknown;

@@ -164,7 +164,7 @@ pub enum Rejection {
     NotApproved { url: String },
     #[error("corpus {corpus} was added by a curator; an analyst cannot change or remove it")]
     Curated { corpus: Name },
-    #[error("there is no approval of exactly {url:?}; `dragnet approval list` shows the approved locations")]
+    #[error("no approval has the exact URL {url:?}; `dragnet approval list` shows the approved locations")]
     UnknownApproval { url: String },
     #[error("malformed command: {what}")]
     Malformed { what: String },

@@ -58,7 +58,7 @@ fn is_storage_failure(status: &Status) -> bool {
 fn to_status(error: Error) -> Status {
     match &error {
         Error::Rejected(status) if status.code() == Code::Unimplemented => {
-            Status::unimplemented("it runs a release without cells; upgrade every member")
+            Status::unimplemented("the cluster runs a release without cell support; upgrade every member")
         }
         Error::Rejected(status) => (**status).clone(),
         // Omit the elapsed time, so that the message stays the same and a lasting failure is logged only once.

@@ -153,7 +153,7 @@ fn revoked_approval_suspends_a_corpus_until_it_is_renewed() {
     assert_eq!(cluster.column("approval list --identity anna", "/used_by"), [json!(["mine"])]);
     assert_eq!(cluster.ok("approval list --json --identity bert"), "");
 
-    cluster.fails("approval revoke approved/mine --identity cora", "no approval of exactly");
+    cluster.fails("approval revoke approved/mine --identity cora", "no approval has the exact URL");
     assert_eq!(cluster.column("approval revoke approved --identity cora", "/suspended"), [json!(["mine"])]);
     cluster.write("approved/mine/second", "marker");
     wait_for("the curator's corpus is still scanned", || found("official") == ["first", "second"]);

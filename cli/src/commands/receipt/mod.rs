@@ -70,7 +70,7 @@ pub async fn run(args: Args, ctx: &mut Context) -> Result<()> {
     }
     // This would be a bug. Fail, so that scripts cannot overlook it.
     if receipts.iter().any(|receipt| !receipt.adds_up()) {
-        bail!("a receipt does not add up; this is a bug in Dragnet, please report it with the output above");
+        bail!("the file counts in a receipt do not add up; this is a bug, please report it with the output above");
     }
     Ok(())
 }

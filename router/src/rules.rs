@@ -18,8 +18,8 @@ pub(crate) struct Route {
 pub(crate) enum Rule {
     /// Goes to the cell of the tenant that the request names.
     Write(TenantField, Effect),
-    /// A read that is routed to the cell of the tenant named in the request. The `WithoutTenant` value determines what
-    /// happens if the request names no tenant.
+    /// A read request, which is routed to its tenant's cell. `WithoutTenant` specifies how to handle a request that
+    /// names no tenant.
     Read(TenantField, WithoutTenant),
     WatchHunts,
     ReadTables,
@@ -31,7 +31,7 @@ pub(crate) enum Rule {
     Refuse,
 }
 
-/// The effect of a call on a tenant that does not exist.
+/// The behaviour of a call when its tenant does not exist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
     /// Responds as if the tenant existed but had no data.
@@ -190,7 +190,7 @@ mod tests {
     use super::*;
     use crate::codec::encode;
 
-    /// Assumes that the permission table lists every RPC. A test in `auth` checks that it does.
+    /// This test takes its list of RPCs from the permission table. A test in `auth` checks that the table is complete.
     #[test]
     fn every_rpc_has_a_routing_rule() {
         for rpc in RPC_RULES {

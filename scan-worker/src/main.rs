@@ -1,4 +1,5 @@
-//! Entry point of the standalone worker and its scanner processes. The `dragnet` binary includes both as well.
+//! Entry point of the standalone worker and its scanner processes. The `dragnet` binary can also run as a worker or a
+//! scanner.
 
 use std::process::ExitCode;
 

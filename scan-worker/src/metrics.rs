@@ -262,7 +262,7 @@ impl Metrics {
         self.draining.set(1);
     }
 
-    /// Checks readiness. An error is the reason why the worker is not accepting jobs.
+    /// Returns `Ok` if the worker is accepting jobs. Otherwise, the error gives the reason.
     fn readiness(&self) -> Result<(), &'static str> {
         match (self.draining.get(), self.connected.get()) {
             (1, _) => Err("draining"),
@@ -300,7 +300,8 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Binds the port, if an address is given. Called before any work starts.
+    /// Creates the metrics endpoint, and binds it to `address` if one is given. Call this before the worker starts any
+    /// jobs.
     pub async fn bind(
         address: Option<SocketAddr>,
         metrics_auth: MetricsAuth,

@@ -1,8 +1,8 @@
-//! The worker thread, which receives datagrams from one socket, filters their lines and forwards the rest in packed
-//! datagrams.
+//! The worker thread. It receives datagrams from one socket and filters their lines. It packs the accepted lines into
+//! new datagrams and forwards them.
 //!
-//! A worker with buffered lines sleeps until the lines must be sent, and then reads all queued datagrams at once.
-//! Waking up for every datagram would cost more than processing the datagram.
+//! If lines are buffered, the worker sleeps until they must be sent. It then reads all queued datagrams at once. Waking
+//! up for each datagram would cost more than processing it.
 
 #![expect(clippy::disallowed_types, reason = "this program has no async runtime, so it cannot use tokio's clock")]
 
@@ -89,7 +89,8 @@ impl Worker {
         }
     }
 
-    /// Receives one batch and sends the lines that are due. Returns whether more datagrams may be queued.
+    /// Receives one batch of datagrams, and sends any buffered lines that are due. Returns whether the socket may have
+    /// more datagrams.
     fn process_batch(&self, state: &mut WorkerState) -> Result<bool, Error> {
         if state.generation != self.shared.generation() {
             self.apply_changes(state);
@@ -138,7 +139,7 @@ impl Worker {
         }
     }
 
-    /// Waits until a datagram arrives, the held lines are due, or shutdown begins.
+    /// Waits until a datagram arrives, buffered lines must be sent, or shutdown begins.
     fn wait(&self, state: &WorkerState) -> Result<(), Error> {
         let remaining = state.held_since.map(|since| state.current.pack.delay.saturating_sub(since.elapsed()));
         match remaining {

@@ -23,7 +23,7 @@ use crate::{ApiError, ErrorCode, login::Grant};
 
 /// Maximum number of cached clients. Each holds a connection to the leader.
 const MAX_CLIENTS: usize = 128;
-/// The trust domain in users' identities if the cluster does not use certificates.
+/// The trust domain to use for user identities when the cluster does not use certificates.
 const LOCAL_DOMAIN: &str = "local";
 /// Minimum Raft log format that the leader must support.
 ///

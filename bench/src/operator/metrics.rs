@@ -40,7 +40,8 @@ impl Metrics {
         display.collect::<Vec<_>>().join(", ")
     }
 
-    /// Returns the p95 reconcile time since `before`, in seconds, rounded up to its bucket's upper bound.
+    /// Returns the p95 duration of the reconciles since `before`, in seconds. The value is rounded up to a histogram
+    /// bucket boundary.
     pub(super) fn reconcile_p95_since(&self, before: &Self) -> Option<f64> {
         let mut by_bound: Vec<(f64, f64)> = Vec::new();
         for (sample, value) in self.samples_of(RECONCILES) {

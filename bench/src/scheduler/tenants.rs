@@ -1,7 +1,7 @@
-//! Measures how fairly 50 tenants with unequal demand share scanner time.
+//! Measures how fairly scanner time is shared among 50 tenants with unequal demand.
 //!
-//! The simulated workers queue jobs as real ones do: each has 1 scanner and holds 2 jobs. They record the time used
-//! independently of the leader.
+//! The simulated workers queue jobs like real workers. Each has 1 scanner and holds 2 jobs. The workers measure scanner
+//! time themselves instead of relying on the leader.
 
 use std::{cell::RefCell, collections::VecDeque, time::Duration};
 
@@ -23,8 +23,7 @@ use crate::report::Row;
 const TENANTS: u32 = 50;
 const WORKERS: u32 = 100;
 const MEASURED: Duration = Duration::from_secs(20);
-/// Scanner time needed for all jobs of a heavy tenant. This is 3 times what a tenant would get if the workers' capacity
-/// were split equally.
+/// Total scanner time that a heavy tenant's jobs need. This is 3 times an equal share of the workers' capacity.
 const HEAVY_DEMAND: Duration = Duration::from_secs(120);
 /// Scanner time needed for all jobs of a light tenant. Every fifth tenant is light.
 const LIGHT_DEMAND: Duration = Duration::from_secs(10);

@@ -1,5 +1,5 @@
-//! Chooses the order in which to try a cluster's members for work that any member can do. Followers come first, to keep
-//! the work off the leader where possible.
+//! Orders a cluster's members for requests that any member can handle. Followers are tried first, to reduce the load on
+//! the leader.
 
 use std::time::Duration;
 
@@ -31,7 +31,8 @@ pub struct Members {
 }
 
 impl Members {
-    /// Discovers the members. Without a leader, uses any member's view and reports [`Notice::StaleRead`].
+    /// Discovers the cluster's members. If there is no leader, gets the list from any member and reports
+    /// [`Notice::StaleRead`].
     pub async fn find(cluster: &Cluster) -> Result<Self> {
         // Through a tunnel, query only the leader, because each member would need its own kubectl process.
         if cluster.dialer().has_tunnel()

@@ -1,4 +1,5 @@
-//! Summarizes rules that have no result for some scanned files, for hunt lists and receipts.
+//! Summarizes rule failures for display in hunt lists and receipts. A rule failure means that a rule produced no result
+//! for a scanned file.
 
 use protocol::v1;
 use serde::Serialize;

@@ -9,8 +9,8 @@ use protocol::{
 
 use crate::{Cluster, Result};
 
-/// Timeout for one page of results. It is longer than the leader's own timeouts for finding a worker and waiting for
-/// that worker's result.
+/// Timeout for one page of results. The leader must find a worker and then wait for its result. This value exceeds the
+/// leader's timeouts for those steps.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Cluster {

@@ -34,8 +34,10 @@ impl<'a> HuntWatch<'a> {
         Self { cluster, stream: None, has_connected: false }
     }
 
-    /// Returns an endless stream that yields the hunts after each change. The stream is cancel safe: a search for a
-    /// leader is not restarted when another branch of a `select!` completes first.
+    /// Returns an endless stream that yields the list of hunts whenever it changes.
+    ///
+    /// The stream is cancel safe. If another `select!` branch completes first, leader discovery resumes on the next
+    /// poll instead of restarting.
     pub fn changes(self) -> impl Stream<Item = Result<Vec<v1::Hunt>>> {
         stream::unfold(self, async |mut watch| Some((watch.next().await, watch)))
     }
@@ -88,10 +90,10 @@ impl<'a> HuntWatch<'a> {
         }
     }
 
-    /// Returns whether the error may be transient, as during startup or an election.
+    /// Returns whether the error may be transient, such as an error during startup or an election.
     ///
-    /// Until the watch has connected once, other errors are treated as permanent. An untrusted certificate is an
-    /// example.
+    /// Before the first successful connection, transport errors such as an untrusted certificate count as permanent. A
+    /// refused connection is the exception.
     fn may_recover(&self, error: &Error) -> bool {
         if error.tenant_whereabouts() == Some(Moved::Pending) {
             return true;

@@ -14,11 +14,12 @@ use crate::{
 /// The tier of printable 4-grams. Every file's bitmap includes this tier, even if it omits higher tiers to save space.
 pub(crate) const TEXT_TIER: u8 = 0;
 pub(crate) const LAST_TIER: u8 = 7;
-/// Maps 5 bits of a binary gram's hash to the gram's tier. Few grams are assigned to the low tiers, because the bitmap
-/// of a packed file has room for only those tiers.
+/// The tier of a binary gram, indexed by 5 bits of its hash.
+///
+/// The low tiers are kept small. They are the only tiers that fit in the bitmap of a packed file.
 const TIERS: [u8; 32] =
     [1, 1, 2, 2, 3, 3, 3, 4, 4, 4, 4, 5, 5, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 7, 7, 7, 7, 7, 7, 7, 7, 7];
-/// Mask for the bits of a bitmap position that give the offset within a row. The remaining bits select the row.
+/// A mask that extracts the column (the offset within a row) from a bitmap position. The remaining bits select the row.
 const COLUMN_MASK: u32 = u32::MAX >> ROWS.ilog2();
 /// Maximum number of 4-grams to look up per literal. Each lookup reads an index row, and further lookups rarely exclude
 /// more files.

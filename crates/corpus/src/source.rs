@@ -63,9 +63,10 @@ impl Source {
         Self::open_within(url, &[])
     }
 
-    /// Like [`Self::open`], but does not follow symbolic links out of any directory whose URL is in `approved`.
+    /// Like [`Self::open`], but symbolic links must not lead out of an approved directory. `approved` lists the URLs of
+    /// these directories.
     ///
-    /// The check is repeated for every listing and every [`Opener`]. It fails with [`Error::NotApproved`].
+    /// Every listing and every [`Opener`] repeats this check. A violation returns [`Error::NotApproved`].
     pub fn open_within(url: &str, approved: &[String]) -> Result<Self, Error> {
         let (path, approved) =
             (Self::parse(url)?, approved.iter().map(|url| Self::parse(url)).collect::<Result<_, _>>()?);
@@ -117,8 +118,10 @@ impl Source {
         }
     }
 
-    /// Returns what a listing would find at each key. Any key is safe to pass: a look-up never follows symbolic links
-    /// or leaves the corpus. Fails like [`Listing::finish`].
+    /// Looks up each key, with the same result that a listing would give. Returns the same errors as
+    /// [`Listing::finish`].
+    ///
+    /// Untrusted keys are safe, because a lookup never follows symbolic links or leaves the corpus.
     pub fn look_up(&self, keys: &[Vec<u8>], mounts: &[Mount]) -> Result<Vec<Presence>, Error> {
         match &self.kind {
             Kind::Local(dir) => dir.look_up(keys, mounts),
@@ -144,8 +147,8 @@ impl Source {
         }
     }
 
-    /// Returns whether the corpus's volume seems to be unmounted. This is the case if the root directory has no files
-    /// and is no longer the directory that `recorded` identifies.
+    /// Returns whether the corpus's volume seems to be unmounted. Two conditions must hold: the root directory has no
+    /// files, and its identity differs from `recorded`.
     pub fn seems_unmounted(&self, recorded: &Mount) -> bool {
         match &self.kind {
             Kind::Local(dir) => dir.seems_unmounted(recorded),

@@ -62,8 +62,10 @@ pub(crate) fn part(id: &str, shard: u16) -> String {
     format!("{BUILDS}/{id}/{}.json", shard_dir_name(shard))
 }
 
-/// Returns the key of the object that stores the manifest values chosen for a build, such as the sequence number. The
-/// first attempt to finish the build writes the object, and retries reuse the values.
+/// Returns the object key of a build's finish plan. The plan holds values for the manifest, such as the sequence
+/// number.
+///
+/// The first attempt to finish the build writes the plan, and retries reuse it.
 pub(crate) fn finish_plan(id: &str) -> String {
     format!("{BUILDS}/{id}/finish.json")
 }

@@ -121,8 +121,7 @@ pub(crate) struct SerializedProgram {
 }
 
 impl SerializedProgram {
-    /// Compiles and serialises a subset of rules. The sources that the rules come from must already be known to
-    /// compile.
+    /// Compiles and serialises a subset of rules. The caller must have checked that the full sources compile.
     pub(crate) fn compile(parts: &[Part<'_>]) -> Result<Self, String> {
         let (mut rules, lazy_externals) = compile_parts(parts.iter().enumerate())?;
         let mut serialized = Vec::new();

@@ -68,7 +68,8 @@ struct Selection<'a> {
     oversized_sets: BTreeMap<usize, Problem>,
     /// The statements before this index are known to compile.
     valid_until: usize,
-    /// The statements from `valid_until` up to this index are near an error, so each is compiled on its own.
+    /// The end of the range of statements near an error. The range starts at `valid_until`. Each statement in it is
+    /// compiled separately.
     suspect_until: usize,
     batch: usize,
 }
@@ -116,7 +117,7 @@ impl<'a> Selection<'a> {
         decisions.into_iter().flatten().collect()
     }
 
-    /// Decides whether to drop a statement. Returns `None` if the statement is kept.
+    /// Returns the reason to drop the statement at `index`, or `None` to keep it.
     fn decide(&mut self, index: usize) -> Option<Dropped> {
         let statement = &self.statements[index];
         if statement.is_commented_out {
@@ -207,8 +208,10 @@ impl<'a> Selection<'a> {
         if index < self.valid_until { None } else { self.isolated_error(index) }
     }
 
-    /// Compiles a batch of rules, beginning at statement `start`. Advances `valid_until` over the rules that compile,
-    /// and `suspect_until` over the rules near an error. At least one of the two moves past `start`.
+    /// Compiles a batch of rules, beginning at statement `start`.
+    ///
+    /// Moves `valid_until` past the rules that compile, and moves `suspect_until` past the rules near an error.
+    /// Afterwards, at least one of these indexes is greater than `start`.
     fn compile_batch(&mut self, start: usize) {
         let is_rule = |statement: &&Statement<'_>| statement.rule().is_some();
         let mut end = start + self.statements[start..].iter().take(self.batch).take_while(is_rule).count();
@@ -240,7 +243,7 @@ impl<'a> Selection<'a> {
         }
     }
 
-    /// Compiles one statement and returns its first error, located in the original source.
+    /// Compiles one statement and returns its first error. The error's position refers to the original source.
     fn isolated_error(&self, index: usize) -> Option<Problem> {
         let (excerpt, starts) = self.excerpt(index..index + 1);
         let error = check_one(&excerpt, self.definitions).into_iter().find(is_error)?;

@@ -257,8 +257,8 @@ impl Dataset {
         batches
     }
 
-    /// Sends the batches in order. After the owner and all replicas have failed, the remaining batches fail
-    /// immediately, so each server costs at most one timeout.
+    /// Sends the batches in order. A failed server is not tried again, so it causes at most one timeout. Once the
+    /// primary and all replicas have failed, the remaining batches fail immediately.
     async fn run(&self, work: ServerWork<'_>) -> Vec<(usize, Option<Lookup>)> {
         let ServerWork { mut servers, batches } = work;
         let mut results = Vec::new();
@@ -336,10 +336,10 @@ impl Dataset {
         Ok(node)
     }
 
-    /// Returns the assignment of hash slots to servers, refreshing it if needed. To replace a topology that proved out
-    /// of date, pass that topology as `stale`.
+    /// Returns the topology, which maps hash slots to servers. The cached topology is refreshed if needed. To replace
+    /// an outdated topology, pass it as `stale`.
     ///
-    /// If no topology is available, returns the error from the last server tried.
+    /// If no topology is available, returns the last server's error.
     async fn topology(&self, stale: Option<&Arc<Topology>>) -> Result<Arc<Topology>, Reason> {
         if !self.cluster {
             let seed = self.seeds.first().cloned().unwrap_or_default();

@@ -23,7 +23,7 @@ const BUCKETS: [f64; 12] = [0.000_25, 0.000_5, 0.001, 0.002, 0.005, 0.01, 0.02, 
 
 /// Metrics for all datasets. Clones are cheap and share the same counters.
 ///
-/// `lookups = hits + misses + unavailable`, in keys, whenever no lookup is in progress.
+/// The counters count keys. When no lookup is in progress, `lookups = hits + misses + unavailable`.
 #[derive(Clone, Debug)]
 pub struct Metrics {
     lookups: Family<Labels, Counter>,

@@ -53,8 +53,8 @@ pub(crate) async fn fetch(url: &str, request: &Request<'_>) -> Result<Fetched, F
 #[derive(PartialEq, Eq, Debug)]
 struct Hop {
     url: Url,
-    /// Whether this request and all earlier requests in the redirect chain go to the feed's approved origin. Only then
-    /// does the request send credentials, trust the feed's CA and allow internal addresses.
+    /// Whether the redirect chain, including this request, has stayed on the feed's approved origin. If not, the
+    /// request must not send credentials, trust the feed's CA or reach internal addresses.
     is_approved: bool,
 }
 

@@ -47,8 +47,8 @@ pub struct UnscannedFile {
     pub ruleset: String,
     pub version: u32,
     pub corpus: String,
-    /// Identifies this version of the file. Unlike the file's position in a segment, the ETag is not changed by
-    /// compaction.
+    /// The ETag, which identifies this version of the file. Compaction can change a file's position in a segment, but
+    /// not its ETag.
     pub etag: String,
     /// The file's location, as in [`Finding::path`].
     pub path: Vec<u8>,

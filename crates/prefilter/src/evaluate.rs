@@ -16,7 +16,7 @@ use crate::{
 /// A file and the cached results of evaluating preconditions against it.
 pub(crate) struct Evaluation<'l> {
     pub(crate) literals: &'l [Literal],
-    /// For each literal, whether the multi-literal filter covers it. A covered literal occurs in the file exactly if it
+    /// Whether the multi-literal filter searches for each literal. Such a literal occurs in the file if and only if it
     /// is in `found`.
     pub(crate) in_filter: &'l [bool],
     pub(crate) found: &'l BitSet,

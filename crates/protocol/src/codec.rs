@@ -10,7 +10,7 @@ use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 /// Initial buffer size. Fits a job assignment or job result that covers a few rulesets. The buffer grows for longer
 /// messages.
 const INITIAL_BUFFER_BYTES: usize = 1 << 10;
-/// Size up to which ready messages are batched before sending. Same as tonic's default.
+/// Size threshold for sending a batch of encoded messages. This is tonic's default.
 const YIELD_THRESHOLD_BYTES: usize = 32 << 10;
 
 pub(crate) struct SmallBuffers<Out, In>(PhantomData<(Out, In)>);

@@ -167,7 +167,8 @@ mod tests {
         Credentials::in_memory(&authority.issue(&identity.parse().unwrap(), Timestamp::now(), day).unwrap()).unwrap()
     }
 
-    /// Returns true if an mTLS client with plaintext fallback connects to a server that behaves like `serve`.
+    /// Returns whether a client can connect to a test server. The client uses mTLS with plaintext fallback. The server
+    /// passes each connection to `serve`.
     async fn connects(caller: &Credentials, serve: impl AsyncFn(TcpStream)) -> bool {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();

@@ -122,8 +122,10 @@ impl<'a> Reply<'a> {
         self.length(b'>', length);
     }
 
-    /// Appends replies that are already encoded. Useful when the number of elements, which an array header needs, is
-    /// known only after encoding them.
+    /// Appends replies that are already encoded.
+    ///
+    /// Use this when an array's length is known only after encoding its elements. The header contains the length and
+    /// must be written first.
     pub fn frames(&mut self, frames: &[u8]) {
         self.out.extend_from_slice(frames);
     }

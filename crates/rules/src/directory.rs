@@ -33,7 +33,8 @@ pub enum SymlinkPolicy {
 
 #[derive(Default)]
 pub(crate) struct Listing {
-    /// Canonical paths of the directories that may be read: the root, then the targets of followed links.
+    /// Canonical paths of the directories that may be read. The root comes first. The rest are the targets of symbolic
+    /// links that were followed.
     pub(crate) roots: Vec<PathBuf>,
     /// Rule files, sorted by path and without duplicates.
     pub(crate) files: Vec<RuleFile>,
@@ -162,7 +163,8 @@ impl Walk {
     }
 }
 
-/// Returns whether loading a directory would load the file at this relative, `/`-separated path.
+/// Returns whether `path` counts as a rule file when a directory is loaded. The path must be relative to that directory
+/// and use `/` as its separator.
 pub fn is_rule_path(path: &str) -> bool {
     is_rule_file(Path::new(path)) && path.split('/').all(|name| !name.is_empty() && !name.starts_with('.'))
 }
@@ -182,7 +184,9 @@ fn wrong_extension(path: PathBuf) -> SkippedFile {
     SkippedFile { path, reason, hint: "rename it, or include it in a file that is loaded" }
 }
 
-/// Inspects a file that has no `.yar` or `.yara` extension. Returns a report if the user may have meant to load it.
+/// Checks whether the user may have meant to load a file that lacks a `.yar` or `.yara` extension. If so, returns the
+/// reason why it was skipped.
+///
 /// Called only for directories without rule files.
 fn inspect(path: &Path) -> Option<SkippedFile> {
     use std::io::Read as _;

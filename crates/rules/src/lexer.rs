@@ -42,7 +42,7 @@ pub(crate) struct Lexer<'a> {
     at: usize,
     /// The opening delimiter of an unclosed construct. Set when the lexer reaches the end of the text.
     open: Option<Range<usize>>,
-    /// The offset at which block comments stop being recognised. From there on, `/*` is ordinary text.
+    /// The offset from which `/*` is treated as ordinary text instead of the start of a comment.
     comments_end: usize,
 }
 

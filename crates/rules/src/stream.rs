@@ -18,7 +18,8 @@ use crate::{
 /// ends in a descriptor number that may differ between runs.
 const UNNAMED: &str = "stdin";
 
-/// Returns whether a path is a pipe, or a deleted file that is still open. Shells pass here-documents as such files.
+/// Returns whether `path` refers to a pipe or to an open file that has been deleted. Shells use deleted files for
+/// here-documents.
 pub fn is_stream(path: &Path) -> bool {
     let Ok(metadata) = fs::metadata(path) else { return false };
     metadata.file_type().is_fifo() || (metadata.is_file() && path.canonicalize().is_err())

@@ -49,7 +49,7 @@ pub enum Event {
         lease: LeaseId,
         session: SessionId,
     },
-    /// The segment has a result at this version.
+    /// The segment now has a result for the given ruleset version.
     SegmentDone {
         corpus: CorpusId,
         segment: SegmentOrdinal,
@@ -118,7 +118,7 @@ pub enum Event {
         sources: u32,
         omitted: u32,
     },
-    /// Retention dropped segments whose files were all gone.
+    /// The retention policy removed segments because all of their files were gone.
     SegmentsDropped {
         corpus: CorpusId,
         segments: u32,
@@ -134,11 +134,11 @@ pub enum Event {
     },
 }
 
-/// The reason why a command was rejected without effect. Clients can cause any of these cases, so the state rejects the
-/// command instead of panicking.
+/// The reason why a command was rejected. A rejected command has no effect. Clients can trigger all of these cases, so
+/// none may cause a panic.
 ///
-/// The messages for users' commands are stored in audit records, which are replicated state. Changing such a message
-/// makes members on different releases diverge.
+/// When a user's command is rejected, the error message is stored in a replicated audit record. Changing that message
+/// would make members on different releases diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
 pub enum Rejection {
     #[error("there is no such corpus")]

@@ -12,7 +12,8 @@ use tempfile::TempDir;
 use crate::fixtures::{S3_ACCESS_KEY, S3_SECRET_KEY};
 use crate::{Checkout, Deadline, eventually, skip};
 
-/// versitygw on loopback, serving one bucket from a temporary directory. It stops when dropped.
+/// A local S3 server (versitygw) that listens on loopback. It serves one bucket from a temporary directory, and stops
+/// when dropped.
 #[derive(Debug)]
 pub struct S3Server {
     process: Child,

@@ -13,7 +13,7 @@ pub struct UnitCost {
     pub files: u64,
     /// Number of files on which the engine actually ran the unit. A subset of `files`.
     pub ran: u64,
-    /// Engine time in nanoseconds. Units that ran together each get a share.
+    /// Engine time in nanoseconds. If several units ran together, the time is divided among them.
     pub time_ns: u64,
 }
 
@@ -52,10 +52,12 @@ impl Default for UnitCosts {
 
 impl UnitCosts {
     pub const FORMAT: u32 = 1;
-    /// Maximum number of units (about 1.5 MB of JSON). The least recently run are evicted.
+    /// Maximum number of units to track, which is about 1.5 MB of JSON. The units that ran least recently are evicted
+    /// first.
     pub const MAX_UNITS: usize = 10_000;
 
-    /// Moves the costs in `unreported` into the totals. If a unit has never run, its cost stays in `unreported`.
+    /// Adds the costs from `unreported` to the totals, and removes them from `unreported`. Skips units that have never
+    /// run.
     pub fn add(&mut self, unreported: &mut BTreeMap<Digest, UnitCost>) {
         self.revision += 1;
         unreported.retain(|unit, cost| {

@@ -11,8 +11,8 @@ use crate::RulesetSource;
 
 /// Prefix of the comment that records a skipped file, rule or statement.
 ///
-/// The text says "file" in all three cases, because older releases recognize only this prefix. Those releases still
-/// list a skipped rule or statement, and show the comment's last field as part of the error message.
+/// The prefix always says "file", because older releases recognize no other text. This lets them list skipped rules and
+/// statements too. They treat the comment's last field as part of the error message.
 const COMMENT_PREFIX: &str = "// This file is left out, as it does not compile.";
 const RULE_MARKER: &str = "(only the rule ";
 const STATEMENT_MARKER: &str = "(only this statement)";

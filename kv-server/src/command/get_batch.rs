@@ -1,8 +1,10 @@
 //! Batches consecutive pipelined GETs into one read.
 //!
-//! A lookup spends most of its time on CPU cache misses in the index, the filter and the record. RocksDB's MultiGet
-//! overlaps these steps across keys. Only the encoding of GET that client libraries send is recognized. Other requests
-//! take the normal path, which gives the same replies.
+//! A lookup reads the index, the filter and the record. Most of its time goes to CPU cache misses. RocksDB's MultiGet
+//! overlaps these reads for several keys.
+//!
+//! A GET is batched only if it uses the same encoding as client libraries. Other requests take the normal path, which
+//! gives the same replies.
 
 use std::ops::{ControlFlow, Range};
 

@@ -7,7 +7,8 @@ use resp::{Protocol, Reply};
 use super::transaction::Transaction;
 use crate::{client_auth::Login, clients::Client};
 
-/// The command state of one connection. It moves with the connection to the read pool and back.
+/// The per-connection state that commands use. It stays with the connection when the connection moves to or from the
+/// read thread pool.
 pub struct Session {
     pub(crate) client: Arc<Client>,
     pub(crate) local: SocketAddr,

@@ -21,7 +21,8 @@ pub(crate) fn selected_shards<'a>(
     manifest.shards.iter().filter(|shard| selection.contains(shard.index.into(), shard.slots))
 }
 
-/// Verifies every file and record in a version's directory, and tries to record the success on disk.
+/// Verifies every file and record in a dataset version's directory. On success, tries to mark the version as verified
+/// on disk.
 pub(crate) async fn files_and_records(
     dir: PathBuf,
     version: VersionId,

@@ -49,8 +49,9 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// Minimum length of a token that the operator generated.
 const MIN_TOKEN_LEN: usize = 32;
 
-/// Cache of the Secret entries that belong to each resource, with the time at which they were last verified. The cache
-/// key has two parts: the first identifies the Secret, and the second identifies the resource and its field manager.
+/// A cache of each resource's Secret entries and the time of their last verification.
+///
+/// The key is a pair. Its first element identifies the Secret. Its second identifies the resource and field manager.
 pub(super) type VerifiedEntries = Mutex<BTreeMap<(String, String), (Instant, Vec<SecretEntry>)>>;
 
 /// A certificate or token in the Secret.
@@ -61,7 +62,7 @@ pub(crate) struct SecretEntry {
     pub(crate) subject: Subject,
 }
 
-/// The content of a Secret entry: either the subject of a certificate, or a token.
+/// Specifies the certificate or token that a Secret entry holds.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     /// A certificate for a Dragnet program or user.
@@ -197,8 +198,9 @@ impl Pki {
         self.ensure_in_namespace(&owner.namespace().unwrap_or_default(), secret, group, owner, entries).await
     }
 
-    /// Like [`Self::ensure_in`], for a Secret in any namespace. Owner references cannot cross namespaces, so entries
-    /// outside the owner's namespace outlive their owner.
+    /// Like [`Self::ensure_in`], but the Secret can be in any namespace.
+    ///
+    /// Entries in another namespace remain after `owner` is deleted, because owner references cannot cross namespaces.
     pub(super) async fn ensure_in_namespace<K: Resource<DynamicType = ()>>(
         &self,
         namespace: &str,

@@ -248,7 +248,7 @@ where
     })
 }
 
-/// Yields resources whose owned objects changed, or `None` if notifications were lost.
+/// Yields a resource whenever an object that it owns changes. Yields `None` if notifications were lost.
 fn child_changes_of<K>(
     ctx: &Arc<Context>,
     kind: Kind,
@@ -279,8 +279,8 @@ fn received<T: Clone + Send + 'static>(receiver: tokio::sync::broadcast::Receive
     .boxed()
 }
 
-/// Yields the resource that each change notification names. A `None` item means that notifications were lost, so all
-/// resources are yielded.
+/// Converts change notifications to a stream of resources to reconcile. A `None` item means that notifications were
+/// lost. It expands to every resource in `store`.
 fn expand_lost<K>(
     named: impl Stream<Item = Option<ObjectRef<K>>> + Send + 'static,
     store: Store<K>,

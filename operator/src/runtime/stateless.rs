@@ -20,7 +20,7 @@ use super::{
     upgrade_limit::{TEMPLATE, is_same_template},
 };
 
-/// Returns the name of the component's Deployment and of its other objects.
+/// Returns the name shared by the component's Kubernetes objects, such as its Deployment.
 pub(crate) fn name<K: Resource>(owner: &K, component: Component) -> String {
     format!("{}-{}", owner.name_any(), component.as_str())
 }

@@ -37,8 +37,8 @@ struct Window {
     ends: Instant,
     /// The denials that were recorded individually, as pairs of call name and reason.
     recorded: BTreeSet<(String, Option<String>)>,
-    /// Counts of the denials that got no record of their own, keyed by call. Each entry keeps the reason of its first
-    /// denial.
+    /// Counts of the denials that were not recorded individually, keyed by the name of the call. Each entry keeps the
+    /// reason for its first denial.
     folded: BTreeMap<String, AuditAction>,
 }
 

@@ -12,8 +12,9 @@ use tonic::Status;
 use super::{FORMAT_TIMEOUT, changes, log};
 use crate::cluster::{LogVersions, Replica};
 
-/// Completes audit records in a form that every member can read. Adds a description of the change, and the log index up
-/// to which records have been archived.
+/// Prepares audit records for the Raft log, in a format that every member can read.
+///
+/// Each record gets a description of the change. It also gets the log index that archiving has reached.
 pub(crate) struct ActionPreparer {
     replica: Arc<Replica>,
     log_versions: Arc<LogVersions>,

@@ -1,7 +1,8 @@
-//! Keeps garbage collection from deleting the stored objects of a tenant that is moving to this cell.
+//! Protects a tenant's stored objects from garbage collection while the tenant moves to this cell.
 //!
-//! Until the tenant is activated here, its newly copied objects look like garbage. So do any objects left from an
-//! earlier stay in this cell. The move reuses those leftover objects instead of copying them again.
+//! Newly copied objects look like garbage until the tenant is activated here. If this cell served the tenant before,
+//! older objects may also remain. They need the same protection, because the move reuses them instead of copying them
+//! again.
 
 use std::sync::Arc;
 
@@ -51,7 +52,8 @@ impl Deletions {
     }
 }
 
-/// Returns whether this cell began an import or claimed another cell's tenant between `before` and `after`.
+/// Returns whether a tenant arrived between the two states. A tenant arrives when this cell starts importing it or
+/// claims it from another cell.
 fn has_arrivals(before: &State, after: &State) -> bool {
     let mut elsewhere = before.tenancies().filter(|(_, tenancy)| !tenancy.phase.is_owner());
     after.imports_begun() != before.imports_begun()

@@ -41,7 +41,8 @@ impl Tracker {
         self.lock().get(key).map(status).unwrap_or_default()
     }
 
-    /// Stops tracking all feeds that are not in `feeds`, a sorted list of feed keys and generations.
+    /// Stops tracking feeds that are neither in use nor listed in `feeds`. The list holds `(key, generation)` pairs and
+    /// must be sorted.
     pub(super) fn retain(&self, feeds: &[(RulesetKey, u64)]) {
         self.lock().retain(|key, entry| {
             entry.is_in_use() || feeds.binary_search_by_key(&(key, entry.generation), |it| (&it.0, it.1)).is_ok()

@@ -102,8 +102,8 @@ fn grantable_role(caller: &Caller, requested: &str) -> Result<Name, Status> {
 
 /// Returns the unexpired tokens that the caller may list and revoke.
 ///
-/// A token with a higher role than the caller's is assumed to belong to another user, because users with different
-/// roles can have the same name.
+/// Users with different roles can share a name. If a token's role outranks the caller's role, the token is therefore
+/// assumed to belong to another user.
 fn managed_by<'a>(
     caller: &'a Caller,
     state: &'a State,

@@ -283,7 +283,8 @@ impl LeaderState {
         view.read(|state| self.work_stealing.tick(state, now, &mut self.sessions));
     }
 
-    /// Starts the listings and scans that recheck missing files. Also starts any archive rescans that are due.
+    /// Queues commands to recheck missing files by listing or scanning them. Also queues any archive rescans that are
+    /// due.
     pub(crate) fn recheck(&mut self, view: &StateView) {
         let now = view.time();
         if let Some(command) = view.read(|state| self.planning.recheck(state, now)) {
@@ -309,7 +310,7 @@ impl LeaderState {
         }
     }
 
-    /// Builds the next log entry from the queued commands and from grants for free slots.
+    /// Builds the next log entry. It contains queued commands, and grants that assign jobs to free worker slots.
     pub(crate) fn next_proposal(&mut self, view: &StateView) -> Option<Proposal> {
         let mut batch = Batch::default();
         let mut bytes = 0;
@@ -388,8 +389,8 @@ impl LeaderState {
         }
     }
 
-    /// Asks workers to cancel jobs after a client's command has ended the jobs' leases. A worker that misses the
-    /// message finishes the job, and the result is rejected.
+    /// Asks workers to cancel the jobs whose leases were ended by a client's command. If a worker misses the message,
+    /// it finishes the job and its result is rejected.
     fn revoke_ended_leases(&mut self, events: &[Event]) {
         for event in events {
             if let Event::LeaseEnded { lease, session } = event {

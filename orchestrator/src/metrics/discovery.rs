@@ -21,8 +21,8 @@ pub(crate) struct EventStatuses(Mutex<BTreeMap<CorpusId, EventStatus>>);
 pub(crate) struct EventStatus {
     /// Number of changed files that are waiting for a look-up job or are being looked up.
     pub(crate) queued_keys: u64,
-    /// The session of the worker that watches the corpus for changes, and that worker's last error. The error is empty
-    /// while watching works.
+    /// The session ID and last error of the worker that watches the corpus for changes. The error is empty if the watch
+    /// is healthy.
     pub(crate) watch: Option<(SessionId, String)>,
 }
 

@@ -9,7 +9,7 @@ use std::{
 use tokio::time::Instant;
 use types::{SessionId, Tenant};
 
-/// Time window over which a worker's throughput is averaged. Much longer than a segment takes to scan, but short enough
+/// Time window for averaging a worker's throughput. The window is much longer than one segment scan, but short enough
 /// to show changes.
 const WINDOW: Duration = Duration::from_secs(60);
 /// Minimum time over which throughput is averaged. Without it, a new session would report a very high rate after its
@@ -104,8 +104,7 @@ impl Sessions {
         self.outdated().iter().any(|(_, lacked)| *lacked == feature)
     }
 
-    /// Returns whether all sessions that serve the tenant lack the feature. Returns false if no session serves the
-    /// tenant.
+    /// Returns `true` if the tenant is served by at least one session, and none of those sessions supports `feature`.
     pub(crate) fn all_lack(
         &self,
         feature: WorkerFeature,

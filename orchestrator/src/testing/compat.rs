@@ -128,7 +128,8 @@ async fn backups_of_all_releases_restore_and_compact() {
     }
 }
 
-/// Adds a scanned segment to each corpus, merges everything that can be merged, and asserts that no receipt changes.
+/// Asserts that compaction leaves all receipts unchanged. Adds a scanned segment to each corpus, and then runs every
+/// possible merge.
 fn assert_compacts(mut state: State) {
     let (mut index, stored) = (1_000, state.clone());
     let mut commit = |state: &mut State, command| {

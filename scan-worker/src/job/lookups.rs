@@ -24,11 +24,12 @@ use super::variables::{from_lookups, other_key_encodings};
 
 /// Number of archive members per dataset lookup. This equals the maximum number of files in a segment.
 const MEMBERS_PER_LOOKUP: usize = 4096;
-/// Maximum total size of the dataset values kept for archive members during one round of scanning. Values beyond the
-/// limit are dropped, and are looked up again if their member gets a finding.
+/// Maximum total size of cached dataset values for archive members, per scan round. Values that do not fit are dropped.
+/// If a member then has a finding, its dropped values are looked up again.
 const MAX_ROUND_VALUE_BYTES: usize = 32 << 20;
 
-/// Lookup results for each file and member, in the corpus's dataset order.
+/// The dataset lookup results for each file and archive member. Each list of results follows the order of the corpus's
+/// datasets.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct LookupResults {
     by_file: BTreeMap<FileOrdinal, Vec<Enrichment>>,
@@ -78,9 +79,11 @@ impl LookupResults {
         }
     }
 
-    /// Looks up members before their scan, and returns the enrichment variables that differ from the defaults.
+    /// Looks up archive members before they are scanned, and returns their enrichment variables. Omits members that
+    /// have only default values.
     ///
-    /// Also stores the results, so that findings show what the rules saw. Call [`Self::retain_members`] after the scan.
+    /// The results are also stored, so that findings report the values that the rules used. Call
+    /// [`Self::retain_members`] after the scan.
     pub async fn member_variables(
         &mut self,
         datasets: &Datasets,

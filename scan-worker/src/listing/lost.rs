@@ -24,8 +24,8 @@ use crate::job::Corpus;
 const LIST_DAMAGE_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Lister {
-    /// Brings `index` up to date, and rebuilds the lost manifests that can be rebuilt. Returns `false` if the corpus has
-    /// more than `max_files` stored files.
+    /// Updates `index`, and rebuilds lost manifests where possible. Returns `false` if the corpus has more than
+    /// `max_files` stored files.
     pub(super) async fn refresh_index(
         &self,
         corpus: &Corpus,

@@ -28,8 +28,8 @@ pub(super) struct Walked {
     pub(super) gone: Vec<(SegmentOrdinal, Vec<FileOrdinal>)>,
     pub(super) skipped: Skipped,
     pub(super) touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
-    /// The mounts that the walk found, or an error if a directory with known files seems to be unmounted. The files of
-    /// such a directory are not in `gone`.
+    /// The mounts found during the walk. This is an error if a directory that had files now seems to be unmounted.
+    /// Those files are not added to `gone`.
     pub(super) mounts: Result<Vec<Mount>, Unmounted>,
 }
 
@@ -39,7 +39,8 @@ pub(super) struct Scope {
     pub(super) patterns: GlobFilter,
     /// Mounts recorded by the last complete listing.
     pub(super) mounts: Vec<Mount>,
-    /// If set, the walk reports only deletions of and changes to known files. New content is left for the next listing.
+    /// If set, the walk reports only which known files were deleted or changed. New content is left for the next
+    /// listing.
     pub(super) confirm_only: bool,
     /// Number of files after which the walk gives up.
     pub(super) max_files: usize,

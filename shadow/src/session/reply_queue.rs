@@ -22,7 +22,7 @@ pub(crate) struct ReplyQueue<'a> {
     shared: &'a Shared,
     /// Bytes that can be sent now.
     ready: Buffer,
-    /// The memory reservation for the values in `ready` that came from the candidate server.
+    /// Memory reserved for the candidate server's values while they are buffered in `ready`.
     ready_memory: Option<Reservation<'a>>,
     waiting: VecDeque<LiveReply<'a>>,
     /// Number of bytes in `waiting` that came from the `--current` server.
@@ -38,7 +38,7 @@ struct LiveReply<'a> {
     /// The reply from the `--current` server, or `None` if only the candidate server answers the request.
     current: Option<Vec<u8>>,
     protocol: Protocol,
-    /// The encoded replies that are queued behind this reply, up to the next `LiveReply`.
+    /// The encoded replies to send after this one and before the next `LiveReply`.
     following: Vec<u8>,
 }
 
@@ -85,8 +85,10 @@ impl<'a> ReplyQueue<'a> {
         }
     }
 
-    /// Appends a reply that needs values from the candidate server. `current` is the reply from the `--current` server,
-    /// and may be `None` only if the candidate answers all keys.
+    /// Appends a reply that needs values from the candidate server.
+    ///
+    /// The `current` argument is the `--current` server's reply. It is required unless all keys are read from the
+    /// candidate server.
     pub(super) fn push_live(&mut self, read: Read<'a>, current: Option<Vec<u8>>, protocol: Protocol) {
         self.waiting_bytes += current.as_ref().map_or(0, Vec::len);
         self.waiting.push_back(LiveReply { read, current, protocol, following: Vec::new() });

@@ -94,9 +94,10 @@ impl<'a, 'p> Follower<'a, 'p> {
         }
     }
 
-    /// Looks for new findings if a hunt has changed since the last look, or if `IDLE_PASS_INTERVAL` has elapsed.
+    /// Checks for new findings, but only if a hunt has changed or `IDLE_PASS_INTERVAL` has elapsed since the last
+    /// check.
     ///
-    /// The hunts are checked first because listing hunts costs the leader much less than listing findings objects.
+    /// This reduces the load on the leader. Listing hunts is much cheaper than listing the objects that store findings.
     async fn pass_if_changed(
         &mut self,
         filter: &Filter,

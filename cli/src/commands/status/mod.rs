@@ -133,7 +133,7 @@ pub(super) async fn run(ctx: &mut Context) -> Result<()> {
     }
 }
 
-/// Returns the tenant's alert destinations, or none if the leader does not list them in time.
+/// Returns the tenant's alert destinations. Returns an empty list if the request fails or times out.
 async fn destinations(ctx: &Context) -> Vec<Destination> {
     let listed = tokio::time::timeout(DESTINATIONS_TIMEOUT, ctx.cluster.destinations()).await;
     listed.ok().and_then(Result::ok).unwrap_or_default()

@@ -80,7 +80,7 @@ impl Ledger {
         }
     }
 
-    /// Resets what was learned about the receiver, after a configuration change. Keeps the record of delivered alerts.
+    /// Resets the ledger after a configuration change. Only the recorded outcomes of alerts are kept.
     pub(crate) fn reconfigure(&mut self, limits: Limits) {
         *self = Self { outcomes: std::mem::take(&mut self.outcomes), ..Self::new(limits) };
     }

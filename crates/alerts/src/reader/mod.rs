@@ -24,7 +24,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// use.
 const MAX_CONCURRENT_ENTRIES: usize = 16;
 
-/// The error for an object that exists, or may exist, but cannot be read now.
+/// An error reading an object from storage. It does not mean that the object is missing.
 #[derive(Debug, thiserror::Error)]
 #[error("failed to read {key} from the object storage: {reason}")]
 pub(crate) struct ReadError {
@@ -100,7 +100,8 @@ impl Reader {
         Ok(items.unwrap_or_else(|| vec![Item::lost(from, u64::from(object.findings - from.offset), &key)]))
     }
 
-    /// Reads and decodes an object. Returns `None` if it is missing, or corrupt on two reads.
+    /// Reads and decodes an object. A corrupt object is read a second time. Returns `None` if the object is missing or
+    /// still corrupt.
     async fn fetch<T: Send + 'static>(
         &self,
         key: &str,
@@ -119,8 +120,10 @@ impl Reader {
         Ok(None)
     }
 
-    /// Reads an object, or returns `None` if it is missing. Unmounted storage causes an error instead of `None`,
-    /// because the store checks for the cluster's marker object.
+    /// Reads an object, or returns `None` if it is missing.
+    ///
+    /// Returns an error if the storage is unmounted. The store detects this by checking for the cluster's marker
+    /// object.
     async fn get(&self, key: &str) -> Result<Option<Bytes>, ReadError> {
         let failed = |reason| ReadError { key: key.to_owned(), reason };
         let read = timeout(READ_TIMEOUT, self.store.get_optional(key)).await;

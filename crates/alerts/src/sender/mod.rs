@@ -41,7 +41,7 @@ enum Next {
 pub(crate) struct Sender<'a> {
     context: &'a Context,
     shared: &'a Shared,
-    /// The destination's revision and settings when the other fields were last reset.
+    /// The destination's revision and settings. They are recorded each time the sender's other fields are reset.
     settings: Option<(u64, DestinationSpec)>,
     /// The client for the destination's receiver. It is created only when there is something to send.
     endpoint: Option<Arc<Endpoint>>,

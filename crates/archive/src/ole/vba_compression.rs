@@ -56,7 +56,7 @@ const DIR_RECORDS: &[(u16, &[u8])] = &[
 ];
 
 pub(super) struct Decompressor {
-    /// A template for the minimal VBA project: an OLE compound file that lacks only the module's stream.
+    /// An OLE compound file that serves as a template. Adding a module stream turns it into a minimal VBA project.
     project: Vec<u8>,
 }
 

@@ -16,7 +16,8 @@ use super::beneath;
 pub(super) struct MountTracker {
     recorded: Vec<Mount>,
     visits: Vec<Visit>,
-    /// Indexes into `visits` of the tracked directories that contain the current directory, outermost first.
+    /// The tracked directories that enclose the current directory, outermost first. Each element is an index into
+    /// `visits`.
     enclosing: Vec<usize>,
 }
 

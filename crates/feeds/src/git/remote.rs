@@ -66,7 +66,7 @@ pub(super) fn check_version(output: &str) -> Result<(), FetchError> {
     Err(FetchError::GitMissing(format!("the installed version is {version:?}")))
 }
 
-/// Converts a command's failure to an error that says what to do.
+/// Converts the failure of a git command to an error with advice for the user.
 pub(super) fn explain(command: &'static str, failure: Failure, credentials: Option<&FeedCredentials>) -> FetchError {
     let mut stderr = match failure {
         Failure::Exited(stderr) => stderr,

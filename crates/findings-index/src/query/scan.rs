@@ -68,7 +68,7 @@ impl<'a> Scan<'a> {
         }
     }
 
-    /// Makes the scan pass a hash to the `visit` callback with each row. This is the hash of the row's stored file.
+    /// Makes the scan read the hash of each row's stored file and pass it to the `visit` callback.
     pub(super) fn with_hashes(self) -> Self {
         Self { reads_hashes: true, ..self }
     }
@@ -78,7 +78,7 @@ impl<'a> Scan<'a> {
         Self { triage: Some(triage).filter(|triage| !triage.is_empty()), ..self }
     }
 
-    /// Makes the scan fill in the triage state of each matching row, but only if the filter selects by triage state.
+    /// Calls `with_states` if the filter has a condition on triage state. Otherwise, returns the scan unchanged.
     pub(super) fn with_filtered_states(self, triage: &'a Triage) -> Self {
         if self.filter.states.is_empty() { self } else { self.with_states(triage) }
     }

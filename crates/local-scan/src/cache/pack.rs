@@ -55,7 +55,7 @@ struct Record {
     value: Range<usize>,
     checksum: u32,
     is_used: AtomicBool,
-    /// Caches the entry's value when it is read on its own. Values that are read in bulk are not stored here.
+    /// The cached value, if this entry was read individually. Bulk reads do not set this field.
     single: OnceLock<Option<Vec<u8>>>,
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Pattern<'a> {
     /// The identifier including `$`, or just `$` for an anonymous pattern.
     pub(super) name: &'a str,
     pub(super) precondition: Precondition,
-    /// All literals that a match can start with, or `None` if there are more than a few or they are unknown.
+    /// The literals that a match can start with. This is `None` if the complete list is unknown or too long.
     pub(super) prefixes: Option<Vec<u32>>,
     pub(super) exact_matches: Option<ExactMatches>,
 }
@@ -224,8 +224,8 @@ pub(super) fn mask_of(byte: u8, nocase: bool) -> u8 {
     }
 }
 
-/// Encodes `text` in Base64 as if it started at offset `before` in a 3-byte group. Omits the characters at either end
-/// that also depend on neighbouring bytes.
+/// Encodes `text` in Base64, as if `before` other bytes preceded it in its first 3-byte group. Leading and trailing
+/// characters are omitted if they depend on bytes outside `text`.
 fn encode(text: &[u8], before: usize, alphabet: &[u8; 64]) -> Vec<u8> {
     let mut bytes = vec![0_u8; before];
     bytes.extend(text);

@@ -45,14 +45,14 @@ pub enum Precondition {
     Imphash([u8; 16]),
     /// A PE file exports a function with exactly this name.
     Exports(u32),
-    /// The inner precondition holds for the value of a string variable, instead of for the file's content.
+    /// Applies the inner precondition to a string variable instead of the file's content.
     Text(TextVariable, Box<Precondition>),
     All(Vec<Precondition>),
     AtLeast(usize, Vec<Precondition>),
 }
 
 impl Precondition {
-    /// Returns the conjunction of `preconditions`. Duplicates are removed only as long as the list is short.
+    /// Returns the conjunction of `preconditions`. Deduplication stops once there are more than 32 operands.
     pub fn all(preconditions: impl IntoIterator<Item = Self>) -> Self {
         const MAX_DEDUPLICATED: usize = 32;
         let add = |operands: &mut Vec<Self>, precondition| {

@@ -16,7 +16,7 @@ pub(crate) fn has_rule_wildcards(text: &str) -> bool {
     !rule_wildcards(text).is_empty()
 }
 
-/// Returns the spans of the prefixes in wildcard rule sets, without their stars.
+/// Returns the span of each prefix in a wildcard rule set, such as `foo` in `(foo*)`.
 pub(crate) fn wildcard_prefixes(text: &str) -> Vec<Range<usize>> {
     rule_wildcards(text).iter().map(|Wildcard { prefix, range }| range.start..range.start + prefix.len()).collect()
 }

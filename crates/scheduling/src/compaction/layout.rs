@@ -1,4 +1,4 @@
-//! Maps the files of a merge's sources to their ordinals in the merged segment.
+//! Maps each file in the source segments of a merge to its ordinal in the merged segment.
 
 use types::{FileOrdinal, MAX_SEGMENT_BYTES, MAX_SEGMENT_FILES, SegmentDescriptor, SegmentOrdinal};
 

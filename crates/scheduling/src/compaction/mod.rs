@@ -55,7 +55,7 @@ pub(crate) struct Backoff {
 }
 
 impl Compaction {
-    /// Returns the number of failed jobs that had this segment as a source.
+    /// Returns the number of failed attempts to merge this segment.
     pub fn failures_of(&self, segment: SegmentOrdinal) -> u32 {
         self.backoffs.get(&segment).map_or(0, |backoff| backoff.failures)
     }

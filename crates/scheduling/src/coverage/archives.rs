@@ -13,18 +13,18 @@ use types::{Exception, FileOrdinal, RulesetVersion, SegmentArchives, SegmentOrdi
 use super::Coverage;
 use crate::{Corpus, Target};
 
-/// The incomplete archives that a segment's pending rescan covers.
+/// A pending rescan of incompletely scanned archives in one segment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct ArchiveRescan {
     /// The archives to rescan. Never empty.
     pub(crate) files: BTreeSet<FileOrdinal>,
-    /// Whether the rescan also covers the segment's other exceptions.
+    /// Whether the rescan also retries the segment's unscanned files, in addition to the selected archives.
     pub(crate) with_exceptions: bool,
 }
 
 impl Coverage {
-    /// Returns whether the results were produced with archive scanning enabled. This equals the corpus's current
-    /// setting whenever the ruleset is hunting in the corpus.
+    /// Returns whether the results were produced with archive scanning enabled. While the hunt is active, this matches
+    /// the corpus's current setting.
     pub fn opens_archives(&self) -> bool {
         self.opens_archives
     }
@@ -38,8 +38,8 @@ impl Coverage {
         self.archives.get(&segment)
     }
 
-    /// Returns the files that a job must rescan with all rules. Their results from version `target.from` are not
-    /// reused.
+    /// Returns the files that a job must rescan with all rules. For these files, the job does not reuse the results of
+    /// ruleset version `target.from`.
     pub fn files_to_repeat(&self, segment: SegmentOrdinal, target: &Target, corpus: &Corpus) -> BTreeSet<FileOrdinal> {
         let files = |(file, _)| file;
         let excepted: BTreeSet<_> = self.excepted_of(segment).map(files).collect();
@@ -58,7 +58,7 @@ impl Coverage {
         repeated
     }
 
-    /// Returns a segment's exceptions, except those of incomplete archives.
+    /// Returns a segment's exceptions. Incompletely scanned archives are skipped.
     pub(crate) fn plain_exceptions_of(
         &self,
         segment: SegmentOrdinal,
@@ -78,7 +78,7 @@ impl Coverage {
         self.archive_rescans.get(&segment)
     }
 
-    /// Changes whether archives are opened. The caller must then discard the results.
+    /// Enables or disables archive scanning. The caller must then discard the existing scan results.
     pub(crate) fn set_opens_archives(&mut self, opens_archives: bool) {
         self.opens_archives = opens_archives;
     }
@@ -121,8 +121,8 @@ impl Coverage {
         segments
     }
 
-    /// Extends the pending archive rescans of `segments`. Besides the selected archives, each rescan then retries the
-    /// files that failed for other reasons.
+    /// Widens the pending archive rescans of `segments`. Each rescan will retry the segment's unscanned files as well
+    /// as the selected archives.
     pub(super) fn include_exceptions(&mut self, segments: &RoaringBitmap) {
         for segment in segments {
             if let Some(rescan) = self.archive_rescans.get_mut(&SegmentOrdinal(segment)) {

@@ -1,4 +1,4 @@
-//! Compares two copies of a coverage, and validates one that comes from another cell.
+//! Compares two copies of a `Coverage`. Also validates a `Coverage` that is imported from another cell.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ impl Coverage {
         changed
     }
 
-    /// Returns whether the coverage has anything that only log format 11 can represent.
+    /// Returns whether storing this coverage requires Raft log format 11.
     pub(crate) fn needs_scale_format(&self) -> bool {
         !self.backdated.is_empty()
             || !self.index_excluded.is_empty()
@@ -95,8 +95,8 @@ impl Coverage {
         }
     }
 
-    /// Recomputes a hunt's totals from the results at `version`, except for byte counts. [`Self::check_segments`] must
-    /// have passed.
+    /// Recomputes a hunt's totals from the results for `version`. Byte counts are not computed. Call this only after
+    /// [`Self::check_segments`] has succeeded.
     fn sum_results(&self, version: RulesetVersion, corpus: &Corpus) -> Hunt {
         let mut sum = Hunt { archives: ArchiveTotals::new(self.opens_archives), ..Hunt::default() };
         let done = self.done.get(&version).into_iter().flatten().map(SegmentOrdinal);
@@ -129,7 +129,7 @@ fn totals(hunt: &Hunt) -> impl Iterator<Item = u64> {
     outcomes(&hunt.outcomes).chain(others)
 }
 
-/// Returns the segments whose entries differ or exist in only one of the maps.
+/// Returns the segments that differ between two maps. This includes segments that are in only one map.
 fn differing<'a, T: PartialEq>(
     first: &'a BTreeMap<SegmentOrdinal, T>,
     second: &'a BTreeMap<SegmentOrdinal, T>,

@@ -1,5 +1,6 @@
-//! Invariants that must hold after every command, for tests and cluster simulations. Each has its own file and uses
-//! only the state's accessors.
+//! Invariants that must hold after every command. Tests and cluster simulations check them.
+//!
+//! Each invariant has its own file, and reads the state only through accessor methods.
 
 mod consistent_receipts;
 mod exclusive_leases;

@@ -46,7 +46,8 @@ impl Model {
         Ok(Vec::new())
     }
 
-    /// Drops the rows of deleted corpora, then suspends and resumes corpora. Runs after every command.
+    /// Suspends or resumes each corpus according to the current approvals. Also drops the rows of deleted corpora. Runs
+    /// after every command.
     pub(super) fn update_suspensions(&mut self) -> Vec<Event> {
         let corpora = &self.corpora;
         self.is_curated.retain(|corpus, _| corpora.contains_key(corpus));

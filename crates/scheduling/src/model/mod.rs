@@ -113,7 +113,7 @@ impl ResultRow {
     }
 }
 
-/// The validity of a result after rescan requests.
+/// Indicates whether a rescan request has invalidated a result.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Validity {
     Valid,
@@ -138,9 +138,10 @@ pub(crate) struct LeaseRow {
     pub(crate) work: Work,
     attempt: u32,
     granted_at: Timestamp,
-    /// The corpus's next segment ordinal when the job was granted. Used only by range listings.
+    /// The next unused segment ordinal in the corpus, recorded when the job was granted. Used only by jobs that list a
+    /// key range.
     through: SegmentOrdinal,
-    /// The segments that a range listing has appended.
+    /// The segments that this job has added to the corpus while listing a key range.
     appended: Vec<SegmentOrdinal>,
 }
 
@@ -173,32 +174,32 @@ pub struct Model {
     pub(crate) attempts: BTreeMap<SegmentKey, Attempts>,
     /// Time of each hunt's last full rescan.
     reset_at: BTreeMap<(CorpusId, RulesetId), Timestamp>,
-    /// Whether archive scanning was enabled when the results were produced. Has an entry for each corpus and ruleset
-    /// that have had a hunt.
+    /// Whether the results were produced with archive scanning enabled. Each `(corpus, ruleset)` pair with a current or
+    /// past hunt has an entry.
     opens_archives: BTreeMap<(CorpusId, RulesetId), bool>,
     /// The first segment that counts as newly arrived, by corpus and ruleset. Segments count as new if they arrive
     /// after the hunt starts. A full rescan resets this starting point.
     first_fresh: BTreeMap<(CorpusId, RulesetId), SegmentOrdinal>,
-    /// Merged segments that have no result yet. Includes only those whose source segments did not count as newly
-    /// arrived.
+    /// Merged segments that must not count as newly arrived, because their source segments did not. Holds only segments
+    /// that have no result yet.
     backdated: BTreeSet<SegmentKey>,
     sessions: BTreeMap<SessionId, SessionRow>,
     pub(crate) leases: BTreeMap<LeaseId, LeaseRow>,
     pub(crate) shares: BTreeMap<Tenant, Share>,
     approvals: BTreeMap<ApprovalKey, Approval>,
-    /// For each corpus with a recorded author, whether the author is a curator.
+    /// Whether each corpus's author has the curator role. Corpora without a recorded author have no entry.
     is_curated: BTreeMap<CorpusId, bool>,
     pub(crate) suspended: BTreeSet<CorpusId>,
     /// Recorded end times of hunts.
     ended: BTreeMap<(CorpusId, RulesetId), Timestamp>,
     /// The allowed prefixes of each restricted tenant.
     prefixes: BTreeMap<Tenant, Vec<String>>,
-    /// Whether a command of log format 11 has been applied.
+    /// Whether the model has applied any command that requires Raft log format 11.
     is_scale_enabled: bool,
     cell: cells::CellRows,
     triage: triage::TriageTables,
     alerts: alerts::AlertTables,
-    /// Hunts whose caught-up status the current command may have changed.
+    /// Hunts that may have caught up or fallen behind because of the current command.
     changed: BTreeSet<(CorpusId, RulesetId)>,
 }
 
@@ -229,7 +230,8 @@ impl Model {
         self.corpora[&corpus].next_ordinal
     }
 
-    /// Returns whether a segment's files arrived after the hunt began and have no result yet.
+    /// Returns whether a segment is new and has no result yet. A segment is new if its files arrived after the hunt
+    /// began.
     fn is_fresh(&self, key @ (corpus, ruleset, segment): SegmentKey) -> bool {
         segment >= self.first_fresh[&(corpus, ruleset)]
             && !self.backdated.contains(&key)
@@ -253,7 +255,7 @@ impl Model {
         self.last_result(key).filter(|row| !matches!(row.validity, Validity::Discarded { .. }))
     }
 
-    /// Like `result_row`, but includes results discarded by a full rescan.
+    /// Returns a segment's latest result. Unlike `result_row`, returns it even if a full rescan has discarded it.
     fn last_result(&self, key: SegmentKey) -> Option<&ResultRow> {
         self.results.get(&key)?.iter().max_by_key(|row| row.version)
     }
@@ -323,7 +325,7 @@ impl Model {
             && !self.hunts_in(ruleset, corpus)
     }
 
-    /// Returns the rulesets that have hunted in a corpus.
+    /// Returns the rulesets that have a current or past hunt in `corpus`.
     fn hunted_rulesets(&self, corpus: CorpusId) -> Vec<RulesetId> {
         self.rulesets.keys().copied().filter(|ruleset| self.has_hunted(corpus, *ruleset)).collect()
     }

@@ -20,7 +20,7 @@ impl Planner {
         };
     }
 
-    /// Splits free slots into those of shared sessions and those of dedicated ones.
+    /// Splits free slots by kind of session. Returns the shared slots, and the dedicated slots grouped by tenant.
     pub(super) fn partition(&self, free: &[FreeSlots]) -> (Vec<FreeSlots>, ByTenant) {
         let (mut shared, mut dedicated) = (Vec::with_capacity(free.len()), ByTenant::new());
         for slots in free {
@@ -32,11 +32,11 @@ impl Planner {
         (shared, dedicated)
     }
 
-    /// Fills the slots of single-tenant workers. As on shared workers, listings come first, and scans have a minimum
-    /// share.
+    /// Assigns jobs to the free slots of single-tenant workers. As on shared workers, listings have priority, but scans
+    /// get a minimum share.
     ///
-    /// `tenant_work` is sorted by tenant. The callback `avoids` returns whether a job should go to another worker. If
-    /// no job is passed, its result applies to the corpus's scans.
+    /// `tenant_work` must be sorted by tenant. The `avoids` callback returns whether a job should go to another worker.
+    /// A job of `None` stands for any scan of the corpus.
     pub(super) fn plan_dedicated(
         &mut self,
         state: &State,

@@ -39,7 +39,8 @@ enum Evidence {
 }
 
 impl Reachability {
-    /// Records a worker's result before it is applied.
+    /// Records whether a job's worker could reach the corpus. Call this before applying `command`, which holds the
+    /// job's result.
     pub(super) fn observe(&mut self, state: &State, lease: LeaseId, command: &Command) {
         let Some(lease) = state.lease(lease) else { return };
         let Some(evidence) = evidence(state, &lease.work, command) else { return };
@@ -60,7 +61,7 @@ impl Reachability {
         }
     }
 
-    /// Drops the records of ended sessions and deleted corpora.
+    /// Forgets the failures that were recorded for ended sessions or deleted corpora.
     pub(super) fn prune(&mut self, state: &State) {
         self.suspects.retain(|corpus, suspects| {
             suspects.retain(|session, _| state.session(*session).is_some());

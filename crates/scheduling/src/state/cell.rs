@@ -13,17 +13,17 @@ use crate::{CellCommand, Event, Phase, Rejection, Site, Staging, Stamp, Tenancy}
 
 const MAX_SITE_ID_BYTES: usize = 253;
 
-/// The part of the state that only a cell has.
+/// The additional state that a cluster keeps when it is a cell of a site.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Cell {
     pub(super) site: Site,
     pub(super) tenancies: BTreeMap<Tenant, Tenancy>,
-    /// The received state of each tenant that is moving to this cell.
+    /// The state received so far for each tenant that is moving to this cell.
     pub(super) staged: BTreeMap<Tenant, Arc<Staging>>,
-    /// The offset that is added to a log index to form the index in a lease ID.
+    /// The offset added to a Raft log index when creating a lease ID.
     ///
-    /// The storage keys of findings include the lease ID, and imported tenants bring findings with lease IDs from other
-    /// cells. The offset keeps new IDs higher than those, so that keys cannot collide.
+    /// Findings are stored under keys that include a lease ID. An imported tenant's findings use lease IDs from other
+    /// cells. The offset keeps new IDs above the imported IDs, so keys cannot collide.
     pub(super) lease_offset: u64,
     pub(super) imports_begun: u64,
 }
@@ -43,7 +43,8 @@ impl State {
         self.cell.iter().flat_map(|cell| &cell.tenancies)
     }
 
-    /// Returns the tenants that have a corpus, a ruleset, a setting, triage, a token, a destination or a feed here.
+    /// Returns the tenants that have any data in this state. This includes corpora, rulesets, settings, triage
+    /// decisions, tokens, destinations and feeds.
     pub fn tenants(&self) -> BTreeSet<&Tenant> {
         (self.corpus_ids.keys().map(|key| &key.tenant))
             .chain(self.ruleset_ids.keys().map(|key| &key.tenant))
@@ -73,10 +74,10 @@ impl State {
         self.cell.as_ref().map_or(0, |cell| cell.lease_offset)
     }
 
-    /// Converts a Raft log index to a lease index. The ID of each lease contains the lease index of the entry that
-    /// granted it.
+    /// Converts a Raft log index to the index used in lease IDs. A lease gets its index from the log entry that granted
+    /// it.
     ///
-    /// The lease index of the last applied entry is an upper bound for all existing leases. Every future lease has a
+    /// For the last applied entry, the result is at least the index of every existing lease. Every future lease has a
     /// higher index.
     pub fn lease_index(&self, log_index: u64) -> u64 {
         log_index.saturating_add(self.lease_offset())

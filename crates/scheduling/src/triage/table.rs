@@ -37,7 +37,7 @@ struct StoredDecision {
     findings: usize,
 }
 
-/// Decisions that are about to be stored, each with its findings.
+/// Triage decisions to store. Each is paired with the IDs of the findings that it applies to.
 type Changes = Vec<(Decision, BTreeSet<u128>)>;
 
 impl Triage {
@@ -113,8 +113,8 @@ impl Triage {
         Ok(())
     }
 
-    /// Groups the command's findings by note, and returns one decision per group, sorted by note. If the command has no
-    /// note, each finding keeps its current one.
+    /// Returns the decisions that `command` produces, sorted by note. Findings with the same note share a decision. If
+    /// the command has no note, each finding keeps its existing note.
     fn plan(&self, command: &SetTriage, at: Timestamp) -> Changes {
         let mut by_note: BTreeMap<&str, BTreeSet<u128>> = BTreeMap::new();
         for &finding in &command.findings {

@@ -1,12 +1,14 @@
-//! Limits the rate of objects and bytes, with a token bucket for each.
+//! Limits the number of objects and bytes copied per second. Each limit has its own token bucket.
 
 use std::time::Duration;
 
 use super::objects::Amount;
 use crate::Limits;
 
-/// Number of batches per second when copying at the rate limit. A high number keeps batches small. A cell handles all
-/// objects of a batch at once, so a large batch would delay the cell's other work.
+/// Number of batches per second when copying at the rate limit.
+///
+/// The value is high to keep batches small. A cell processes a whole batch at once, so large batches would delay its
+/// other work.
 const STEPS_PER_SECOND: u64 = 100;
 /// Maximum credit that accumulates while idle, in batches. This limits the size of a burst.
 const MAX_SAVED_STEPS: i128 = 10;
@@ -19,8 +21,10 @@ pub(super) struct Throttle {
     objects: Bucket,
 }
 
-/// A token bucket. The value is the amount sent in excess of the rate limit, in millionths of a byte or object. A
-/// negative value is credit that accumulated while idle.
+/// A token bucket. A positive value is the amount sent in excess of the rate limit. A negative value is credit that
+/// accumulated while idle.
+///
+/// The unit is one millionth of a byte, or one millionth of an object.
 #[derive(Debug, Default)]
 struct Bucket(i128);
 

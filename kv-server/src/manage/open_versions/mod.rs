@@ -76,11 +76,11 @@ struct ServingState {
 }
 
 impl ServingState {
-    /// Reads the saved state, and drops the values that do not apply in the server's current mode. Those values would
-    /// be stale if the server later changed modes again.
+    /// Reads the saved state, keeping only the values for the server's current mode.
     ///
-    /// If an owner such as the operator controls the server (`owned`), drops manual overrides and rollbacks. Otherwise,
-    /// drops the desired state of any former owner.
+    /// If `owned` is set, an owner such as the operator controls the server, so manual overrides and rollbacks are
+    /// dropped. Otherwise, any former owner's desired state is dropped. This prevents stale values from taking effect
+    /// if the mode changes back.
     fn read(dataset_dir: &DatasetDir, owned: bool) -> Self {
         let state: Self = read_json(&dataset_dir.path().join(STATE_FILE));
         match owned {
@@ -105,8 +105,8 @@ pub struct OpenVersions {
 }
 
 struct Inner {
-    /// Whether an owner, such as the operator, selects the dataset version. If not, the announcement in object storage
-    /// does.
+    /// Whether an owner, such as the operator, selects the dataset version. If not, the server follows the version
+    /// announced in object storage.
     owned: bool,
     serving: Option<VersionId>,
     since: Option<Millis>,
@@ -208,8 +208,8 @@ impl OpenVersions {
         let _ = served.wait_for(|serving| *serving == Some(version)).await;
     }
 
-    /// Opens `version` from disk without serving it, and preloads its memory-mapped shards as `warm` specifies. Runs at
-    /// low priority if any dataset is being served.
+    /// Opens `version` from disk, but does not start serving it. The `warm` argument controls the preloading of
+    /// memory-mapped shards. Runs at low priority if any dataset is being served.
     pub async fn open(self: &Arc<Self>, version: VersionId, warm: WarmUp) -> Result<(), VersionError> {
         let versions = self.clone();
         // If this dataset serves nothing, its clients are waiting, so warm without a rate limit. Other datasets are

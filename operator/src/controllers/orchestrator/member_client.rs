@@ -30,8 +30,8 @@ pub(crate) struct Load {
     pub(crate) sessions: Vec<Session>,
     /// Number of pending segments that are not leased.
     pub(crate) waiting: u64,
-    /// Number of corpus listings that are due. Listings also need workers. They are counted separately from `waiting`,
-    /// because files enter the backlog only after they are listed.
+    /// Number of corpus listings that are due. Like scans, listings need workers. The `waiting` count does not reflect
+    /// them, because files enter the backlog only after they are listed.
     pub(crate) listings: u64,
     /// Number of leased segments and running listings.
     pub(crate) working: u64,

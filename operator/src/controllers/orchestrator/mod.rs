@@ -196,7 +196,7 @@ fn track_missing_pods(state: &ControllerState, key: &(String, String), observed:
     observed.problem = observed.problem.take().or(problem);
 }
 
-/// Records the time at which the cluster stopped showing signs of a quorum.
+/// Records when the cluster first appeared to have lost its quorum. Clears the record when the quorum returns.
 fn track_quorum(state: &ControllerState, key: &(String, String), observed: &mut observed::Observed) {
     let mut no_quorum = state.no_quorum_since.lock().unwrap_or_else(PoisonError::into_inner);
     if observed.shows_quorum() || !observed.is_bootstrapped() {

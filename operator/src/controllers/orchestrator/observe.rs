@@ -1,4 +1,5 @@
-//! Observes an Orchestrator through the caches and the members, without requests to the API server.
+//! Collects an Orchestrator's current state by reading the watch caches and querying the cluster's members. Makes no
+//! requests to the API server.
 
 use std::sync::Arc;
 
@@ -28,8 +29,7 @@ use crate::runtime::{
     volumes,
 };
 
-/// Returns the cluster's current state. `may_upgrade` allows this cluster to be updated after the operator itself has
-/// been upgraded.
+/// Returns the cluster's current state. If `may_upgrade` is set, an operator upgrade may be rolled out to this cluster.
 pub(crate) async fn observe(
     ctx: &Context,
     orchestrator: &Orchestrator,

@@ -37,8 +37,9 @@ impl CompileQueue {
         Self { max_wait, slots: Mutex::default() }
     }
 
-    /// Acquires the namespace's compile lock, waiting for at most `max_wait`. Does not wait if the current holder has
-    /// already held the lock for that long. Returns `None` if the lock is still busy; the caller should then requeue.
+    /// Acquires the namespace's compile lock. Returns `None` on timeout, and the caller should then requeue.
+    ///
+    /// The timeout is `max_wait`. It is zero if the lock has already been held for at least `max_wait`.
     pub(super) async fn acquire(&self, namespace: &str) -> Option<SlotGuard> {
         let slot = self.slot(namespace);
         let acquired_at = || slot.acquired_at.lock().unwrap_or_else(PoisonError::into_inner);

@@ -65,8 +65,9 @@ impl Cell {
 
 /// Validates the object keys in a request, and returns the keys to process.
 ///
-/// If the tenant is leaving this cell, `source` holds the cell's current state. Objects that the tenant does not use
-/// are then omitted. This is not an error, because the tenant may have removed a corpus since the caller's last export.
+/// If the tenant is leaving this cell, pass the cell's current state as `source`. The result then omits objects that
+/// the tenant does not use. Requesting them is not an error, because a corpus may have been removed since the caller
+/// last exported the tenant.
 fn select_keys(id: &MoveId, keys: Vec<String>, source: Option<&State>) -> Result<Vec<String>, Status> {
     if keys.len() > MAX_KEYS {
         return Err(too_many_keys());

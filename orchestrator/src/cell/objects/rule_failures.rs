@@ -35,8 +35,8 @@ impl Cell {
     }
 }
 
-/// Returns the storage directories of the tenant's results. With `only_recorded`, returns only the directories for
-/// which the state records a rule failure.
+/// Returns the storage directories that hold the tenant's results. If `only_recorded` is set, skips directories that
+/// have no rule failures according to `state`.
 fn directories(state: &State, tenant: &Tenant, only_recorded: bool) -> Vec<String> {
     let mut dirs = Vec::new();
     for (id, corpus) in state.corpora().filter(|(_, corpus)| corpus.key.tenant == *tenant) {

@@ -26,8 +26,8 @@ fn first_index(index: u64, cluster_id: &str) -> u64 {
     (index / INDEX_STEP + 1 + u64::from(u16::from_be_bytes([high, low]))) * INDEX_STEP
 }
 
-/// Returns the log index at which a restored cluster started, or 0 if the cluster was never restored. `index` is any
-/// log index since the restore.
+/// Returns the first log index after the cluster's restore, or 0 if it was never restored. The argument can be any log
+/// index from that point on.
 pub(crate) fn first_index_since_restore(index: u64) -> u64 {
     index - index % INDEX_STEP
 }

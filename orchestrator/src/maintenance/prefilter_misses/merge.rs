@@ -34,8 +34,8 @@ struct Miss {
     /// Rulesets for which a worker has already requested a rescan, as `TENANT/NAME`.
     #[serde(rename = "hunted_again")]
     rescanned: BTreeSet<String>,
-    /// The time at which the sending cell noticed the false negative. That cell's earlier scan results may lack the
-    /// affected rule's findings. This field is sent between cells but never stored.
+    /// The time at which the source cell detected the false negative. Before this time, its scans may have missed
+    /// findings for the affected rule. This field is sent between cells but never stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     noticed_at: Option<Timestamp>,
 }
@@ -85,11 +85,10 @@ impl MissTracker {
     }
 }
 
-/// Returns the time at which a false negative was detected. This time is sent to the destination cell when tenants
-/// move.
+/// Returns a false negative's detection time, to send to the destination cell when tenants move.
 ///
-/// Each departing tenant may have brought a detection time from a previous cell. This cell also has its own. The latest
-/// of them all is returned.
+/// This cell has its own detection time. Each departing tenant may also have one from a previous cell. The result is
+/// the latest of these times.
 fn for_departing_tenants(state: &State, detection: &Detection) -> Timestamp {
     let departing = state.tenancies().filter(|(_, tenancy)| tenancy.phase.is_owner() && tenancy.move_epoch > 0);
     departing.map(|(tenant, _)| detection.noticed_for(tenant)).fold(detection.noticed_at, Timestamp::max)

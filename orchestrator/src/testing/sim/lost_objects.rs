@@ -187,7 +187,7 @@ impl Storage {
     }
 }
 
-/// Returns a manifest's files by index, except the files that a listing reported as gone.
+/// Returns a manifest's files, keyed by index. Skips files that a listing reported as gone.
 fn live_files(corpus: &Corpus, segment: SegmentOrdinal, files: &[u64]) -> BTreeMap<u32, u64> {
     let gone: BTreeSet<_> = corpus.gone_of(segment).map(|file| file.0).collect();
     (0..).zip(files.iter().copied()).filter(|(index, _)| !gone.contains(index)).collect()

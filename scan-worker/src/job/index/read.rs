@@ -13,21 +13,19 @@ use types::{Digest, FileOrdinal};
 use super::{Error, trust};
 use crate::pool::SegmentFiles;
 
-/// Largest gap between two rows that are fetched in one request. Transferring this many extra bytes costs as much as
-/// another request.
+/// Maximum gap for combining two row reads into one request. Transferring a gap of this size costs as much as a second
+/// request.
 const REQUEST_BYTES: u64 = 64 << 10;
 /// Minimum size of the first read of a content index. For a small segment, this read covers the whole index.
 const FIRST_READ_BYTES: usize = 256 << 10;
 const CONCURRENT_READS: usize = 16;
-/// How many index rows to fetch in each round of query evaluation. Most queries have excluded every file after 1 or 2
-/// rounds.
+/// The number of index rows to fetch in each round of a query. Most queries rule out all files within 2 rounds.
 const ROUNDS: [Fetch; 3] = [Fetch::Few, Fetch::Few, Fetch::All];
 
-/// Returns, for each query, the files that must be read.
+/// Returns the candidate files for each query. These files must be read.
 ///
-/// `files` is the whole segment, with the hashes that earlier scans stored. A file is always included if its index
-/// entry cannot be trusted. Files that are gone or too large are also included, so that the scan reports those
-/// outcomes.
+/// `files` lists all files in the segment, with their hashes from earlier scans. A file is always a candidate if its
+/// index entry cannot be trusted. Files that are gone or too large are also candidates, so that the scan reports them.
 pub(crate) async fn candidates(
     store: &Store,
     manifest: &Digest,

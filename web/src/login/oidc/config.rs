@@ -130,7 +130,7 @@ impl Config {
     }
 }
 
-/// Returns the claim with this name, or else the nested claim at this dotted path.
+/// Returns the claim called `name`. If there is none, treats `name` as a dotted path to a nested claim.
 fn claim<'a>(claims: &'a Value, name: &str) -> Option<&'a Value> {
     claims.get(name).or_else(|| name.split('.').try_fold(claims, |value, key| value.get(key)))
 }

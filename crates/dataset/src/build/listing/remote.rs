@@ -86,8 +86,8 @@ pub(super) async fn find_newer_than_marker(url: &str) -> Option<PathBuf> {
 
 /// Returns the object at `url`, or `None` if `url` may be a directory.
 ///
-/// Errors are ignored, because credentials that are limited to a directory may not allow looking up `url` as an object.
-/// The caller then lists `url`, which reveals any real problem with the storage.
+/// Errors are ignored, because this lookup may be denied if the credentials cover only a directory. The caller falls
+/// back to listing `url`, which reveals any real storage problem.
 async fn find_object(url: &str) -> Option<RemoteObject> {
     let (parent, name) = url.rsplit_once('/').filter(|(parent, _)| parent.contains("://"))?;
     let (store, key) = (Store::open_with_env_prefix(parent, ENV_PREFIX).ok()?, percent_decode(name));
@@ -101,8 +101,8 @@ fn has_etag(entry: &Entry) -> bool {
     !entry.etag.trim_matches('"').is_empty()
 }
 
-/// Returns the directory for downloads within a build's temporary directory. A file is named after its index in
-/// [`Build::sources`].
+/// Returns the download directory, which is inside a build's temporary directory. The name of each downloaded file is
+/// its index in [`Build::sources`].
 pub(crate) fn download_dir(temp_dir: &Path) -> PathBuf {
     temp_dir.join("source")
 }

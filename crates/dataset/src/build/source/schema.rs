@@ -55,7 +55,7 @@ impl Column {
     }
 }
 
-/// The type information that Arrow loses for a primitive (leaf) column of a Parquet schema.
+/// Extra type information for a primitive (leaf) Parquet column. Arrow does not preserve this information.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Leaf {
     Plain,

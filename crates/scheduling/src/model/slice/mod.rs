@@ -26,8 +26,8 @@ pub use totals::SliceTotals;
 
 use crate::{Command, State, Work};
 
-/// Converts file counts to model rows when estimating memory. Tracking this many gone or excepted files takes about as
-/// much memory as one row.
+/// Number of tracked files that take about as much memory as one model row. Used to estimate the memory for files that
+/// are gone or have an exception.
 const FILES_PER_ROW: u64 = 16;
 
 /// One of several disjoint selections of segments.
@@ -40,8 +40,8 @@ pub struct Slice {
 impl Slice {
     pub(crate) const WHOLE: Self = Self { number: 0, count: 1 };
 
-    /// Divides `rows` model rows into as few slices as possible, each with about `max_rows` rows. Returns at least one
-    /// slice.
+    /// Divides a model of size `rows` into slices of about `max_rows` rows each. Returns as few slices as possible, but
+    /// at least one.
     pub fn divide(rows: u64, max_rows: u64) -> impl ExactSizeIterator<Item = Self> {
         let count = u32::try_from(rows.div_ceil(max_rows.max(1))).unwrap_or(u32::MAX).max(1);
         (0..count).map(move |number| Self { number, count })
@@ -97,8 +97,8 @@ impl Slice {
         end.saturating_sub(self.first(corpus)).div_ceil(self.count)
     }
 
-    /// Returns the ordinal of the first segment of `corpus` that belongs to this slice. The ordinal varies by corpus,
-    /// so that slices stay balanced even with many small corpora.
+    /// Returns the ordinal of this slice's first segment in `corpus`. The result differs between corpora, which keeps
+    /// slices balanced even if there are many small corpora.
     fn first(self, corpus: CorpusId) -> u32 {
         let first = (u64::from(self.number) + u64::from(corpus.0)) % u64::from(self.count);
         u32::try_from(first).expect("the remainder is less than the count")

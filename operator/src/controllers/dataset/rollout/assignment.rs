@@ -51,7 +51,8 @@ pub(crate) fn next_assignment(
     Some(next)
 }
 
-/// Returns the dataset versions that servers should serve and prepare: a default, and overrides by pod UID.
+/// Selects the dataset versions to serve and to prepare. Returns the default selection and the per-pod overrides, keyed
+/// by pod UID.
 fn selections(decision: &Decision, servers: &[Server]) -> Option<(Selection, BTreeMap<String, Selection>)> {
     let serve = decision.serving.as_deref().or_else(|| first_version(decision, servers))?.parse().ok()?;
     let mut default = Selection { serve: Some(serve), ..Selection::default() };

@@ -82,8 +82,8 @@ impl Traps {
         receiver
     }
 
-    /// Triggers the prepared fault if it was set for `call`. Returns an extra delay for the request, which can be much
-    /// longer than the caller's timeout.
+    /// Triggers the pending fault if it targets `call`. Returns a delay to add to the request. The delay can far exceed
+    /// the caller's timeout.
     pub(super) fn on_call(&self, call: Call, controller: u64) -> Duration {
         let mut inner = lock(&self.0);
         if let Some((_, sprung)) = inner.armed.take_if(|(armed, _)| *armed == call) {

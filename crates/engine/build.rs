@@ -103,7 +103,8 @@ fn link_archives(out: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Writes libmagic's database, XOR-encoded and preceded by the key, for src/magic.rs to embed.
+/// Writes the copy of libmagic's database that src/magic.rs embeds. The file holds an XOR key, followed by the database
+/// encoded with that key.
 fn write_magic_database(out: &Path) -> Result<()> {
     let installed = || MAGIC_DATABASES.into_iter().map(PathBuf::from).find(|path| path.exists());
     let path = variable("DRAGNET_MAGIC_DATABASE").ok().map(PathBuf::from).or_else(installed);

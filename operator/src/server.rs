@@ -34,7 +34,7 @@ use crate::{
 
 /// Interval for rechecking inaccessible namespaces.
 const NAMESPACE_POLL_INTERVAL: Duration = Duration::from_secs(60);
-/// Time for running reconciles to finish at shutdown, within the 30 s that Kubernetes gives a pod.
+/// How long shutdown waits for reconciles in progress. This is less than the pod's termination grace period of 30 s.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Debug, thiserror::Error)]

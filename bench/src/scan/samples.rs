@@ -12,8 +12,8 @@ use crate::generate;
 const SMALL_FILES: u64 = 20_000;
 const SMALL_FILE_BYTES: usize = 4 << 10;
 const SEED: u64 = 20_240_301;
-/// Limits a single file to 1/`MAX_FILE_DIVISOR` of the sample's size. Larger files would dominate the sample, and are
-/// skipped.
+/// A file is skipped if it is larger than the sample's size divided by this number. Such a file would dominate the
+/// sample.
 const MAX_FILE_DIVISOR: u64 = 32;
 const SUBSET_DIR: &str = "part";
 const REST_DIR: &str = "rest";
@@ -100,8 +100,8 @@ impl Amount {
         Self { files: files.len() as u64, bytes: files.iter().map(|(_, size)| size).sum() }
     }
 
-    /// Returns the amount and its throughput unit. A sample of 4 KiB files is measured in files. Other samples are
-    /// measured in MB.
+    /// Returns the sample's size and the unit for reporting throughput. The size is a file count for a sample of 4 KiB
+    /// files, and is in MB otherwise.
     #[expect(clippy::cast_precision_loss, reason = "byte counts stay far below 2^53")]
     pub(super) fn with_unit(self) -> (f64, &'static str) {
         if self.bytes == self.files * SMALL_FILE_BYTES as u64 {

@@ -1,4 +1,4 @@
-//! Runs 3 local orchestrators, started the same way as by `dragnet up`.
+//! Runs 3 local orchestrators. Starts them the same way that `dragnet up` does.
 
 #![expect(clippy::disallowed_types, reason = "benchmarks wait in real time")]
 

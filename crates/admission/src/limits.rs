@@ -36,8 +36,10 @@ const UNBUFFERED: [&str; 4] =
     ["/dragnet.v1.Raft/", "/dragnet.v1.Worker/", "/dragnet.v1.OnDemand/", "/dragnet.v1.Tenancies/"];
 /// The calls that can carry rulesets.
 const PUSHES: [&str; 3] = ["/dragnet.v1.Scan/PutRuleset", "/dragnet.v1.Rules/Save", "/dragnet.v1.Batch/Write"];
-/// The call that tests draft rules. It carries a ruleset like a push, but is limited separately: a test can run for a
-/// minute, and must not block pushes.
+/// The gRPC method that tests draft rules.
+///
+/// Both tests and pushes upload a ruleset, but they have separate limits. A test can run for a minute, and must not
+/// block pushes.
 const RULE_TEST: &str = "/dragnet.v1.Rules/Test";
 
 /// The memory budget for the request bodies of one server.
@@ -87,7 +89,7 @@ impl Limits {
     }
 }
 
-/// Reads a body of up to `limit` bytes. A large body takes one of the `permits`.
+/// Reads a body of up to `limit` bytes. Acquires a permit from `permits` if the body exceeds `UNMETERED_BYTES`.
 async fn read_metered(
     body: Body,
     limit: usize,

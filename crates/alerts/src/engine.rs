@@ -77,10 +77,10 @@ impl Engine {
         Self { context, running: Mutex::default(), tests: Semaphore::new(MAX_CONCURRENT_TESTS) }
     }
 
-    /// Delivers alerts whenever this member leads. Never returns; dropping the future stops all deliveries.
+    /// Delivers alerts while this member is the leader. Never returns. Dropping the future stops all deliveries.
     ///
     /// # Panics
-    /// If the task of a destination panics.
+    /// Panics if a delivery task panics.
     pub async fn run(&self) {
         let (mut changes, mut tasks) = (self.context.host.watch_state(), JoinSet::new());
         self.running().clear();

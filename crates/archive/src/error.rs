@@ -1,4 +1,4 @@
-//! Errors that stop the reading of a member, an archive or the whole top-level file.
+//! Errors during unpacking. An error can abort one archive member, one archive or the whole top-level file.
 
 use std::{
     fmt, io,
@@ -14,7 +14,8 @@ pub(crate) type Result<T = (), E = Error> = std::result::Result<T, E>;
 pub(crate) enum Error {
     /// Stop unpacking the top-level file. The walker has already recorded the reason.
     Stop,
-    /// The rest of the current archive cannot be read. The walker records the fault and continues with the parent.
+    /// The rest of the current archive cannot be read. The fault is recorded, and unpacking continues in the enclosing
+    /// archive.
     Fault(Fault),
 }
 

@@ -1,4 +1,4 @@
-//! API tokens, with which programs use the HTTP API.
+//! API tokens, which authenticate programs to the HTTP API.
 //!
 //! The client generates a token, and sends only its SHA-256 to the cluster.
 

@@ -99,7 +99,8 @@ impl<'s> Subject<'s> {
         at.filter(|at| at.saturating_add(len as u64) <= self.size()).ok_or(NoValue::Undefined)
     }
 
-    /// Returns the known bytes that start at `offset`. They may include padding past the end of the file.
+    /// Returns the bytes from `offset` onward, as far as they are available without reading the file. They may include
+    /// padding past the end of the file.
     fn known_from(self, offset: u64) -> &'s [u8] {
         let within = |start: u64, bytes: &'s [u8]| bytes.get(usize::try_from(offset.checked_sub(start)?).ok()?..);
         match self {

@@ -43,8 +43,7 @@ impl Window {
         }
     }
 
-    /// Returns whether the window at the start of `rest` has the same grams as the next window. This happens in runs of
-    /// padding.
+    /// Returns whether the first two windows of `rest` have the same grams. This happens in long runs of padding bytes.
     #[inline]
     pub(crate) fn repeats(rest: &[u8]) -> bool {
         rest.first_chunk::<{ STRIDE + WINDOW_BYTES }>()

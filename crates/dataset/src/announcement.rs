@@ -109,8 +109,10 @@ impl Announcement {
         self.bad.get(&version)
     }
 
-    /// Removes the pin and returns the version that was pinned. Servers then return to the announced version, which is
-    /// never marked bad.
+    /// Removes the pin and returns the version that was pinned.
+    ///
+    /// Servers then switch back to the announced version. This is safe, because the announced version is never one that
+    /// is marked bad.
     pub fn unpin(&mut self) -> Result<VersionId, ChangeError> {
         self.pin.take().ok_or(ChangeError::NotPinned)
     }

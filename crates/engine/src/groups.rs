@@ -1,5 +1,7 @@
-//! Groups units so that they share one compiled program. When the prefilter selects several units for a file, the
-//! ungrouped units among them form a new group.
+//! Combines units into groups that share one compiled program.
+//!
+//! A group is created when the prefilter selects several units for a file. It contains the selected units that are not
+//! in a group yet.
 //!
 //! Compiling a group takes only slightly longer than compiling one unit, and the same units are often selected together
 //! again.
@@ -64,8 +66,8 @@ impl Groups {
         groups
     }
 
-    /// Moves each of `units` into a group of its own. Called after one of the units has failed on a file, so that
-    /// further failures do not affect the other units.
+    /// Moves each unit in `units` into its own group. Called after one of them fails on a file. A later failure of that
+    /// unit then cannot affect the others.
     pub(crate) fn split(&self, units: &[usize]) {
         let mut members = self.0.borrow_mut();
         for unit in units {

@@ -6,13 +6,13 @@ use crate::PrefilterMode;
 
 /// Minimum ratio of the total scan time to the total time spent on prefilter self-checks.
 const TIME_RATIO: u32 = 100;
-/// Minimum ratio of the total scan time so far to the estimated time of one self-check. Large files are therefore
-/// checked only in long runs.
+/// Limits the cost of a single self-check. The total scan time so far must be at least this many times the check's
+/// estimated duration. Large files are therefore checked only in long runs.
 const SINGLE_CHECK_RATIO: u32 = 20;
 /// Scan time that must accumulate before regular self-checks start.
 const INITIAL_DELAY: Duration = Duration::from_secs(1);
-/// Sequence number of the only file that is checked during `INITIAL_DELAY`. The check is skipped if it would take
-/// longer than [`EARLY_CHECK_TIME`].
+/// Only one file gets a self-check during `INITIAL_DELAY`. This is that file's position in scan order. The check is
+/// skipped if it would take longer than [`EARLY_CHECK_TIME`].
 const EARLY_CHECK_FILE: u32 = 2048;
 const EARLY_CHECK_TIME: Duration = Duration::from_millis(10);
 /// Typical time to scan 1 KiB with thousands of rules and no prefilter.
@@ -33,8 +33,10 @@ impl SelfCheck {
         Self { mode, files: Cell::new(0), scanning: Cell::default(), checking: Cell::default() }
     }
 
-    /// Counts a file and returns whether to also scan it without the prefilter, as a self-check. `setup` is the
-    /// one-time cost that must be paid before the first self-check.
+    /// Returns whether this file should get a self-check, which is a second scan without the prefilter. Also increments
+    /// the file count.
+    ///
+    /// `setup` is the one-time cost of preparing for the first self-check.
     pub(crate) fn is_due(&self, setup: Duration, file_size: impl FnOnce() -> u64) -> bool {
         let files = self.files.replace(self.files.get().wrapping_add(1));
         match self.mode {

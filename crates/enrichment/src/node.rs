@@ -427,10 +427,10 @@ fn split_versions(mut values: Vec<Value>) -> (Option<(Value, Value)>, Vec<Value>
     (Some((before, after)), values)
 }
 
-/// Returns an error if all responses are errors and none is a redirect.
+/// Returns the server's error if every command failed. A redirect does not count as a failure.
 ///
-/// The error is taken from the middle response. The first and last responses are for `KV.VERSION`, which most servers
-/// do not support.
+/// The error is taken from the middle response, because the first and last responses are for `KV.VERSION`. Most servers
+/// do not support that command.
 fn all_failed(values: &[Value]) -> Option<&ServerError> {
     let reply = server_error(values.get(values.len() / 2)?)?;
     values.iter().all(|value| server_error(value).is_some()).then_some(reply)

@@ -63,7 +63,7 @@ pub const CALLER_METADATA: &str = "dragnet-caller";
 /// names.
 pub const MISSING_CELLS_METADATA: &str = "dragnet-missing-cells";
 
-/// Maximum message size in bytes. Fits a ruleset with sources of the maximum size, plus its units.
+/// Maximum message size in bytes. This is enough for the sources and units of the largest allowed ruleset.
 pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// Maximum size of a work-stealing message, which carries either part of a scan job or the results for that part. The

@@ -60,11 +60,10 @@ impl Analyzer<'_> {
 
 /// Recomputes the units of an untrusted artifact from its sources. Costs as much as [`split()`].
 ///
-/// A forged unit could hide findings by pointing at another rule's text, or by reusing a digest from an older ruleset
-/// version.
+/// The supplied units could be forged to hide findings. For example, a unit could point at another rule's text, or
+/// reuse a digest from an older ruleset version.
 ///
-/// Missing units are restored. Duplicates of an existing unit are not restored, because [`split_loaded`] omits them on
-/// purpose.
+/// A missing unit is restored unless it duplicates an existing unit. [`split_loaded`] omits such duplicates on purpose.
 #[must_use]
 pub fn recompute_units(artifact: RulesetArtifact) -> RulesetArtifact {
     let claimed: BTreeSet<Digest> = artifact.units.iter().map(|unit| unit.digest).collect();

@@ -97,7 +97,8 @@ pub fn skip_invalid(sources: &[LoadedSource], definitions: &[Definition]) -> Res
     call_per_source(SKIP, sources, definitions, Skipped::whole_source)
 }
 
-/// Returns one result per source. `fatal` builds the result for a source that crashes the compiler.
+/// Runs `operation` in a compiler process, and returns one result per source. If a source crashes the compiler, calls
+/// `fatal` to build its result.
 fn call_per_source<A: DeserializeOwned>(
     operation: &str,
     sources: &[LoadedSource],
@@ -137,7 +138,7 @@ impl Input {
         Self { texts, variables, patterns_per_rule }
     }
 
-    /// Applies the limit on patterns per rule, and then calls `compile` with the texts and variables.
+    /// Sets the maximum number of patterns per rule. Then calls `compile` with the source texts and variables.
     fn compile<T>(
         self,
         compile: impl FnOnce(&[String], &[(String, Variable)]) -> Result<T, String>,

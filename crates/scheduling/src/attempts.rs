@@ -11,7 +11,7 @@ pub struct Attempts {
     pub acquired: u32,
     /// Number of failures caused by the segment or the rules.
     pub failed: u32,
-    /// Number of times a session ended while holding the lease.
+    /// Number of times that a worker's session ended while the worker held the segment's lease.
     pub lost: u32,
     /// Earliest time at which the segment may be assigned to a worker again.
     pub not_before: Timestamp,
@@ -24,10 +24,10 @@ const TRANSIENT_BACKOFF_MS: u64 = 1_000;
 const MAX_DOUBLINGS: u32 = 6;
 
 impl Attempts {
-    /// Returns when the segment may be granted again.
+    /// Returns the time at which the segment may be leased again.
     ///
-    /// Transient failures do not count toward the attempt limit and can persist, so the backoff grows with their
-    /// number. Only the leader's planner applies this extra delay.
+    /// Transient failures do not count toward the attempt limit, so they can repeat indefinitely. The backoff therefore
+    /// grows with each one. Only the leader's planner applies this extra delay.
     fn backoff_until(&self) -> Timestamp {
         let Self { acquired, failed, lost, not_before, last_error: _ } = self;
         let transient_failures = acquired.saturating_sub(*failed).saturating_sub(*lost);
@@ -46,10 +46,10 @@ const FIRST_ATTEMPT: Attempts =
 
 type Rows = BTreeMap<SegmentOrdinal, Attempts>;
 
-/// Attempts by segment, serialized as a plain map.
+/// The scan attempts of each segment. Serialized as a plain map.
 ///
-/// Nearly every attempt is a first attempt that succeeds, and a job makes one attempt per ruleset. In memory, a first
-/// attempt that has not failed takes a single bit. Only the other attempts get a row.
+/// A job makes one attempt per ruleset, and nearly all first attempts succeed. To save memory, a first attempt is
+/// stored as a single bit unless it fails. Only failed or repeated attempts need a map entry.
 #[derive(Clone, Debug, PartialEq, Default, Serialize, Deserialize)]
 #[serde(from = "Rows", into = "Rows")]
 pub(crate) struct AttemptTable {
@@ -143,7 +143,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Members running older releases store a plain map and compare its digest with ours.
+        /// The table must serialize like a plain map. Older releases store a plain map, and Raft members compare state
+        /// digests across releases.
         #[test]
         fn table_serializes_like_a_plain_map(steps in prop::collection::vec((0..140_u32, any::<bool>(), 0..4_u8), 0..300)) {
             let (mut table, mut rows) = (AttemptTable::default(), Rows::new());

@@ -26,7 +26,7 @@ pub struct Corpus {
     /// the list has its own `Arc`. Otherwise a lease change could copy megabytes.
     segments: Arc<Vec<SegmentDescriptor>>,
     manifests: Arc<BTreeSet<Digest>>,
-    /// Number of files in the live segments, including gone files.
+    /// Number of files in the live segments. Includes files that have since been deleted or changed.
     pub files: u64,
     /// Total size of the files in the live segments, as reported by workers. Saturates at `u64::MAX`.
     pub bytes: u64,
@@ -46,7 +46,7 @@ pub struct Corpus {
     /// examined it. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub(crate) expiry: Arc<BTreeMap<SegmentOrdinal, Expiry>>,
-    /// The status of key ranges and look-ups. Added in log format 11.
+    /// The state of file discovery: the corpus's key ranges, and the look-ups of changed files. Added in log format 11.
     #[serde(default, skip_serializing_if = "is_default")]
     pub discovery: Discovery,
     /// Tracks which segments have a content index. Added in log format 11.
@@ -146,7 +146,7 @@ impl Corpus {
         &self.dropped
     }
 
-    /// Counts the ordinals below `ordinal` that were not dropped.
+    /// Returns the number of live segments before `ordinal`.
     fn live_before(&self, ordinal: SegmentOrdinal) -> usize {
         let dropped = ordinal.0.checked_sub(1).map_or(0, |last| self.dropped.rank(last));
         usize::try_from(u64::from(ordinal.0) - dropped).unwrap_or(usize::MAX)
@@ -186,7 +186,8 @@ impl Corpus {
         self.manifests.contains(manifest)
     }
 
-    /// Appends a segment unless one with the same manifest exists, which makes repeated proposals idempotent.
+    /// Appends a segment, and returns whether it was added. Does nothing if a segment with the same manifest exists, so
+    /// a Raft proposal is safe to repeat.
     pub(crate) fn append(&mut self, segment: SegmentDescriptor) -> bool {
         let has_capacity = self.next_ordinal().0 < u32::MAX;
         if !has_capacity || self.manifests.contains(&segment.manifest) {
@@ -212,7 +213,8 @@ impl Corpus {
         Arc::make_mut(&mut self.dropped).insert(ordinal.0);
     }
 
-    /// Removes live segments with everything that the corpus records about them. `ordinals` must be ascending.
+    /// Removes segments and all of their records from the corpus. `ordinals` must refer to live segments, in ascending
+    /// order.
     pub(crate) fn drop_segments(&mut self, ordinals: &[SegmentOrdinal]) {
         let positions: Vec<_> = ordinals.iter().map(|ordinal| self.live_before(*ordinal)).collect();
         let Some(&first) = positions.first() else { return };
@@ -264,7 +266,7 @@ impl Corpus {
         }
     }
 
-    /// Returns whether the corpus has anything that only log format 11 can represent.
+    /// Returns whether any of the corpus's settings or state require log format 11.
     pub(crate) fn needs_scale_format(&self) -> bool {
         let is_plain = self.dropped.is_empty() && self.expiry.is_empty() && is_default(&self.compaction);
         self.spec.has_scale_settings() || !is_plain || !is_default(&self.discovery) || !is_default(&self.index)

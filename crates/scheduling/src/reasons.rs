@@ -14,7 +14,8 @@ const MAX_REASON_CHARS: usize = 240;
 pub struct Reasons(BTreeMap<String, BTreeSet<FileOrdinal>>);
 
 impl Reasons {
-    /// Adds files with a reason. A long reason is truncated. A new reason is dropped if 8 reasons are already stored.
+    /// Records why `files` could not be read. Truncates a long `reason`. Does nothing if 8 other reasons are already
+    /// stored.
     pub fn add(&mut self, reason: &str, files: impl IntoIterator<Item = FileOrdinal>) {
         let reason: String = reason.chars().take(MAX_REASON_CHARS).collect();
         let mut files = files.into_iter().peekable();
@@ -36,10 +37,10 @@ impl Reasons {
         self.0.iter().map(|(reason, files)| (reason.as_str(), files))
     }
 
-    /// Copies the reasons from `other`, which belongs to a segment being merged. `renumber` maps each file to its
-    /// ordinal in the merged segment.
+    /// Copies the reasons from `other` during a segment merge. `renumber` maps each file to its ordinal in the merged
+    /// segment.
     ///
-    /// The limit on distinct reasons does not apply, because a merge adds no text to the state.
+    /// The limit on distinct reasons does not apply, because their text is already stored in the state.
     pub(crate) fn absorb(&mut self, other: &Self, renumber: impl Fn(FileOrdinal) -> Option<FileOrdinal>) {
         for (reason, files) in other.iter() {
             let mut files = files.iter().copied().filter_map(&renumber).peekable();

@@ -44,7 +44,7 @@ impl Priority {
     }
 }
 
-/// A named set of YARA sources in numbered, immutable versions.
+/// A named set of YARA sources. Its versions are numbered and immutable.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Ruleset {
     pub key: RulesetKey,

@@ -1,4 +1,4 @@
-//! API tokens, with which programs use the HTTP API. The state holds only their SHA-256 digests.
+//! API tokens, which authenticate programs to the HTTP API. The state holds only the SHA-256 digest of each token.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +10,7 @@ use crate::triage::check_user;
 /// Maximum number of tokens per tenant. This crate's tests use a small value, so that random command sequences reach
 /// the limit.
 pub(crate) const MAX_TOKENS: usize = if cfg!(test) { 3 } else { 1_000 };
-/// Maximum number of tokens per user and tenant. This crate's tests use a small value.
+/// Maximum number of tokens that one user may have in one tenant. This crate's tests use a small value.
 pub(crate) const MAX_TOKENS_PER_OWNER: usize = if cfg!(test) { 2 } else { 100 };
 const MAX_NAME_CHARS: usize = 100;
 const MAX_LIFETIME_DAYS: u64 = 366;

@@ -22,7 +22,7 @@ pub enum HuntState {
     Retired,
 }
 
-/// One ruleset version over one corpus, with its receipt.
+/// The status and receipt of a hunt. A hunt scans one corpus with one ruleset version.
 #[derive(Clone, Debug, PartialEq)]
 pub struct HuntView {
     pub ruleset: RulesetKey,
@@ -35,10 +35,12 @@ pub struct HuntView {
     pub stored_bytes: u64,
     /// File counts by outcome. Invariant: `stored_files == outcomes.total() + pending_files`.
     pub outcomes: OutcomeCounts,
-    /// Files among `outcomes.clean` that were not read, because the content index excluded them.
+    /// Number of files that were not read because the content index ruled out a match. They are included in
+    /// `outcomes.clean`.
     pub index_excluded: u64,
     pub pending_files: u64,
-    /// Files among `outcomes.gone` that no listing has confirmed as gone. 0 for a superseded version.
+    /// Number of missing files. A scan did not find these files, but no listing has confirmed that they are gone. They
+    /// are included in `outcomes.gone`. Always 0 for a superseded version.
     pub missing_files: u64,
     pub done_bytes: u64,
     pub scanned_bytes: u64,
@@ -52,7 +54,7 @@ pub struct HuntView {
     pub listing_error: Option<String>,
     pub started_at: Timestamp,
     pub caught_up_at: Option<Timestamp>,
-    /// A lower bound on the timestamps of the ruleset's current results in this corpus.
+    /// All of the ruleset's current results in this corpus were produced at or after this time.
     pub results_since: Timestamp,
 }
 
@@ -71,7 +73,7 @@ pub enum WorkClass {
     Urgent,
     /// The segment arrived after the hunt started, and the ruleset has never scanned it.
     Fresh,
-    /// The segment predates the ruleset or its current version.
+    /// The segment already existed when the ruleset was created or last got a new version.
     Sweep,
     /// The ruleset has background priority.
     Background,
@@ -103,7 +105,7 @@ pub struct PendingWork {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Retries {
     pub segments: u64,
-    /// The last error of the segment whose backoff ends last.
+    /// The most recent error of the segment with the latest retry time.
     pub last_error: String,
 }
 
@@ -112,7 +114,7 @@ pub struct Retries {
 pub struct WorkerShare {
     /// Share of the cluster's current work in thousandths, from 1 to 1000.
     pub permille: u32,
-    /// The tenant's job quota, if the quota is the reason why the tenant's segments are waiting.
+    /// The tenant's job quota. Set only if segments are waiting because of that quota.
     pub limited_to_jobs: Option<u32>,
     /// Whether the tenant's segments are waiting for a worker while other tenants also have work.
     pub contended: bool,
@@ -231,7 +233,7 @@ impl State {
         self.hunts_where(|_| true)
     }
 
-    /// Like [`Self::hunts`], for the tenants that `is_wanted` accepts.
+    /// Like [`Self::hunts`], but includes a tenant's hunts only if `is_wanted` returns `true` for the tenant.
     pub fn hunts_where(&self, is_wanted: impl Fn(&Tenant) -> bool) -> impl Iterator<Item = HuntView> {
         self.corpora().filter(move |(_, corpus)| is_wanted(&corpus.key.tenant)).flat_map(move |(corpus_id, corpus)| {
             self.coverage_of(corpus_id).flat_map(move |(ruleset_id, coverage)| {
@@ -327,7 +329,8 @@ impl State {
         corpora.map(|(_, corpus)| corpus.scan_jobs()).sum()
     }
 
-    /// Counts running jobs and pending segments. Pending segments count only if their tenant may start jobs.
+    /// Returns the numbers of running jobs and pending segments. Omits a pending segment if its tenant may not start
+    /// jobs.
     pub fn backlog(&self) -> Backlog {
         let mut backlog = Backlog::default();
         for (id, corpus) in self.corpora() {

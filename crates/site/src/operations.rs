@@ -38,7 +38,7 @@ impl Site {
         Ok(placed.cell.clone())
     }
 
-    /// Returns the file count of each candidate cell for a new tenant.
+    /// Returns the cells that could host the tenant `new`, with the number of files in each cell.
     async fn files_by_cell(&self, placement: &Placement, new: &Tenant) -> Result<BTreeMap<Name, u64>, Status> {
         let survey = self.survey(Some(&placement.site_id), None).await;
         if let Some((cell, _)) = survey.cells.iter().find(|(_, report)| report.tenancies.contains_key(new)) {

@@ -1,4 +1,4 @@
-//! Asks every cell which tenants it has and what state they are in.
+//! Queries every cell for its tenants and the state of each tenant.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -40,14 +40,15 @@ impl Reads {
         self.0.get(table).is_some_and(|columns| columns.contains(column))
     }
 
-    /// Returns the query's tables that must be fetched from a cluster member. These are all tables except `findings`.
+    /// Returns the tables to fetch from a cluster member. This includes every table that the query reads, except
+    /// `findings`.
     pub(crate) fn member_tables(&self) -> Vec<String> {
         self.0.keys().filter(|table| *table != "findings").cloned().collect()
     }
 }
 
-/// Adds the `exceptions.name` column and the `findings` table to the schema reported by the cluster. The data for both
-/// comes from object storage.
+/// Extends the cluster's schema with the `exceptions.name` column and the `findings` table. Both are filled from object
+/// storage.
 pub(crate) fn tables(mut tables: Vec<v1::Table>) -> Vec<v1::Table> {
     let column = |name: &str, integer| v1::Column { name: name.to_owned(), integer };
     if let Some(exceptions) = tables.iter_mut().find(|table| table.name == "exceptions") {

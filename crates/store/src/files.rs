@@ -22,12 +22,14 @@ use crate::{
     store::{local_error, parse_key},
 };
 
-/// Minimum part size for multipart uploads, and the size of the largest file that is uploaded in a single request. S3
-/// requires parts of at least 5 MiB.
+/// Minimum part size for multipart uploads. S3 requires at least 5 MiB.
+///
+/// Files up to this size are uploaded in a single request.
 const PART_BYTES: u64 = 8 << 20;
 /// Maximum number of parts, safely below S3's limit of 10,000.
 const MAX_PARTS: u64 = 9_000;
-/// Number of concurrent part uploads. They use 32 MiB of memory for files of up to 72 GB.
+/// Number of parts that a multipart upload sends concurrently. For a file of up to 72 GB, these parts use 32 MiB of
+/// memory in total.
 const PARTS_IN_FLIGHT: usize = 4;
 
 impl Store {

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ArchiveProblem, ArchiveReport};
 
-/// Totals over the files that were recognized as archives. The receipt also counts each archive under its outcome, like
-/// any other file.
+/// Totals for the files that were recognized as archives. These files are also included in the receipt's regular counts
+/// by outcome.
 ///
 /// The default value describes a scan that does not open archives.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]

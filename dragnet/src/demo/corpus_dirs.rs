@@ -1,5 +1,5 @@
-//! Selects the directories that the demo scans: those given by the user, or else a large enough set of this machine's
-//! programs and libraries.
+//! Selects the directories that the demo scans. If the user names none, picks program and library directories on this
+//! machine until there is enough data.
 
 use std::{
     collections::BTreeSet,
@@ -111,7 +111,8 @@ impl Selector {
         self.selected.iter().map(|candidate| candidate.bytes).sum()
     }
 
-    /// Adds a directory if it is not empty, overlaps no chosen one, and fits the size limit.
+    /// Adds a directory to the selection. Skips it if it is empty, overlaps a selected directory, or would exceed the
+    /// total size limit.
     fn try_add(&mut self, candidate: CorpusDir) {
         let overlaps = |other: &CorpusDir| overlap(&other.path, &candidate.path);
         if candidate.files > 0 && self.bytes() + candidate.bytes <= MAX_BYTES && !self.selected.iter().any(overlaps) {

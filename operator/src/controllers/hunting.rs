@@ -1,4 +1,4 @@
-//! Runs the Corpus, YaraRuleset and AlertDestination controllers with the Orchestrator clients that they share.
+//! Runs the Corpus, YaraRuleset and AlertDestination controllers. They share one set of Orchestrator clients.
 
 use std::sync::Arc;
 

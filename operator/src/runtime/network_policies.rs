@@ -40,7 +40,7 @@ pub struct Peers {
 /// Cache of whether each policy exists, by namespace and name.
 pub(super) type ExistenceCache = Mutex<BTreeMap<(String, String), bool>>;
 
-/// Applies the policy for the pods of `owner`, if the owner is new or already has a policy.
+/// Applies the NetworkPolicy for the pods of `owner`. Does nothing unless the owner is new or already has a policy.
 pub(crate) async fn ensure<K>(ctx: &Context, owner: &K, component: Component, is_new: bool) -> Result<(), Error>
 where
     K: Resource<DynamicType = ()> + Debug,

@@ -18,7 +18,7 @@ use crate::runtime::{Context, Key};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The UID and generation of a Site, which are `None` if it does not exist.
+/// A Site's UID and generation. Both are `None` if the Site does not exist.
 type Version = (Option<String>, Option<i64>);
 
 /// Tracks which Site each resource refers to, for one resource kind. Each entry also holds the last seen UID and

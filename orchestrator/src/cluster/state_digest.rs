@@ -13,7 +13,7 @@ use types::Digest;
 
 use crate::raft::codec;
 
-/// Longest time that a digest computation may take without triggering the rate limit.
+/// A digest computation triggers the rate limit only if it takes longer than this.
 const UNTHROTTLED_DURATION: Duration = Duration::from_millis(50);
 /// Length of the pause after a slow digest computation, as a multiple of the time that the computation took.
 const COOLDOWN_FACTOR: u32 = 9;
@@ -29,8 +29,8 @@ struct LastDigest {
 }
 
 impl StateDigests {
-    /// Returns the digest of `state`, whose last applied log index is `index`, or `None` if rate-limited. Blocks the
-    /// thread.
+    /// Returns the digest of `state`, or `None` if the call is rate-limited. `index` is the last log index applied to
+    /// `state`. Blocks the thread.
     pub(crate) fn compute(&self, index: u64, state: &State) -> io::Result<Option<Digest>> {
         let mut last = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let started = Instant::now();

@@ -14,7 +14,8 @@ use types::{CorpusId, LeaseId};
 const MAX_CORPUS_BYTES: usize = 16 << 20;
 /// Maximum total size of the queued file keys of all corpora.
 const MAX_TOTAL_BYTES: usize = 128 << 20;
-/// Memory overhead in bytes per queued key and per request, excluding the key itself.
+/// Memory overhead of a queued key, in bytes. It excludes the key itself. `REQUEST_OVERHEAD` is the equivalent for a
+/// request.
 const KEY_OVERHEAD: usize = 48;
 const REQUEST_OVERHEAD: usize = 256;
 /// Maximum total length of the file keys in one look-up job.
@@ -23,7 +24,7 @@ const MAX_BATCH_BYTES: usize = 2 << 20;
 /// performs the retries, because some senders never retry.
 const MAX_ATTEMPTS: u32 = 3;
 
-/// The reason why the files named in change events were not looked up.
+/// An error from a request to look up changed files.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum HintError {
     #[error("a request can report at most {MAX_CHANGES} changes; send them in parts")]

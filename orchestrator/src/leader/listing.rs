@@ -12,10 +12,10 @@ pub(super) fn done(skipped: v1::Skipped, mounts: Vec<v1::Mount>) -> ListingResul
     ListingResult::DoneWithMounts { skipped: skipped.into(), mounts: limit_mounts(mounts) }
 }
 
-/// Like [`done`], for a listing of key ranges.
+/// Like [`done`], but converts a report that covers key ranges.
 ///
-/// The result omits the end key of each range. A range that is not listed yet keeps only its start key. The state
-/// machine derives the omitted values.
+/// The result omits the end key of each range. For a pending range, it holds only the start key. The state machine
+/// derives the omitted values.
 pub(super) fn ranges(ranges: Vec<v1::KeyRange>, mounts: Vec<v1::Mount>) -> Result<ListingResult, ConvertError> {
     let new_range = |range: v1::KeyRange| {
         let skipped = range.skipped.unwrap_or_default().into();

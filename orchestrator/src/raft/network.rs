@@ -361,8 +361,8 @@ impl InFlight {
         self.oldest().is_some_and(|sent| now.saturating_duration_since(sent) >= limit)
     }
 
-    /// Returns the next response, or an error if the oldest request has been outstanding for `limit`. Idle time before
-    /// a request does not count.
+    /// Returns the next response. Fails if the oldest unanswered request has waited for `limit`. The timeout does not
+    /// run while the stream is idle.
     async fn next<S: Stream + Unpin>(&self, results: &mut S, limit: Duration) -> Result<Option<S::Item>, Elapsed> {
         loop {
             match timeout_at(self.deadline(Instant::now(), limit), results.next()).await {

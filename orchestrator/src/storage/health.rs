@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 
 use super::Storage;
 
-/// Probe interval for a healthy bucket, and the timeout of every probe.
+/// Interval between probes of a healthy bucket. Also used as the timeout for all probes.
 const BUCKET_INTERVAL: Duration = Duration::from_secs(30);
 /// Probe interval for a bucket that failed its last probe or does not have the cluster's marker object yet.
 const RETRY_INTERVAL: Duration = Duration::from_secs(3);

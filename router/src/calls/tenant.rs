@@ -69,8 +69,9 @@ impl Call {
         Ok(Response::new(self.send(search, self.route.path, &source).await?.boxed()))
     }
 
-    /// Starts the search for the cell that will handle a write. A write that creates a tenant needs an extra check
-    /// first: the caller's authentication method must be strong enough for every cell.
+    /// Starts the search for the cell that will handle a write.
+    ///
+    /// If the write would create a tenant, first checks that every cell accepts the caller's authentication method.
     pub(super) fn search_for_write<'a>(
         &'a self,
         tenant: &'a Tenant,
@@ -129,15 +130,16 @@ impl Call {
         }
     }
 
-    /// Forwards a request that names no valid tenant to an arbitrary cell. The client then gets the same response as it
-    /// would without a router.
+    /// Forwards a request to an arbitrary cell. Used when the request names no valid tenant, so that the client gets
+    /// the same response as it would without a router.
     pub(super) async fn forward_to_any_cell(&self, source: &Source) -> Outcome {
         let cell = self.router.cells.any()?;
         Ok(Response::new(cell.call(self.route.path, self.forwarded.as_ref(), source).await?.boxed()))
     }
 }
 
-/// Returns the result of a write to a tenant that does not exist. A mistyped name must not create a tenant.
+/// Returns the response to a write whose tenant does not exist. The tenant is not created, because its name may be
+/// mistyped.
 pub(super) fn without_tenant(tenant: &Tenant, effect: Effect) -> Result<(), Status> {
     match effect {
         Effect::Delete => Ok(()),

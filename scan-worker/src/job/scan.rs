@@ -194,7 +194,8 @@ pub(super) fn plan_passes(files: &SegmentFiles, prepared: &[PreparedTarget]) -> 
     passes(file_count, &prepared.iter().map(PreparedTarget::work).collect::<Vec<_>>())
 }
 
-/// Returns the memory budget for new findings, after deducting the earlier findings that incremental scans may reuse.
+/// Returns the memory budget for new findings. Incremental scans may reuse earlier findings, so those are deducted from
+/// the budget.
 fn findings_budget(prepared: &[PreparedTarget]) -> FindingsBudget {
     // A full scan reuses only the timestamps of the earlier findings.
     let incremental = prepared.iter().filter(|prepared| prepared.target.from.is_some());

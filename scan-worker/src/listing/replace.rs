@@ -2,10 +2,10 @@
 
 use protocol::v1::KeyRange;
 
-/// Returns the parts of the `granted` key ranges that the job did not list. `rest` holds the split points, starting
-/// with the first unlisted key; see [`corpus::SpanListing::rest`].
+/// Returns the key ranges that remain to be listed after a job stops. `granted` holds the job's ranges.
 ///
-/// Only the range in which the job stopped is split. The new ranges inherit the original range's catalog.
+/// The range in which the job stopped is split at the keys in `rest`. The first of these is the first unlisted key; see
+/// [`corpus::SpanListing::rest`]. The parts inherit that range's catalog. Other ranges are not split.
 pub(super) fn pending_ranges(granted: Vec<KeyRange>, rest: &[Vec<u8>]) -> Vec<KeyRange> {
     let Some(stop) = rest.first() else { return Vec::new() };
     let mut pending = Vec::new();

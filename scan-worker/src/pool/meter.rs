@@ -18,7 +18,7 @@ pub struct Meter(Arc<Mutex<Times>>);
 struct Times {
     /// Total across all scanners.
     scanners: Duration,
-    /// Time for which the job had a task in the pool, queued or running.
+    /// Total time that the job spent queued or running in the scanner pool.
     in_pool: Duration,
 }
 
@@ -46,8 +46,8 @@ impl Meter {
     }
 }
 
-/// Tracks a scanner thread's uncharged time. Holds the current job's meter and the instant at which the uncharged time
-/// began.
+/// An interval of a scanner thread's time that has not been charged yet. Holds the current job's meter and the start of
+/// the interval.
 #[derive(Debug, Default)]
 pub(super) struct BillingInterval(Option<(Meter, Instant)>);
 

@@ -56,7 +56,7 @@ pub(super) struct Slot {
     idle: IdleScanners,
     /// A batch that was taken from the queue but cannot be sent yet.
     waiting: Option<Batch>,
-    /// Size limit for the next batch of files, in bytes to scan including per-file overhead.
+    /// Maximum size of the next batch, in bytes. Each file counts as its bytes to scan plus an overhead.
     batch_weight: u64,
     billing: BillingInterval,
 }
@@ -98,11 +98,11 @@ impl Slot {
         self.idle.stop();
     }
 
-    /// Charges the current task for the time elapsed since the previous call. Then starts timing the task that owns the
-    /// next files to scan.
+    /// Charges the current task for the time since the previous call. Then starts timing the task whose files are
+    /// scanned next.
     ///
-    /// Call this after every wait and before recording results. A result may finish the task, so the task's time must
-    /// already be charged.
+    /// Call this after every wait and before recording results. Recording a result may finish a task, and all of the
+    /// task's time must be charged by then.
     fn charge(&mut self) {
         let scanning = self.scanner.driver.in_flight().next().map(|file| &file.task);
         let task = scanning.or(self.waiting.as_ref().map(|batch| &batch.task));

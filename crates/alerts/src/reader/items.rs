@@ -23,7 +23,8 @@ pub(crate) struct Item {
 
 pub(crate) enum Content {
     Alert(Candidate),
-    /// A placeholder for the alerts in a missing or corrupt object. `alerts` is an upper bound on their number.
+    /// A placeholder for alerts that were lost because an object is missing or corrupt. The `alerts` field is an upper
+    /// bound on the number lost.
     Lost {
         alerts: u64,
         key: String,
@@ -83,8 +84,9 @@ pub(super) fn of_findings(
         .collect()
 }
 
-/// Returns the alerts for an entry's unscanned files, starting at the outbox position `from`. `key` is the object key
-/// of the segment's manifest, and `manifest` is `None` if that object is lost.
+/// Returns the alerts for the unscanned files in an outbox entry, starting at position `from`.
+///
+/// `manifest` is the segment's manifest, or `None` if it is lost. `key` is the manifest's object key.
 pub(super) fn of_unscanned(entry: &OutboxEntry, manifest: Option<&Manifest>, key: &str, from: Cursor) -> Vec<Item> {
     let (hunt, discovery) = (hunt_of(entry), discovery_of(entry));
     let root = root_path(&entry.corpus_url);

@@ -21,7 +21,8 @@ const LONG_HEADERS_BYTES: usize = 32 << 10;
 /// The fixed date that identifies the output of `git format-patch`, whose first line looks like an mbox separator.
 const GIT_SEPARATOR_END: &[u8] = b" Mon Sep 17 00:00:00 2001";
 
-/// Returns true for an mbox file, and for a message whose body is more than plain text.
+/// Returns whether the file should be unpacked as e-mail. An mbox file is always unpacked. A single message is unpacked
+/// if its body may hold anything other than plain text.
 pub(crate) fn detect(head: &[u8]) -> bool {
     let head = skip_preamble(head);
     let (separator, message) = if head.starts_with(MBOX_SEPARATOR) { split_line(head) } else { (&[][..], head) };

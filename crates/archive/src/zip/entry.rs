@@ -114,8 +114,8 @@ impl<'a> Entry<'a> {
         content.is_empty() && matches!(self.raw_name.last(), Some(b'/' | b'\\'))
     }
 
-    /// Returns true if this local header disagrees with the record `central` in a way that could hide content. Such
-    /// content is extracted only by programs that follow the local header.
+    /// Returns whether this local header differs from its central directory record in a way that could hide content.
+    /// Only programs that trust the local header would extract the hidden content.
     pub(super) fn contradicts(&self, central: &Self) -> bool {
         let is_decoded_alike = self.method == central.method && self.is_encrypted() == central.is_encrypted();
         self.compressed_size > central.compressed_size || (self.compressed_size > 0 && !is_decoded_alike)
@@ -130,8 +130,8 @@ impl<'a> Entry<'a> {
             && self.raw_name.iter().all(|byte| *byte >= b' ')
     }
 
-    /// Returns true if this entry's content in `data` is followed either by nothing or by a matching data descriptor. A
-    /// descriptor matches if it has the entry's checksum and compressed size.
+    /// Checks the bytes that follow this entry's content in `data`. Returns `true` if there are none, or if they start
+    /// with a matching data descriptor. A descriptor matches if it has the entry's checksum and compressed size.
     pub(super) fn has_descriptor_in(&self, data: &[u8]) -> bool {
         let rest = clamp(data, self.compressed_size, u64::MAX);
         let fields = rest.strip_prefix(DESCRIPTOR_SIGNATURE).unwrap_or(rest);

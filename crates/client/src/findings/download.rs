@@ -26,7 +26,8 @@ impl Download {
         Ok(Self { key, version, segment, expected: object.findings, bytes })
     }
 
-    /// Decodes the object's findings. Keeps only those whose ruleset version and segment match the leader's listing.
+    /// Decodes the object's findings. Keeps a finding only if it has the ruleset version and segment that the leader
+    /// listed for this object.
     pub fn decode(self) -> Result<Vec<Finding>> {
         let Self { key, version, segment, expected, bytes } = self;
         let mut rows =

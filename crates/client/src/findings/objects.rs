@@ -14,7 +14,7 @@ use crate::{Cluster, Error, Notice, Result, storage};
 pub struct ObjectReader<'a> {
     cluster: &'a Cluster,
     reads_storage: bool,
-    /// The storages by URL. `None` if a storage could not be opened.
+    /// The object stores, by URL. An entry is `None` if its store could not be opened.
     stores: BTreeMap<String, Option<Store>>,
 }
 

@@ -1,7 +1,7 @@
-//! Chooses the endpoint and the region for a queue.
+//! Chooses the endpoint and the region for an SQS queue.
 //!
-//! A queue's URL is only a parameter of each request. The endpoint is Amazon's, or one from the worker's environment,
-//! so a corpus's settings cannot direct signed requests to another host.
+//! Requests go to Amazon's endpoint, unless the worker's environment overrides it. The queue's URL is sent only as a
+//! request parameter. A corpus's settings therefore cannot direct signed requests to another host.
 
 use url::Url;
 

@@ -31,7 +31,8 @@ struct State {
 
 /// The answers of one lookup.
 pub(super) struct Chunk {
-    /// The function that generates a key's alternative encodings. The lookup tried them if the key was missing.
+    /// Generates the alternative encodings of a key. The original lookup tried these encodings if it did not find the
+    /// key.
     pub(super) variants: Variants,
     /// Each entry's key, followed by its value.
     data: Vec<u8>,

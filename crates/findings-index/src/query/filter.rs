@@ -27,7 +27,8 @@ pub struct Filter {
     pub until: Option<Timestamp>,
     /// Matches the hash of the stored file or of the archive member.
     pub sha256: Option<HashPrefix>,
-    /// Matches only the hash of the stored file, which is the key of [`GroupBy::File`](crate::GroupBy::File).
+    /// Selects findings by the hash of the stored file, ignoring the hashes of archive members.
+    /// [`GroupBy::File`](crate::GroupBy::File) groups by the same hash.
     pub file_sha256: Option<HashPrefix>,
     /// Bytes that the full path must contain. ASCII case is ignored.
     pub path: Option<Vec<u8>>,
@@ -49,8 +50,8 @@ pub struct HashPrefix {
 pub struct InvalidHashPrefix;
 
 impl HashPrefix {
-    /// Returns the index partition for stored files whose hashes start with this prefix. All such files are in the same
-    /// partition.
+    /// Returns the index partition for this hash prefix. The partition holds every stored file whose hash starts with
+    /// the prefix.
     pub(super) fn partition(&self) -> usize {
         partition_of(&self.first)
     }
@@ -105,7 +106,8 @@ impl RuleMatch {
     }
 }
 
-/// The faceted conditions of a filter: rule, corpus and triage state. `Scan` applies the remaining conditions.
+/// A filter's conditions on the search facets: rule, corpus and triage state. `Scan` applies the filter's other
+/// conditions.
 pub(super) struct Conditions<'a> {
     /// The conditions that each rule meets, indexed like the snapshot's rules.
     pub(super) rules: Vec<RuleMatch>,

@@ -21,8 +21,8 @@ pub(super) struct Artifacts {
 }
 
 impl Artifacts {
-    /// Adds a member and its enclosing archives, and returns the member's `artifactLocation`. Returns `None` if there
-    /// are too many artifacts.
+    /// Adds artifacts for an archive member and for the archives that contain it. Returns the member's
+    /// `artifactLocation`, or `None` if there are too many artifacts.
     pub(super) fn member(&mut self, finding: &Finding, member: &Member) -> Option<Value> {
         let (name, archives) = member.path.split_last()?;
         let mut parent = self.add(uri::artifact_location(&finding.path), None, Some((finding.size, finding.sha256)))?;

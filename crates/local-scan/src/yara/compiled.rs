@@ -66,7 +66,7 @@ impl CompiledRules {
         }
     }
 
-    /// Serializes the rules, followed by the entries of `cache` that were used to analyze the rules.
+    /// Serializes the rules and their cached analysis. Only the entries of `cache` that the analysis used are included.
     pub fn encode(&self, cache: &RuleCache) -> serde_json::Result<Vec<u8>> {
         let mut bytes = HEADER.to_vec();
         serde_json::to_writer(&mut bytes, self)?;

@@ -1,7 +1,7 @@
-//! Recognizes text on which `yara-x-parser` would take exponential time.
+//! Detects text that `yara-x-parser` would take exponential time to parse.
 //!
-//! That parser backtracks, and reads the arguments of a call about four times. A dozen nested calls take it many
-//! seconds, whether or not they are closed.
+//! The parser backtracks, and reads the arguments of a call about four times. Parsing a dozen nested calls takes many
+//! seconds, even if their closing parentheses are missing.
 
 use crate::lexer::{Kind, Lexeme, Lexer};
 

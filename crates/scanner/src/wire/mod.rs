@@ -36,14 +36,16 @@ pub const MAX_FILES_PER_BATCH: usize = 64;
 /// files in the same batch.
 pub const MAX_BYTES_PER_BATCH: u64 = 2 << 20;
 
-/// Maximum frame size. A larger frame is a bug: rulesets are at most 16 MiB each, and a job fits in a gRPC message.
+/// Maximum frame size. Only a bug can produce a larger frame, because each ruleset is at most 16 MiB and a job fits in
+/// a gRPC message.
 const MAX_FRAME_BYTES: usize = 1 << 30;
 
 /// Maximum size of a scanner's reply. The limit keeps a compromised scanner from exhausting the worker's memory. One
 /// file scanned with thousands of rules produces about 1% of this size.
 const MAX_REPLY_BYTES: usize = 64 << 20;
 
-/// Result size above which a scanner replies before it has finished the batch.
+/// Size threshold for partial replies. Once a scanner's results exceed this size, it sends them without waiting for the
+/// rest of the batch.
 pub(crate) const EARLY_REPLY_BYTES: usize = 4 << 20;
 
 /// Identifies a program within a scanner. Assigned by the supervisor.

@@ -14,7 +14,7 @@ use types::{Name, RulesetVersion, Timestamp};
 pub struct Tallies {
     /// The counters that enforce each rule's hourly alert cap. Has at most [`Self::MAX_WINDOWS`] entries.
     pub windows: BTreeMap<RuleKey, CapWindow>,
-    /// Each hunt's counts for its next summary. Has at most [`Self::MAX_HUNTS`] entries.
+    /// The counts to report in the next retrohunt summary, by hunt. Has at most [`Self::MAX_HUNTS`] entries.
     pub hunts: BTreeMap<HuntKey, HuntTally>,
 }
 

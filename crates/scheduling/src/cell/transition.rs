@@ -54,7 +54,8 @@ impl Tenancy {
         }
     }
 
-    /// Returns whether the move in progress has already reached or passed the phase that `step` leads to.
+    /// Returns whether `step` has already taken effect in the current move. The move may have advanced further since
+    /// then.
     fn has_passed(&self, step: &MoveStep) -> bool {
         match step {
             MoveStep::BeginExport { peer } => self.phase.is_owner() && self.peer.as_ref() == Some(peer),

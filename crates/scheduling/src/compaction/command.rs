@@ -1,4 +1,4 @@
-//! The commands that commit merges and expire gone files.
+//! Compaction commands. They commit segment merges and expire the records of deleted or changed files.
 
 use serde::{Deserialize, Serialize};
 use types::{CorpusId, LeaseId, RulesetId, SegmentDescriptor, Timestamp};

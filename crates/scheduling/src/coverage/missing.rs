@@ -13,8 +13,8 @@ impl Coverage {
         not_found.map(|(file, _)| file).filter(move |file| !corpus.is_gone(segment, *file))
     }
 
-    /// Returns the segments whose result at `version` has missing files, with the number of those files. Segments that
-    /// are pending a rescan are omitted.
+    /// Returns the number of missing files in each segment that was scanned with `version`. Omits segments that have no
+    /// missing files or that await a rescan.
     pub(crate) fn missing_at(&self, version: RulesetVersion) -> impl Iterator<Item = (SegmentOrdinal, u64)> {
         let settled = self.missing.iter().filter(move |(segment, _)| !self.is_pending(**segment, version));
         settled.map(|(segment, files)| (*segment, *files as u64))

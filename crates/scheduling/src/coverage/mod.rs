@@ -26,17 +26,17 @@ pub(crate) use archives::ArchiveRescan;
 pub struct Coverage {
     /// The segments, grouped by the ruleset version of their latest result. The bitmaps are disjoint and non-empty.
     done: BTreeMap<RulesetVersion, RoaringBitmap>,
-    /// The first segment that arrived after the hunt started. This segment and all later ones are fresh work rather
-    /// than part of the sweep.
+    /// The first segment that arrived after the hunt started. Segments from this one onward are scheduled as new
+    /// arrivals. Earlier segments belong to the sweep.
     pub(crate) first_fresh: SegmentOrdinal,
-    /// The findings object of each segment that has findings.
+    /// The findings objects, by segment. Segments without findings have no entry.
     ///
-    /// While a snapshot shares the state, modifying the coverage clones it. Like `excepted`, this map has its own
-    /// `Arc`, so that committing a clean segment does not also clone the map.
+    /// `Coverage` is copied on write while a snapshot shares the state. Like `excepted`, this map has its own `Arc`.
+    /// Committing a clean segment therefore does not copy the map.
     findings: Arc<BTreeMap<SegmentOrdinal, FindingsObject>>,
     /// The files that have an exception in each segment's latest result.
     excepted: Arc<BTreeMap<SegmentOrdinal, BTreeMap<FileOrdinal, Exception>>>,
-    /// Attempts for each segment since it was last done.
+    /// The scan attempts that each segment has had since its last result.
     pub(crate) attempts: AttemptTable,
     /// The segments whose latest scan was abandoned, each with the reason.
     abandoned: BTreeMap<SegmentOrdinal, String>,
@@ -54,8 +54,8 @@ pub struct Coverage {
     /// For each segment, the number of files on which a rule failed. Segments without failures have no entry.
     #[serde(rename = "gaps", default, skip_serializing_if = "BTreeMap::is_empty")]
     rule_failures: BTreeMap<SegmentOrdinal, u64>,
-    /// Start time of the first hunt, set when that hunt is deleted. The time is still needed, because later versions
-    /// reuse that hunt's results.
+    /// The start time of the first hunt. It is saved here when that hunt is deleted, because later ruleset versions
+    /// still reuse the hunt's results.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_started_at: Option<Timestamp>,
     /// Number of missing files in each segment. Zero counts are omitted. A file is missing if a scan did not find it,
@@ -73,13 +73,14 @@ pub struct Coverage {
     /// The archives in each segment's latest result. Segments without archives have no entry.
     #[serde(default, skip_serializing_if = "is_empty")]
     archives: Arc<BTreeMap<SegmentOrdinal, SegmentArchives>>,
-    /// The incompletely scanned archives to rescan, by segment. The keys are a subset of `marked_for_rescan`.
+    /// The archives that await a rescan because their last scan was incomplete, by segment. Each of these segments is
+    /// also in `marked_for_rescan`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     archive_rescans: BTreeMap<SegmentOrdinal, ArchiveRescan>,
-    /// Unscanned segments that were created by a merge, but whose files predate the hunt.
+    /// The merged segments that have not been scanned yet and whose files predate the hunt.
     ///
-    /// A merged segment gets a new ordinal of at least `first_fresh`. Without this set, it would be scheduled as a new
-    /// arrival. Added in log format 11.
+    /// A merge gives its segment a new ordinal, which is at least `first_fresh`. Without this set, the segment would be
+    /// scheduled as if its files had just arrived. Added in log format 11.
     #[serde(default, skip_serializing_if = "RoaringBitmap::is_empty")]
     backdated: RoaringBitmap,
     /// For each segment, the number of files that count as clean because the content index ruled out a match. Zero
@@ -110,7 +111,8 @@ pub struct Hunt {
     pub segments: u32,
     /// Total size of the done segments.
     pub bytes: u64,
-    /// Bytes scanned by the engine. Less than `bytes` if results were reused or files were excepted.
+    /// Number of bytes that the engine scanned. This is less than `bytes` if results were reused or some files could
+    /// not be scanned.
     pub scanned_bytes: u64,
     pub findings: u64,
     #[serde(rename = "gaps", default, skip_serializing_if = "RuleFailures::is_empty")]
@@ -226,7 +228,8 @@ impl Coverage {
         pending | &self.marked_for_rescan
     }
 
-    /// Returns whether no segment is [pending](Self::pending), without building a bitmap.
+    /// Returns `true` if there are no [pending](Self::pending) segments. Avoids building the bitmap of pending
+    /// segments.
     pub(crate) fn has_no_pending(&self, version: RulesetVersion, corpus: &Corpus) -> bool {
         let done = self.done.get(&version).map_or(0, RoaringBitmap::len);
         done == u64::from(corpus.segment_count()) && self.marked_for_rescan.is_empty()
@@ -272,13 +275,14 @@ impl Coverage {
         self.marked_for_rescan.contains(segment.0)
     }
 
-    /// Returns a lower bound on the time at which any current result was produced.
+    /// Returns a lower bound on result timestamps. Every current result was produced at or after this time.
     pub fn results_since(&self) -> Timestamp {
         let first = self.first_started_at.or_else(|| self.hunts.values().next().map(|hunt| hunt.started_at));
         self.reset_at.max(first.unwrap_or_default())
     }
 
-    /// Returns the start time of the first hunt, if that hunt has been deleted.
+    /// Returns the start time that was saved when the first hunt was deleted. Returns `None` if that hunt has not been
+    /// deleted.
     pub(crate) fn first_started_at(&self) -> Option<Timestamp> {
         self.first_started_at
     }
@@ -288,7 +292,7 @@ impl Coverage {
         self.reset_at
     }
 
-    /// Returns the number of the segment's files on which some rules failed.
+    /// Returns how many files in the segment had at least one rule failure.
     pub fn rule_failures_of(&self, segment: SegmentOrdinal) -> u64 {
         self.rule_failures.get(&segment).copied().unwrap_or_default()
     }
@@ -311,7 +315,8 @@ impl Coverage {
         self.hunts.entry(version).or_insert_with(|| Hunt::new(now, self.opens_archives));
     }
 
-    /// Returns the versions that results or findings refer to, possibly with duplicates.
+    /// Returns every ruleset version that is referenced by a result or a findings object. A version may appear more
+    /// than once.
     pub(crate) fn referenced_versions(&self) -> impl Iterator<Item = RulesetVersion> {
         self.done.keys().copied().chain(self.findings.values().map(|object| object.version))
     }
@@ -327,7 +332,8 @@ impl Coverage {
         self.hunts.remove(&version);
     }
 
-    /// Resets all attempts for a new version, since the old rules may have caused the failures.
+    /// Clears the record of scan attempts when the ruleset gets a new version. Earlier failures may have been caused by
+    /// the old rules.
     pub(crate) fn reset_attempts(&mut self) {
         self.attempts = AttemptTable::default();
     }
@@ -336,8 +342,8 @@ impl Coverage {
         self.automatic_retries = if automatic { self.automatic_retries.saturating_add(1) } else { 0 };
     }
 
-    /// Discards all results and restarts the hunt. Findings stay visible until they are replaced. Returns the number of
-    /// segments that were done.
+    /// Discards all results and restarts the hunt. Existing findings stay visible until a new scan replaces them.
+    /// Returns the number of segments that the hunt had completed.
     pub(crate) fn discard_results(
         &mut self,
         version: RulesetVersion,
@@ -368,14 +374,15 @@ impl Coverage {
         u32::try_from(done_segments.len()).unwrap_or(u32::MAX)
     }
 
-    /// Marks a segment for a rescan if it has any exception listed in `kinds`. Returns the number of segments marked.
+    /// Requests a rescan of every segment that has one of the exceptions in `kinds`. Returns the number of segments
+    /// newly marked for a rescan.
     pub(crate) fn rescan_excepted(&mut self, version: RulesetVersion, corpus: &Corpus, kinds: &[Exception]) -> u32 {
         let segments = self.segments_with(kinds).map(|segment| segment.0).collect();
         self.mark_for_rescan(segments, version, corpus)
     }
 
-    /// Marks a segment for a rescan if it has an exception, a failed rule or an incompletely scanned archive. Returns
-    /// the number of segments marked.
+    /// Requests a rescan of every segment that has an exception, a failed rule or an incompletely scanned archive.
+    /// Returns the number of segments newly marked for a rescan.
     pub(crate) fn rescan_incomplete(&mut self, version: RulesetVersion, corpus: &Corpus) -> u32 {
         let mut segments = self.include_all_archives(version);
         segments.extend(self.excepted.keys().chain(self.rule_failures.keys()).map(|segment| segment.0));
@@ -428,7 +435,7 @@ impl Coverage {
         self.adjust_totals(segment, version, corpus, true);
     }
 
-    /// Adds a done segment's result to its hunt's totals, or subtracts it if `add` is false.
+    /// Adds the result of a scanned segment to the hunt's totals. Subtracts the result instead if `add` is false.
     fn adjust_totals(&mut self, segment: SegmentOrdinal, version: RulesetVersion, corpus: &Corpus, add: bool) {
         let index_excluded = u64::from(self.index_excluded_of(segment));
         let (Some(hunt), Some(descriptor)) = (self.hunts.get_mut(&version), corpus.segment(segment)) else { return };
@@ -540,8 +547,8 @@ impl Coverage {
         self.done.entry(version).or_default().insert(ordinal.0);
     }
 
-    /// Returns whether the hunt's `caught_up_at` is out of date. That field must be set if and only if the corpus has
-    /// been listed and every file has an outcome.
+    /// Returns whether the hunt's `caught_up_at` is out of date. The field must be set exactly when the hunt is
+    /// complete. A hunt is complete if the corpus has been listed and every file has an outcome.
     pub(crate) fn progress_changed(&self, version: RulesetVersion, corpus: &Corpus) -> bool {
         self.hunts.get(&version).is_some_and(|hunt| hunt.caught_up_at.is_some() != hunt.is_complete(corpus))
     }

@@ -40,7 +40,8 @@ pub struct ListedRange {
 }
 
 impl Discovery {
-    /// Divides a corpus into pending ranges. `boundaries` has the start of each range but the first.
+    /// Splits a corpus into key ranges at the keys in `boundaries`. The first range starts at the empty key. All ranges
+    /// are marked as pending.
     pub(crate) fn split(&mut self, boundaries: Vec<Vec<u8>>) -> Result<(), &'static str> {
         let starts: Vec<_> = std::iter::once(Vec::new()).chain(boundaries).collect();
         check_starts(starts.iter(), &[], None)?;
@@ -115,7 +116,7 @@ impl Discovery {
         }
     }
 
-    /// Returns the highest number of consecutive failures of any range.
+    /// Returns the highest failure count among the ranges. Each range counts only its consecutive failures.
     pub(crate) fn failures(&self) -> u32 {
         self.ranges.values().map(|range| range.backoff.failures).max().unwrap_or(0)
     }
@@ -142,9 +143,10 @@ impl Discovery {
         new
     }
 
-    /// Returns a pending key range that begins at `start`. The new range is cut from the existing range that contains
-    /// `start`, and inherits that range's catalog. It extends to `end` or to the end of the existing range, whichever
-    /// comes first.
+    /// Returns a new pending key range that begins at `start`.
+    ///
+    /// Its parent is the existing range that contains `start`. The new range inherits the parent's catalog. It stops at
+    /// `end` or at the end of the parent, whichever comes first.
     fn remainder(&self, start: &[u8], end: Option<&[u8]>) -> Option<KeyRange> {
         let old = self.range_of(start)?;
         let is_whole = old.start == start && end.is_none_or(|end| !contains(old.start, old.end, end));

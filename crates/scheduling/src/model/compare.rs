@@ -12,7 +12,8 @@ use super::{
 };
 use crate::{HuntView, State, Work};
 
-/// Maximum length of each side of a reported difference, so that several fit in one message.
+/// Maximum length of the actual and expected values in a reported difference. Each value is truncated so that several
+/// differences fit in one message.
 const MAX_VALUE_CHARS: usize = 300;
 
 #[derive(Default)]

@@ -110,8 +110,9 @@ fn corpus_row(corpus: &Corpus) -> CorpusRow {
     }
 }
 
-/// Returns the model's row for a segment's scan result. A full rescan discards that result, so the row then describes
-/// the old findings, which remain visible.
+/// Converts a segment's scan result to a row of the model.
+///
+/// A full rescan discards the result but leaves its findings visible. In that case, the row describes those findings.
 fn result_row(coverage: &Coverage, segment: SegmentOrdinal, current: RulesetVersion) -> Option<ResultRow> {
     let found = coverage.findings_of(segment);
     let (version, validity) = match (coverage.done_version(segment), found) {

@@ -1,4 +1,4 @@
-//! Applies changes of approvals, and suspends or resumes the corpora that depend on them.
+//! Updates the approved locations, and suspends or resumes the affected corpora.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -37,7 +37,7 @@ impl State {
         self.approvals.locations.iter()
     }
 
-    /// Returns whether any approval or any corpus's author is recorded.
+    /// Returns whether the state records an approval or the author of a corpus.
     pub fn has_approvals(&self) -> bool {
         !self.approvals.is_empty()
     }
@@ -94,8 +94,8 @@ impl State {
 
     /// Removes a deleted corpus from the approval records.
     ///
-    /// When a curator adds a corpus, its location is approved implicitly. That approval ends here, which may suspend
-    /// analysts' corpora in the same location.
+    /// A curator implicitly approves a location by adding a corpus there. Deleting the corpus withdraws that approval.
+    /// This may suspend corpora that analysts added in the same location.
     pub(super) fn remove_approval_of(&mut self, corpus: CorpusId, events: &mut Vec<Event>) {
         if Arc::make_mut(&mut self.approvals.clearances).remove(&corpus) == Some(Clearance::Curated) {
             Arc::make_mut(&mut self.approvals.locations).retain(|key, _| key.corpus != Some(corpus));
@@ -129,7 +129,7 @@ impl State {
         Ok(())
     }
 
-    /// Fails if the corpus exists and is not an analyst's.
+    /// Checks that the corpus was added by an analyst. Also succeeds if the corpus does not exist.
     fn check_added_by_analyst(&self, key: &CorpusKey) -> Result<(), Rejection> {
         match self.corpus_id(key).map(|id| self.clearance(id)) {
             None | Some(Some(Clearance::Within { .. } | Clearance::Suspended)) => Ok(()),

@@ -1,4 +1,4 @@
-//! Expires gone files, and drops segments with their results.
+//! Expires the records of deleted or changed files. Also drops segments and their scan results.
 
 use std::sync::Arc;
 
@@ -40,8 +40,10 @@ impl State {
         events.push(Event::SegmentsDropped { corpus: id, segments, files });
     }
 
-    /// Drops segments with their results. `segments` must be live and in ascending order. `files` and `bytes` count
-    /// only the files that leave the corpus, not those that move to a merged segment.
+    /// Drops segments and their results. `segments` must be live and in ascending order.
+    ///
+    /// `files` and `bytes` are the number and total size of the files that leave the corpus. They exclude files that
+    /// move to a merged segment.
     pub(super) fn drop_segments(&mut self, id: CorpusId, segments: &[SegmentOrdinal], files: u64, bytes: u64) {
         self.update_coverage(id, |_, current, coverage, corpus| {
             coverage.drop_segments(segments, current, corpus);

@@ -1,4 +1,4 @@
-//! Grants index jobs, and records the content indexes that jobs write or find unusable.
+//! Grants index jobs and tracks content indexes. Records when a job writes an index or reports one as unusable.
 
 use std::sync::Arc;
 

@@ -23,7 +23,7 @@ pub(super) fn existing_site_id(survey: &Survey) -> Result<Option<String>, String
     }
 }
 
-/// Returns the clusters that may join now, and adds the reasons for refusing the others to `problems`.
+/// Returns the clusters that may join the site now. For each rejected cluster, adds the reason to `problems`.
 pub(super) fn admissible(placement: &Placement, survey: &Survey, problems: &mut BTreeSet<String>) -> Vec<Name> {
     let unreachable = placement.cells.iter().filter(|(cell, _)| survey.failures.contains_key(*cell));
     let mut storages: BTreeMap<&str, &Name> = unreachable.map(|(cell, it)| (it.storage.as_str(), cell)).collect();

@@ -43,7 +43,7 @@ impl Tracker {
         }
     }
 
-    /// Updates the tracked progress from the report of the controller that runs the move.
+    /// Updates this tracker from a progress report. Used when another controller is running the move.
     pub(super) fn follow(&self, progress: Progress) {
         self.set_stage(progress.stage);
         let mut state = lock(&self.state);

@@ -39,11 +39,13 @@ impl Transfer {
         Ok(Self { dual_write, backfill: Backfill::plan(link, keys).await?, unnamed })
     }
 
-    /// Forwards the tenant's latest changes to the target cell. Also copies two kinds of object that forwarding can
-    /// miss: objects not named in the tenant's state, and mutable objects rewritten without a state change.
+    /// Forwards the tenant's latest changes to the target cell.
     ///
-    /// Each call checks only what is new since the previous call. Calling this method before draining the tenant's jobs
-    /// therefore leaves less to do after the drain.
+    /// Also copies the objects that forwarding can miss. An object can be missed if the tenant's state does not
+    /// reference it, or if it was rewritten without a state change.
+    ///
+    /// Each call checks only what is new since the previous call. Call this before draining the tenant's jobs, so that
+    /// less remains to be copied afterwards.
     pub(crate) async fn catch_up(&mut self, link: &Link) -> Result<(), Status> {
         self.dual_write.round(link).await?;
         let unnamed = list_unnamed(link).await?;
@@ -90,8 +92,8 @@ pub(crate) async fn verify(link: &Link, thorough: bool) -> Result<Vec<String>, S
 /// Merges the two cells' lists of prefilter false negatives. Both cells then bypass the prefilter for the affected
 /// rules.
 ///
-/// The target cell is updated last, with the source cell's merged list. That list records when the source first saw
-/// each rule.
+/// The lists are merged in the source cell first, and the result is sent to the target cell. The result includes the
+/// time at which the source first saw each rule.
 async fn merge_prefilter_misses(link: &Link) -> Result<(), Status> {
     let merge = async {
         let of_target = link.target.merge_prefilter_misses(v1::PrefilterMisses::default()).await?;

@@ -1,5 +1,7 @@
-//! Decides which dataset versions to serve and prepare when an owner, such as the operator, controls the server. Uses
-//! the owner's desired state and ignores the announcement in object storage.
+//! Decides which dataset versions a managed server serves and prepares.
+//!
+//! A managed server has an owner, such as the operator. It follows the owner's desired state and ignores the
+//! announcement in object storage.
 
 use dataset::VersionId;
 use kv_admin::{Observed, Selection};

@@ -1,4 +1,4 @@
-//! Pure decision on the next step in resizing the servers' volumes to `spec.volume.size`.
+//! Plans the next step in resizing the servers' volumes to `spec.volume.size`. Does no I/O.
 
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::PersistentVolumeClaim};
 use kube::ResourceExt as _;
@@ -15,7 +15,8 @@ pub(crate) enum ResizeStep {
     Claims(Vec<String>),
 }
 
-/// Returns the next step for a size of `wanted` bytes, given the PVCs of all the dataset's servers.
+/// Returns the next step in resizing the volumes to `wanted` bytes. `claims` yields the PVCs of all the dataset's
+/// servers.
 pub(crate) fn plan_resize<'a>(
     wanted: u128,
     set: Option<&StatefulSet>,

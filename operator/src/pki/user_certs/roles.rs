@@ -10,8 +10,8 @@ use crate::{
     runtime::{Error, pods::digest_of},
 };
 
-/// The permission that grants each role, most powerful first. Each role includes the rights of the roles listed after
-/// it.
+/// Maps each role to the Kubernetes verb and resource that grant it. Roles are ordered from most to least privileged.
+/// Each role includes the rights of the later roles.
 pub(super) const PERMISSIONS: [(Role, &str, &str); 4] = [
     (Role::Admin, "update", "orchestrators"),
     (Role::Curator, "create", "corpora"),

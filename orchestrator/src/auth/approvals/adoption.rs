@@ -12,13 +12,13 @@ use auth::identity::{Identity, Role};
 use scheduling::{ApprovalCommand, Author, Command, State, location};
 use types::{CorpusId, Tenant};
 
-/// The placeholder curator name for approvals that are inferred from an existing corpus.
+/// The name recorded as the curator when an approval is inferred from an existing corpus.
 const UPGRADE: &str = "upgrade";
 
-/// Returns the command that records the missing authors of corpora, or `None` if every corpus has an author.
+/// Returns a command that fills in the missing authors of corpora, or `None` if no author is missing.
 ///
-/// The audit record of a corpus's creation determines the author. Without that record, a corpus is attributed to an
-/// analyst if it lies inside an older corpus's location.
+/// The author is taken from the audit record that was written when the corpus was created. If there is no such record,
+/// a corpus inside an older corpus's location is attributed to an analyst.
 pub(super) fn plan(state: &State) -> Option<Command> {
     let unrecorded: Vec<_> =
         state.corpora().filter(|(id, _)| state.clearance(*id).is_none() && state.is_corpus_writable(*id)).collect();
@@ -50,7 +50,7 @@ pub(super) fn plan(state: &State) -> Option<Command> {
     Some(Command::Approvals(ApprovalCommand::Adopt { corpora }))
 }
 
-/// Returns the authors of the corpora whose creation is in the audit log.
+/// Looks up the author of each corpus in the audit log. Omits a corpus if the log has no record of its creation.
 fn audited_authors(state: &State) -> BTreeMap<CorpusId, Author> {
     let mut authors = BTreeMap::new();
     for record in state.audit_after(0).filter(|it| it.action.call == "Scan/PutCorpus" && it.refused.is_none()) {
@@ -77,7 +77,7 @@ mod tests {
     const CURATOR: Option<&str> = Some("spiffe://d/ns/red/curator/cora");
 
     /// Adds corpora without authors, as an older release did, and then infers the authors. Each item of `corpora` is a
-    /// path and the caller to put in the audit record.
+    /// `(path, caller)` pair. The caller is written to the audit log.
     ///
     /// Returns the location to which each corpus is restricted, if any.
     fn adopt(corpora: &[(&str, Option<&str>)]) -> Vec<Option<String>> {

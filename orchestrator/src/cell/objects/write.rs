@@ -49,11 +49,11 @@ struct Received<'b> {
     _memory: SemaphorePermit<'b>,
 }
 
-/// The conditions under which a call may replace existing objects that hold file hashes or change times.
+/// Preconditions for overwriting existing objects. They apply to the objects that store file hashes or ctimes.
 struct Conditions {
     overwrite: bool,
-    /// The expected checksum for each object key, as last seen by the move controller. `None` means that the object did
-    /// not exist.
+    /// The checksum that each object had when the move controller last read it, by object key. `None` means that the
+    /// object did not exist.
     expected: BTreeMap<String, Option<Digest>>,
 }
 

@@ -33,8 +33,8 @@ fn parse_credentials(credentials: v1::FeedCredentials) -> Result<FeedCredentials
     FeedCredentials::new(Some(&credentials.username), password.expose()).map_err(invalid)
 }
 
-/// Encrypts credentials with the current key. Uses `given` if it is set, and otherwise the stored credentials in
-/// `kept`.
+/// Encrypts a feed's credentials with the current key. New credentials in `given` take precedence over the stored
+/// credentials in `kept`.
 fn seal(
     keyring: &Keyring,
     tenant: &Tenant,

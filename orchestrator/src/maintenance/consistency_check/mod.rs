@@ -29,7 +29,8 @@ const MAX_TIME_LIMIT: Duration = Duration::from_secs(3600);
 /// Maximum time that a requested consistency check waits for a running check to finish. The running check is usually a
 /// short, scheduled check.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Maximum delay of the first scheduled check, so that a member that often restarts is still checked.
+/// Maximum delay before the first scheduled check. The limit ensures that a member is checked even if it restarts
+/// often.
 const MAX_FIRST_DELAY: Duration = Duration::from_secs(3600);
 /// Minimum pause after a scheduled check, as a multiple of the time that the check took. Limits the checks to 10% of a
 /// core.
@@ -87,8 +88,9 @@ impl ConsistencyCheck {
         }
     }
 
-    /// Runs a check, and returns its result and the starting point for the next check. The starting point holds a copy
-    /// of the state, which shares unchanged data with the live state.
+    /// Runs a consistency check. Returns the result and the starting point for the next check.
+    ///
+    /// The starting point holds a copy-on-write clone of the live state.
     async fn check(
         &self,
         permit: OwnedSemaphorePermit,

@@ -11,7 +11,7 @@
 //! that was written after a running listing or compaction started. Manifests and sources can also be rewritten at any
 //! time, when a deleted corpus is added again or the same version is pushed again.
 //!
-//! Catalogs need no mark, because a restored cluster rebuilds any that are missing.
+//! Catalogs are deleted without being marked first, because a restored cluster rebuilds any that are missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,9 +27,10 @@ use crate::cell::Deletions;
 const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// Number of objects per batch of deletions. Before each batch, the collector confirms that its plan is still valid.
 const BATCH_SIZE: usize = 256;
-/// Minimum time for which unreferenced manifests and ruleset sources are kept, regardless of the storage's clock.
+/// Minimum retention period for unreferenced manifests and ruleset sources. It applies regardless of the storage's
+/// clock.
 ///
-/// These objects are written before the state references them, and the reference follows within minutes.
+/// These objects are written up to a few minutes before the state references them.
 const MIN_RETENTION_MS: u64 = 3_600_000;
 
 pub(crate) struct GarbageCollector<'a> {
@@ -66,8 +67,9 @@ pub(crate) struct GcStats {
     pub(crate) waiting: Usage,
 }
 
-/// An index of stored objects that are still in use. It covers only the kinds of object that cannot be looked up in the
-/// state by their storage key.
+/// The set of stored objects that are still in use.
+///
+/// Some kinds of object can be looked up directly in the state by their storage key. This set omits those kinds.
 struct LiveSet<'a> {
     manifests: BTreeSet<Digest>,
     rulesets: BTreeSet<Digest>,
@@ -118,7 +120,8 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// Summarizes the deletions for the audit log, by kind of object and, for findings, by tenant.
+    /// Summarizes the deletions for the audit log. Objects are counted by kind. Findings objects are also broken down
+    /// by tenant.
     pub(crate) fn describe(&self) -> String {
         let mut prefixes: BTreeMap<String, u64> = BTreeMap::new();
         for object in &self.overdue {

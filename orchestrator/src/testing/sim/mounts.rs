@@ -21,7 +21,8 @@ type File = (CorpusId, SegmentOrdinal, FileOrdinal);
 enum Outage {
     /// The root is unmounted, which the worker detects before it scans.
     Root,
-    /// A nested volume is unmounted. Scans find no files, and only listings detect the cause.
+    /// A nested volume is unmounted. To a scan, the files appear to be missing. Only a listing can detect that the
+    /// volume is unmounted.
     Nested,
 }
 
@@ -50,7 +51,7 @@ impl Mounts {
         };
     }
 
-    /// Remounts all volumes except one. The worker without a volume cannot run its jobs, so the other workers must take
+    /// Remounts the volumes of all workers but one. That worker cannot run its jobs, so the other workers must take
     /// them over.
     pub(super) fn stabilize(&mut self) {
         self.is_stable = true;

@@ -34,7 +34,8 @@ pub(super) struct IndexedSample {
 
 /// A running estimate of how much of a sample must be read.
 ///
-/// For each unit, `unit_bytes` holds the total size of the files that may match according to the content index.
+/// `unit_bytes` has one entry per unit. The entry is the total size of the files that the content index cannot rule
+/// out.
 struct Totals {
     estimate: v1::IndexEstimate,
     unit_bytes: Vec<u64>,
@@ -89,8 +90,10 @@ impl Runner {
 }
 
 impl Totals {
-    /// Adds a file to the estimate. `found` holds the files that each content index query selected, and is empty if the
-    /// segment has no usable index.
+    /// Adds a file to the estimate.
+    ///
+    /// `found` has one set of candidate files for each query of the content index. It is empty if the segment has no
+    /// usable index.
     fn add(&mut self, files: &SegmentFiles, file: FileOrdinal, found: &[BTreeSet<FileOrdinal>]) {
         let size = files.manifest.files.get(file.0 as usize).map(|entry| entry.size);
         let Some(size) = size.filter(|size| *size <= files.max_file_bytes) else { return };

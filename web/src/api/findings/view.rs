@@ -15,11 +15,11 @@ use tracing::warn;
 use super::types::FindingsCoverage;
 use crate::{ApiError, Scope};
 
-/// Maximum indexing backlog, in findings, that a request waits for. Indexing this many findings takes under 1 s. The
-/// wait is limited to `FEW_PENDING_TIMEOUT`.
+/// A request waits for indexing if at most this many findings are pending. Indexing them takes under 1 s. The wait is
+/// limited to `FEW_PENDING_TIMEOUT`.
 ///
-/// Compaction rewrites findings into new objects, which must be indexed again. The limit is high enough to cover those
-/// findings, which would otherwise briefly disappear from lists.
+/// Compaction rewrites findings into new objects, which must be indexed again. The limit is high enough that requests
+/// wait for those findings. Otherwise they would briefly disappear from lists.
 const FEW_PENDING: u64 = 60_000;
 const FEW_PENDING_TIMEOUT: Duration = Duration::from_secs(3);
 /// Maximum time to wait for indexing when a request needs every finding.

@@ -31,8 +31,10 @@ pub(super) fn json(metadata: &[u8], value: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Returns the members of an object by name, each as JSON. If the value is not a valid object, returns the two members
-/// `metadata` and `value` as hex strings.
+/// Decodes a VARIANT object into a map from member names to JSON values.
+///
+/// If the input is not a valid object, the map has two entries, `metadata` and `value`. They hold the raw input as hex
+/// strings.
 pub(super) fn members(metadata: &[u8], value: &[u8]) -> BTreeMap<Vec<u8>, Vec<u8>> {
     members_up_to(MAX_VALUE_BYTES, metadata, value).unwrap_or_else(|| raw_members(metadata, value))
 }

@@ -1,5 +1,7 @@
-//! The dark reads of one dataset. Routes a share of the keys to the candidate source, and compares the current and
-//! candidate sources in the background.
+//! Tests a candidate source for one dataset with real lookups (dark reads).
+//!
+//! A share of the keys is routed to the candidate. Its answers are compared with those of the current source in the
+//! background.
 
 mod background;
 mod batch_size;
@@ -37,20 +39,20 @@ pub struct DarkRead {
     percentages: Mutex<Percentages>,
     /// The client for the keys that the candidate source answers.
     candidate: Dataset,
-    /// One comparer per source, indexed by the [`Side`] that it reads from.
+    /// The comparers, indexed by [`Side`]. Each comparer reads from the source on its own side.
     comparers: [Comparer; 2],
     initial_batch: BatchSize,
     series: Series,
     samples: Mutex<SampleLimiter>,
 }
 
-/// The state for comparing against one source: a queue of answers from the other source, and a client to look up the
-/// same keys in this source.
+/// Checks one source against the other source's answers. `queue` holds those answers, and `client` looks up the same
+/// keys in this source.
 struct Comparer {
     queue: Queue,
     client: Option<Dataset>,
-    /// Whether the source failed for every key in the last batch. While this is set, lookups queue only a few answers
-    /// for comparison. That saves time and still detects when the source recovers.
+    /// Whether every lookup in this source's last batch failed. While this is set, only a few answers are queued for
+    /// comparison. That saves time, and is enough to detect when the source recovers.
     is_down: AtomicBool,
 }
 
@@ -102,7 +104,8 @@ impl DarkRead {
         self.enqueue(answered_by, answers, no_variants);
     }
 
-    /// Counts sampled keys that the caller could not hand over for comparison.
+    /// Increments the metric for dropped comparisons. `keys` is the number of keys that the caller sampled but could
+    /// not submit.
     pub fn record_dropped(&self, keys: u64) {
         self.series.dropped.inc_by(keys);
     }
@@ -112,8 +115,8 @@ impl DarkRead {
         self.series.latency[side as usize].observe(elapsed.as_secs_f64());
     }
 
-    /// Looks up each key in the current or the candidate source, as the `live` percentage decides. Queues a sample of
-    /// the answers for comparison.
+    /// Looks up keys, and queues a sample of the answers for comparison. The `live` percentage sets the share of keys
+    /// that go to the candidate source. The rest go to the current source.
     pub(crate) async fn lookup(&self, current: &Dataset, keys: &[&[u8]], variants: Variants) -> Vec<Answer> {
         let percentages = self.percentages();
         let is_live: Vec<bool> = keys.iter().map(|key| percentages.is_live(key)).collect();

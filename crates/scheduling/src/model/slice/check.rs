@@ -6,7 +6,8 @@ use crate::{
     model::Model,
 };
 
-/// One slice of a state, and the reference model of that slice. Both replay the commands that the whole state applies.
+/// Checks one slice of the state against a reference model. Commands applied to the whole state are replayed on both
+/// the slice and the model.
 pub struct SliceCheck {
     slice: Slice,
     state: State,
@@ -24,13 +25,14 @@ impl SliceCheck {
 
     /// Returns whether a running check can replay `command`. If not, a new check must start after the command.
     ///
-    /// Activating an imported tenant adds all of its segments at once, so the slices must be recomputed.
+    /// Only the activation of an imported tenant cannot be replayed. It adds all of the tenant's segments at once, so
+    /// the slices must be recomputed.
     pub fn can_follow(command: &Command) -> bool {
         !matches!(command, Command::Cell(CellCommand::Advance { step: MoveStep::Activate { .. }, .. }))
     }
 
-    /// Returns whether `command` begins or commits a merge. A check can replay such a command only if its slice is the
-    /// whole state.
+    /// Returns whether `command` begins or commits a segment merge. Such a command can be replayed only on the whole
+    /// state, not on a smaller slice.
     pub fn needs_whole_state(command: &Command) -> bool {
         if let Command::GrantLeases { grants } = command {
             return grants.iter().any(|grant| matches!(grant.work, Work::Compact { .. }));

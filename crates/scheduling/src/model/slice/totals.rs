@@ -6,10 +6,10 @@ use types::{ArchiveTotals, CorpusId, Exception, Outcome, OutcomeCounts, RulesetI
 
 use crate::{HuntState, HuntView, State, model::Model};
 
-/// Corpus and hunt totals, summed over the slices of the state that have been checked.
+/// Corpus and hunt totals, summed over the slices checked so far.
 ///
-/// The totals of superseded hunts and the counts of scanned bytes are omitted. Both include results that were later
-/// replaced, and no slice holds those results.
+/// Superseded hunts and scanned bytes are left out. Their totals include results that have since been replaced, so they
+/// cannot be recomputed from the slices.
 #[derive(Default)]
 pub struct SliceTotals {
     corpora: BTreeMap<CorpusId, CorpusSums>,

@@ -109,8 +109,8 @@ fn server_status(server: &Server) -> ServerStatus {
     }
 }
 
-/// Sums a value across shards, taking each shard's value from one of its servers. Returns `None` unless every shard has
-/// a server that serves `version` and reports the value.
+/// Sums `value_of` over all shards. For each shard, uses the report of one server that serves `version`. Returns `None`
+/// if the value is unavailable for any shard.
 fn sum(
     servers: &[Server],
     version: Option<&str>,
@@ -276,8 +276,8 @@ fn rejected_version<'a>(inputs: &'a StatusInputs<'_>) -> Option<&'a BadVersion> 
     inputs.decision.bad.iter().find(|bad| bad.version == wanted)
 }
 
-/// Returns a status condition's reason and message for a Kubernetes error. The message includes a hint about which
-/// field to check.
+/// Converts a Kubernetes error to the reason and message of a status condition. The message suggests which field to
+/// check.
 fn explain_problem(inputs: &StatusInputs<'_>, cause: &str) -> (&'static str, String) {
     let BatchDatasetSpec { versions, source, volume, .. } = inputs.spec;
     let secret = |location: &StorageLocation| location.credentials_secret.as_ref().map(|secret| secret.name.clone());

@@ -1,8 +1,8 @@
 //! Reconciles `spec.feed` of a YaraRuleset. The orchestrator polls the feed and creates the ruleset versions.
 //!
-//! Analysts write YaraRulesets, but the operator calls the orchestrator as an administrator. To keep analysts from
-//! approving their own feeds, the operator approves only URLs at or below an entry in the Orchestrator's or Site's
-//! `spec.allowedFeeds`.
+//! Analysts write YaraRulesets, but the operator calls the orchestrator as an administrator. This must not let analysts
+//! approve their own feeds. The operator therefore checks `spec.allowedFeeds` of the Orchestrator or Site. It approves
+//! a feed only if the feed's URL equals a listed URL or is a path below one.
 
 mod conditions;
 mod plan;
@@ -24,7 +24,7 @@ use crate::{
 pub(super) use conditions::amend;
 pub(crate) use request::is_below;
 
-/// The fields of a feed that the cluster reports: its settings, whether it has credentials, and whether it is approved.
+/// A feed as reported by the cluster: `(settings, has credentials, is approved)`.
 type Visible = (Option<v1::FeedSettings>, bool, bool);
 pub(crate) type SentFeeds = SentRequests<v1::PutFeedRequest, Visible>;
 

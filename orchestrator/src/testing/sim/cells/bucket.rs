@@ -90,7 +90,7 @@ impl Bucket {
     /// Writes an object if the precondition in `mode` holds.
     ///
     /// # Panics
-    /// If an immutable object would be overwritten. Only moves write such objects through a [`Store`].
+    /// Panics on overwriting an immutable object. Only tenant moves write such objects through a [`Store`].
     fn write_if(&self, key: &str, bytes: Bytes, mode: &PutMode) -> Result<PutResult> {
         let etag = || self.object(key).map(|object| object.etag);
         let (path, source) = (key.to_owned(), "the precondition failed".into());

@@ -11,7 +11,7 @@ use types::{CorpusId, LeaseId, Name, RulesetId, Tenant, Timestamp};
 pub(super) struct Summary {
     corpora: BTreeMap<Name, Corpus>,
     rulesets: BTreeMap<Name, Ruleset>,
-    /// The results and recorded end time of each hunt, by corpus and ruleset.
+    /// The hunts, by corpus and ruleset. Each value holds the hunt's results and its end time, if one was recorded.
     hunts: BTreeMap<(Name, Name), (Coverage, Option<Timestamp>)>,
     leases: BTreeMap<LeaseId, Lease>,
     share: Share,

@@ -21,7 +21,8 @@ const KUBERNETES: &str = "k8s.io/kubernetes@v1.36.3";
 const PROMETHEUS: &str = "github.com/prometheus-operator/prometheus-operator@v0.92.1";
 const CERT_MANAGER: &str = "github.com/cert-manager/cert-manager@v1.19.1";
 
-/// kubeconform, with schemas for every kind that the charts and examples use.
+/// A manifest validator that runs kubeconform. It has a schema for every resource kind that the charts and examples
+/// use.
 #[derive(Debug)]
 pub struct Schemas {
     dir: TempDir,

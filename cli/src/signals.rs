@@ -113,7 +113,7 @@ impl Drop for Interrupt {
     }
 }
 
-/// The error for a command that was interrupted by a signal and has reported its progress.
+/// The error returned when a signal interrupts a command. The command has already reported its progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Interrupted {
     signal: u8,

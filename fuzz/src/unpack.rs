@@ -1,4 +1,5 @@
-//! Fuzzes the detection and unpacking of archives. Both entry points must agree, and no limit may be exceeded.
+//! Fuzzes the detection and unpacking of archives. `may_be_archive` and `unpack` must agree on whether the input is an
+//! archive. Unpacking must stay within its limits.
 
 #![no_main]
 

@@ -13,7 +13,7 @@ macro_rules! points {
     ($($constant:ident = $name:literal: $meaning:literal),+ $(,)?) => {
         $(pub const $constant: &str = $name;)+
 
-        /// All fail points, each with the state in which it leaves the cluster.
+        /// The name of each fail point, and a description of the cluster's state at that point.
         pub const ALL: &[(&str, &str)] = &[$(($name, $meaning)),+];
     };
 }

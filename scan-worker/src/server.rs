@@ -36,7 +36,7 @@ use crate::{
     work_stealing,
 };
 
-/// How often the worker checks whether it is time to write its rule cost statistics. This determines how soon the first
+/// Interval between checks for rule cost statistics that are due to be written. It determines how soon the first
 /// statistics become visible.
 const COSTS_POLL_INTERVAL: Duration = Duration::from_secs(2);
 const FINAL_COSTS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -208,7 +208,8 @@ struct Worker {
     storage_marker: String,
     /// Cancels scan jobs when the session ends.
     scans: CancellationToken,
-    /// Cancels all jobs except scans when the session ends or the worker drains.
+    /// The cancellation token for all jobs other than scans. It is cancelled when the session ends or the worker
+    /// drains.
     background: CancellationToken,
     /// A cancellation token for each job, by lease. A job's token is also cancelled when the job ends, which marks the
     /// map entry for removal.
@@ -314,8 +315,8 @@ impl Worker {
         self.watches.replace(watches, &limits, &mut self.jobs);
     }
 
-    /// Spawns a job that stops when `cancel` is cancelled. If the job ends without a result, frees its capacity for
-    /// another job.
+    /// Spawns a job that `cancel` can stop. If the job ends without a result, the worker capacity that it used is
+    /// released.
     fn spawn_job(
         &mut self,
         kind: &'static str,

@@ -92,7 +92,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Query<T> {
     }
 }
 
-/// Extracts the parameters in the URL path. `T` is a struct, and need not have a field for the tenant.
+/// Extracts the URL path parameters into the struct `T`. The struct may omit the tenant parameter.
 #[derive(Debug)]
 pub(crate) struct Path<T>(pub(crate) T);
 

@@ -26,8 +26,8 @@ const DATASET: &str = "facts";
 const TURN: Duration = Duration::from_millis(50);
 
 impl Bench<'_> {
-    /// Compares the p99 lookup latency of two clients. One sends a dark read for every key to a hung candidate server,
-    /// and the other has no candidate.
+    /// Compares the p99 lookup latency of two clients. One repeats every lookup on a hung candidate server (a dark
+    /// read). The other makes no dark reads.
     pub(super) fn hung_candidate(&self) -> Result<Vec<Row>> {
         let (current, candidate) = (self.small_redis("current")?, self.small_redis("candidate")?);
         candidate.suspend()?;
@@ -59,7 +59,7 @@ impl Bench<'_> {
     }
 }
 
-/// A closed loop of dataset lookups that alternates between two clients. Only one client repeats its lookups on the
+/// A closed-loop benchmark in which two clients take turns looking up keys. One of them also sends each lookup to the
 /// hung candidate server.
 struct Lookups {
     current: SocketAddr,

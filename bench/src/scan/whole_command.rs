@@ -1,7 +1,7 @@
-//! Times whole commands, from process start to exit, as a new user would.
+//! Measures commands from process start to exit, which is the time that a new user would see.
 //!
-//! Every program reads the same rule source file and scans the same copies of the files. Nothing is subtracted, so the
-//! times include compiling the rules.
+//! All programs use the same rule source file and the same input files. The times include all startup work, such as
+//! compiling the rules.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -21,7 +21,7 @@ use crate::measure::timed;
 use crate::report::{Better, Report, Row, median};
 use crate::{cluster, machine};
 
-/// Maximum time of `dragnet scan`, as a multiple of the time of `dragnet yara`.
+/// Maximum factor by which `dragnet scan` may be slower than `dragnet yara`.
 const MAX_SCAN_SLOWDOWN: f64 = 1.2;
 /// Maximum number of differing findings that are printed for each program and input.
 const MAX_DIFFERENCES_SHOWN: usize = 10;
@@ -118,11 +118,10 @@ impl WholeCommand {
 
     /// Runs the commands in turn until each has completed its rounds or used up its time budget.
     ///
-    /// Each command then runs once more, untimed, with the control rules. The findings of this run are added to each of
-    /// the command's rounds.
+    /// Each command then runs once more with the control rules. This run is not timed, but its findings are added to
+    /// those of every timed round.
     ///
-    /// In `sides`, a command's empty-cache run must precede its warm-cache run, because the first populates the cache
-    /// for the second.
+    /// `sides` must list a command's cold run before its warm run, because the cold run populates the cache.
     pub(super) fn measure(
         &self,
         sides: &[Side],

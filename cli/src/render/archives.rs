@@ -4,7 +4,7 @@ use types::{ArchiveLimits, ArchiveTotals};
 
 use super::{bytes, count, plural};
 
-/// Formats the line about archives in a receipt. Returns `None` if unpacking is enabled but no archives were found.
+/// Formats the `archives` line of a receipt. Returns `None` if unpacking is enabled but no archives were found.
 pub fn line(totals: &ArchiveTotals, how_to_enable: &str) -> Option<String> {
     if !totals.enabled {
         return Some(format!("  archives  not opened; {how_to_enable}"));

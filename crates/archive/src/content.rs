@@ -11,7 +11,7 @@ const MIN_STEP_BYTES: usize = 16 << 10;
 /// members.
 const MAX_REUSED_BYTES: usize = 8 << 20;
 
-/// The bytes of a member, as far as they could be read.
+/// The content of an archive member. It may be incomplete if reading failed.
 pub(crate) struct Content {
     /// Storage for the bytes. It may be longer than `length`, so that a reused buffer need not be zeroed again.
     buffer: Vec<u8>,

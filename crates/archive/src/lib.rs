@@ -42,7 +42,8 @@ pub struct Options<'a> {
     pub max_member_bytes: u64,
     /// The passwords to try, in order.
     pub passwords: &'a [Vec<u8>],
-    /// Polled during long work. Once it returns true, unpacking ends with [`ArchiveProblem::TimeLimit`].
+    /// A callback that reports whether the deadline has passed. It is polled during long operations. Once it returns
+    /// true, unpacking ends with [`ArchiveProblem::TimeLimit`].
     pub is_expired: &'a dyn Fn() -> bool,
 }
 

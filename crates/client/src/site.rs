@@ -35,8 +35,8 @@ impl Cluster {
     }
 }
 
-/// Returns the hint in `error` about where the tenant has moved, if any. A cell includes the hint only when it rejects
-/// a call for a tenant that it does not serve.
+/// Extracts the tenant's new location from `error`, if present. A cell sends this hint only when it rejects a call
+/// because it does not serve the tenant.
 pub(crate) fn whereabouts(error: &CallError) -> Option<Moved> {
     let CallError::Rejected(status) = error else { return None };
     moved_hint(status)

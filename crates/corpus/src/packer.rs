@@ -8,8 +8,8 @@ use crate::{FileEntry, Manifest};
 const SEGMENTS_PER_SIZE: usize = 64;
 /// Number of times that the segment size limit doubles before it reaches its maximum.
 const DOUBLINGS: usize = 4;
-/// Smallest allowed value for the file limit of a segment. With smaller segments, the overhead per job outweighs the
-/// gain in parallelism.
+/// Lower bound for the limit on files per segment. With smaller segments, the overhead per job outweighs the gain in
+/// parallelism.
 const MIN_FILE_LIMIT: usize = 512;
 
 /// Splits a stream of files into segments, keeping adjacent files together.

@@ -15,7 +15,7 @@ pub struct Differences {
     pub new: Vec<ListedFile>,
     /// Stored files that were deleted or changed.
     pub gone: BTreeMap<SegmentOrdinal, Vec<FileOrdinal>>,
-    /// The files in `kept` whose change time has moved since their content was last verified.
+    /// The files in `kept` whose ctime has changed since their content was last verified.
     pub touched: BTreeMap<SegmentOrdinal, Vec<TouchedFile>>,
 }
 
@@ -38,10 +38,10 @@ pub fn reconcile(known: Vec<CatalogEntry>, found: Vec<ListedFile>, summary: &Lis
 }
 
 impl Differences {
-    /// Classifies a listed file against its stored `versions`, and drains `versions`.
+    /// Compares a listed file with its stored `versions`, and records the differences. Leaves `versions` empty.
     ///
-    /// A key can have several stored versions: a job may store a new version and then stop before reporting the old
-    /// version as gone.
+    /// A key can have several stored versions. This happens if a job stores a new version but stops before reporting
+    /// the old one as gone.
     fn add_found(&mut self, file: ListedFile, versions: &mut Vec<CatalogEntry>) {
         match versions.iter().rposition(|stored| stored.etag == file.entry.etag) {
             Some(position) => {

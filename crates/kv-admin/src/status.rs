@@ -38,8 +38,8 @@ pub struct Status {
     pub rollbacks: u64,
 }
 
-/// The dataset versions that a server has open, and the requests that select the version to serve. A request is either
-/// a manual override or a desired state from an owner such as the operator.
+/// A server's open dataset versions, and its instructions on which version to serve. The instructions come from a
+/// manual override or from an owner such as the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Observed {
@@ -57,19 +57,19 @@ pub struct Observed {
     pub order: Option<ManualOverride>,
     /// Versions that this server was rolled back from.
     pub rolled_back: BTreeSet<VersionId>,
-    /// Whether an owner, such as the operator, selects the dataset version to serve. If not, the server follows the
-    /// announcement. Older servers without this feature report `false`.
+    /// Whether an owner, such as the operator, selects the dataset version to serve. If `false`, the server uses the
+    /// version announced in storage. Servers that predate this feature report `false`.
     pub owned: bool,
     /// The latest desired state from the server's owner, such as the operator. `None` until the first desired state
     /// arrives.
     pub desired: Option<Desired>,
-    /// Time at which the selection in `desired` last changed. Versions that failed before this time are retried without
+    /// Time at which the desired versions last changed. If a version failed before this time, it is retried without
     /// backoff.
     pub desired_at_ms: Option<Millis>,
 }
 
-/// A manual override of the dataset version to serve. The override ends when the announcement is next updated, which
-/// changes its epoch.
+/// A manual override of the dataset version to serve. The override lasts until the next announcement, which has a new
+/// epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ManualOverride {
     pub version: VersionId,
@@ -92,8 +92,8 @@ impl Status {
         Some(Duration::from_millis(now.saturating_sub(self.serving_created_at_ms?)))
     }
 
-    /// Returns the last error if it concerns `version`. Ignores an error from before the latest change to the desired
-    /// versions.
+    /// Returns the last error if it concerns `version`. The error is ignored if the desired versions have changed since
+    /// it occurred.
     pub fn failure_of(&self, version: VersionId) -> Option<&LastError> {
         let is_current = |error: &LastError| self.observed.desired_at_ms.is_none_or(|at| at <= error.at_ms);
         self.report.last_error.as_ref().filter(|error| error.version == Some(version) && is_current(error))

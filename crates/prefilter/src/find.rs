@@ -34,8 +34,8 @@ pub(crate) struct Finder {
 }
 
 impl Finder {
-    /// Creates a finder with a budget for a few dozen searches. Spending the whole budget costs less than running one
-    /// rule in libyara.
+    /// Creates a finder whose work budget allows a few dozen searches of the file. Even the full budget costs less than
+    /// running one rule in libyara.
     pub(crate) fn for_file(bytes: usize, simd: InstructionSet) -> Self {
         Self { steps: StepBudget(bytes.saturating_mul(64).saturating_add(1 << 16)), simd, rarity: None }
     }
@@ -131,7 +131,8 @@ struct Probe {
 }
 
 impl Probe {
-    /// Returns a vector with a zero byte wherever the input matches this probe.
+    /// Compares `bytes` with this probe using SIMD. Each byte of the result is zero if the corresponding input byte
+    /// matches.
     #[inline(always)]
     fn differs<L: Lanes>(self, lanes: L, bytes: &[u8]) -> L::Words {
         let known = lanes.and(lanes.load(bytes), lanes.splat(u32::from_le_bytes([self.mask; 4])));

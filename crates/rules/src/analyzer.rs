@@ -75,7 +75,8 @@ impl<'a> Text<'a> {
     }
 }
 
-/// A typed view of an optional [`Cache`]. `kind` names the computation, and `input` identifies its input.
+/// A typed wrapper around an optional [`Cache`]. Entries are keyed by the name of a computation (`kind`) and the digest
+/// of its input (`input`).
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Memo<'c>(Option<&'c dyn Cache>);
 

@@ -45,8 +45,8 @@ pub struct CompilerSettings<'a> {
 }
 
 impl Analyzer<'_> {
-    /// Checks each text by compiling it in short excerpts, and returns the text's warnings. `None` means that the
-    /// caller must compile that text as a whole to find its problems.
+    /// Checks each text by compiling it in short excerpts. Returns one list of warnings per text. If an entry is
+    /// `None`, the caller must compile that whole text to find its problems.
     ///
     /// `compile` receives the excerpts and must return a result for each. It is called at most once.
     pub fn check(
@@ -193,8 +193,8 @@ impl<'a> Source<'a> {
         excerpts
     }
 
-    /// Assigns each warning from a compiled excerpt to the statement that caused it. Returns `None` if a warning lies
-    /// outside all of `statements`.
+    /// Groups an excerpt's compiler warnings by statement. Returns `None` if a warning matches no entry of
+    /// `statements`.
     fn distribute(&self, statements: &[(usize, usize)], all: Vec<Warning>) -> Option<Vec<(usize, Vec<Warning>)>> {
         let mut each: Vec<_> = statements.iter().map(|(statement, _)| (*statement, Vec::new())).collect();
         for warning in all {
@@ -223,7 +223,7 @@ impl<'a> Source<'a> {
 }
 
 impl Excerpt {
-    /// Appends `text` on its own lines, unless the excerpt already has the statement.
+    /// Appends a statement's `text` and a newline to the excerpt. Does nothing if the statement was already added.
     fn declare(&mut self, statement: usize, text: &str) {
         if self.declared.insert(statement) {
             self.text.push_str(text);

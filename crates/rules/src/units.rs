@@ -80,7 +80,7 @@ impl Units {
         Self { sources, units, literals }
     }
 
-    /// Derives the preconditions of the wanted units. `texts` has one entry for each key of `by_source`.
+    /// Derives the preconditions of the units in `by_source`. `texts` holds the text of each source, in the same order.
     fn analyze(
         analyzer: &Analyzer<'_>,
         texts: &[Text<'_>],
@@ -184,10 +184,10 @@ impl Units {
         &self.sources[unit.source as usize].namespace
     }
 
-    /// Returns the text to compile for the given units, one source per namespace.
+    /// Returns the text to compile for the given units, with one source per namespace.
     ///
-    /// Wildcard rule sets (`any of (prefix*)`) are expanded, because libyara counts a member twice if an earlier
-    /// namespace has a rule with the same name.
+    /// Wildcards such as `any of (prefix*)` are expanded into rule names. Otherwise libyara would count a rule twice if
+    /// an earlier namespace had a rule with the same name.
     pub fn sources_for<'u>(&self, units: impl IntoIterator<Item = &'u Unit>) -> Vec<RulesetSource> {
         let mut texts: BTreeMap<u32, Selection> = BTreeMap::new();
         for unit in units {
@@ -203,8 +203,8 @@ impl Units {
     }
 }
 
-/// Builds the requested units of one source from the preconditions of the source's rules. Returns the units in source
-/// order.
+/// Builds the units in `wanted`, which all come from one source. `preconditions` has an entry for each rule in that
+/// source. Returns the units in source order.
 fn units_of(
     source: u32,
     wanted: &[&UnitSource],

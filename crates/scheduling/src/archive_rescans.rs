@@ -37,7 +37,7 @@ pub struct ArchiveRescans {
     workers: BTreeMap<SessionId, Worker>,
     /// The corpora that have archive scanning enabled.
     corpora: BTreeMap<CorpusId, Watch>,
-    /// Whether `corpora` reflects the current workers and settings.
+    /// Whether `corpora` is up to date with the workers and settings.
     is_current: bool,
 }
 
@@ -57,7 +57,7 @@ struct Watch {
     requests: BTreeMap<(RulesetId, SegmentOrdinal), u8>,
 }
 
-/// The settings with which a corpus's archives would be scanned now.
+/// The current settings for scanning a corpus's archives.
 #[derive(Debug, PartialEq, Eq)]
 struct Conditions {
     limits: ArchiveLimits,
@@ -80,7 +80,7 @@ impl ArchiveRescans {
         }
     }
 
-    /// Handles an event. Call it for every event, in log order, after the state has applied it.
+    /// Handles an event. Call this for every event, in log order. `state` must already reflect the event.
     pub fn on_event(&mut self, state: &State, event: &Event) {
         if let Event::SegmentDone { corpus, segment, ruleset, .. } = event {
             let archives = state.coverage(*corpus, *ruleset).and_then(|coverage| coverage.archives_of(*segment));
@@ -106,11 +106,11 @@ impl ArchiveRescans {
         }
     }
 
-    /// Returns the rescans that are due. Each rescan is returned only once. Examines only new results, unless the
+    /// Returns the rescans that are due. Each rescan is returned only once. Old results are reexamined only if the
     /// archive limits or worker capabilities have changed.
     ///
-    /// Returns nothing until every session's worker has connected, for example after a change of leader. Otherwise a
-    /// password list could appear to have been replaced, although a disconnected worker still uses it.
+    /// Some workers may have a session but no connection yet, for example after a change of leader. Nothing is returned
+    /// until they connect, because their password lists could wrongly appear to be out of use.
     pub fn take_due(&mut self, state: &State) -> Vec<Command> {
         if !self.is_current {
             if state.sessions().any(|(session, _)| !self.workers.contains_key(&session)) {
@@ -121,8 +121,8 @@ impl ArchiveRescans {
         self.corpora.iter_mut().flat_map(|(corpus, watch)| watch.take_due(state, *corpus)).collect()
     }
 
-    /// Returns the rescans that are due because the corpus's limits were raised. Ignores the workers' formats and
-    /// passwords.
+    /// Returns the rescans needed after an increase in a corpus's archive limits. Does not consider which formats and
+    /// passwords the workers support.
     pub fn due_by_limits(state: &State, corpus: CorpusId) -> Vec<Command> {
         let conditions = state.corpus(corpus).and_then(|corpus| Conditions::new(corpus, BTreeSet::new()));
         conditions.map(|conditions| Watch::new(state, corpus, conditions).take_due(state, corpus)).unwrap_or_default()
@@ -177,7 +177,7 @@ impl Watch {
         commands
     }
 
-    /// Counts a request, and returns whether it is within [`MAX_REQUESTS`].
+    /// Counts a rescan request for a segment and ruleset. Returns `false` if their count now exceeds [`MAX_REQUESTS`].
     fn count_request(&mut self, ruleset: RulesetId, segment: SegmentOrdinal) -> bool {
         let requests = self.requests.entry((ruleset, segment)).or_default();
         *requests = requests.saturating_add(1);
@@ -186,8 +186,7 @@ impl Watch {
 }
 
 impl Conditions {
-    /// Returns the settings with which a corpus's archives would be scanned now, or `None` if archive scanning is
-    /// disabled.
+    /// Returns the current settings for scanning a corpus's archives, or `None` if archive scanning is disabled.
     fn new(corpus: &Corpus, unpackers: BTreeSet<Unpacker>) -> Option<Self> {
         Some(Self { limits: corpus.spec.archives?, max_member_bytes: corpus.spec.max_file_bytes, unpackers })
     }

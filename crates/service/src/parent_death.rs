@@ -14,7 +14,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, getppid, set_parent_process_death_signal};
 
-/// The `argv[0]` of a child that will run one of the programs built into this executable.
+/// The `argv[0]` that tells a child process to run one of this executable's built-in programs.
 const NAME: &str = "dragnet-child";
 /// The `argv[0]` of a child that will execute an external program from `PATH`.
 const EXTERNAL_NAME: &str = "dragnet-external";

@@ -178,8 +178,8 @@ impl OpenOptions {
         options
     }
 
-    /// Returns the default column family with the same options. Without this descriptor, the column family would
-    /// silently get RocksDB's defaults.
+    /// Returns a descriptor that applies the database options to the default column family. Without it, the column
+    /// family would silently use RocksDB's defaults.
     pub(crate) fn default_family(&self) -> ColumnFamilyDescriptor {
         ColumnFamilyDescriptor::new(rocksdb::DEFAULT_COLUMN_FAMILY_NAME, self.database_options())
     }

@@ -16,8 +16,10 @@ use std::{
 #[derive(Debug)]
 pub(crate) struct DurableDirs {
     root: PathBuf,
-    /// Directories whose ancestors are known to be synced. There are at most a few thousand: 256 per kind of object,
-    /// and one per ruleset version and corpus.
+    /// Directories whose ancestors have been synced to disk.
+    ///
+    /// The set holds at most a few thousand entries. Each kind of object has 256 directories, and each pair of ruleset
+    /// version and corpus has one.
     synced: Mutex<HashSet<PathBuf>>,
 }
 

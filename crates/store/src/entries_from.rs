@@ -47,8 +47,8 @@ impl Store {
     }
 }
 
-/// Returns the offset at which to start a listing so that it includes `start`. Servers list only the keys *after* an
-/// offset, so the result is a valid path that sorts shortly before `start`.
+/// Returns a valid path that sorts shortly before `start`, for use as a listing offset. Servers list only the keys
+/// *after* the offset, so using `start` itself would skip that key.
 fn offset_before(start: &[u8]) -> Option<Path> {
     let text = start.utf8_chunks().next()?.valid();
     text.char_indices().rev().find_map(|(at, last)| {

@@ -27,7 +27,7 @@ const DELETE: char = '\u{E020}';
 const EMPTY: char = '\u{E021}';
 const DOTS: char = '\u{E022}';
 const SPACE: char = '\u{E023}';
-/// Precedes a literal character that would otherwise be read as an escape.
+/// Marks the next character as a literal, so that it is not decoded as an escape.
 const LITERAL: char = '\u{E024}';
 
 /// The percent-encoding set for the path of a signed request. Unreserved characters and `/` stay as they are.

@@ -216,8 +216,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Creates the cluster state. `id` comes from `--cluster-node`; without that flag, the server generates a random ID
-    /// and rejects topologies.
+    /// Creates the cluster state. `id` is the value of `--cluster-node`. If it is `None`, the server generates a random
+    /// ID and rejects any attempt to set a topology.
     pub fn new(id: Option<String>, announce: Option<(String, u16)>) -> Self {
         let has_node_id = id.is_some();
         let id = id.unwrap_or_else(crate::shared::random_id);

@@ -98,8 +98,8 @@ impl Context<'_> {
         Flow::Done
     }
 
-    /// Returns the size limit for a multi-value reply on this thread, and the `Flow` that a command must return if its
-    /// reply is larger.
+    /// Returns this thread's size limit for a multi-value reply, and a `Flow`. A command must return that `Flow` if its
+    /// reply exceeds the limit.
     ///
     /// The limit is normally `--output-limit`. Event loops have a lower limit, because copying a large reply there
     /// would delay other connections.
@@ -237,8 +237,8 @@ impl Executor {
         &self.stats
     }
 
-    /// Executes the requests in `input`, and appends their replies to `out` in order. `lane` is the kind of thread that
-    /// is calling. Stops at the first request that cannot run on such a thread.
+    /// Executes the requests in `input`, and appends their replies to `out` in order. `lane` is the kind of the current
+    /// thread. Stops at the first request that needs a different kind of thread.
     pub fn run(
         &mut self,
         lane: Lane,

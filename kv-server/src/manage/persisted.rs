@@ -11,7 +11,7 @@ use super::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct PersistedState {
-    /// The last announcement read. It stays in effect while storage is unreachable.
+    /// The announcement that the server last read from storage. It stays in effect while storage is unreachable.
     pub(crate) announcement: Option<Announcement>,
     pub(crate) failures: Failures,
 }

@@ -72,7 +72,8 @@ impl Acceptor {
         self.handle.clone()
     }
 
-    /// Distributes connections to `loops` round robin until stopped. `stats` must belong to this thread.
+    /// Accepts connections until stopped, and assigns them to the event loops in turn. `stats` must be the calling
+    /// thread's statistics.
     pub fn run(mut self, shared: &Shared, stats: &Stats, loops: &[Arc<Mailbox>]) -> io::Result<()> {
         let mut events = Events::with_capacity(8);
         let mut next = 0;

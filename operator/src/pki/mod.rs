@@ -144,8 +144,8 @@ pub(crate) fn trust_domain(namespace: &str, orchestrator: &str) -> Name {
 
 /// Returns the certificate identity of a program in an Orchestrator's cluster.
 ///
-/// A worker's identity is not limited to one tenant, because the cluster can have several. One tenant is named after
-/// the namespace, and administrators may add others, such as `default`.
+/// The identity is limited to the tenant named after the namespace. Workers are exempt from this limit, because
+/// administrators may add other tenants, such as `default`.
 pub(crate) fn program_identity(namespace: &str, orchestrator: &str, role: Role, name: &str) -> Result<Identity, Error> {
     let tenant = Some(Tenant(parse_name(namespace)?)).filter(|_| role != Role::Worker);
     Ok(Identity { domain: trust_domain(namespace, orchestrator), tenant, role, name: parse_name(name)? })

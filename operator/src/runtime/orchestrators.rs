@@ -61,8 +61,8 @@ impl Orchestrators {
         }
     }
 
-    /// Like [`Self::resolve`], but defaults to `before`, the name of the previously used Orchestrator. A resource
-    /// without a reference thus keeps its Orchestrator when more are added to the namespace.
+    /// Like [`Self::resolve`], but if `reference` is `None`, prefers the previously used Orchestrator, named by
+    /// `before`. A resource thus keeps its Orchestrator when another one is added to the namespace.
     pub fn resolve_or_previous(
         &self,
         namespace: &str,
@@ -89,7 +89,7 @@ impl Orchestrators {
     }
 }
 
-/// Returns the client address of an Orchestrator, which leads to any ready member.
+/// Returns the address that clients use to reach an Orchestrator. Connections are routed to any ready member.
 pub fn client_address(namespace: &str, name: &str) -> String {
     format!("{name}-orchestrator.{namespace}.svc:{GRPC_PORT}")
 }

@@ -29,8 +29,9 @@ pub(super) const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const CORPORA_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval between batches of reconcile triggers.
 const TRIGGER_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of reconciles triggered per resource kind in each `TRIGGER_INTERVAL`, to limit status writes. The
-/// oldest triggers go first. The limit does not apply to triggers for hunts that have just started or ended.
+/// Maximum number of reconciles to trigger for each resource kind per `TRIGGER_INTERVAL`. This limits status writes.
+///
+/// Pending triggers are sent oldest first. A trigger is exempt from the limit if a hunt has just started or ended.
 const MAX_TRIGGERS_PER_TICK: usize = 20;
 /// Delay before reconnecting.
 const RECONNECT_DELAY: Duration = Duration::from_secs(2);
@@ -43,7 +44,8 @@ pub(super) struct TriggerSenders {
     pub(super) corpus: mpsc::Sender<ObjectRef<Corpus>>,
 }
 
-/// Runs until the client is closed or the receivers are dropped. See [`WATCH_IDLE_TIMEOUT`] for `idle_timeout`.
+/// Watches a tenant until `client` is closed or the receivers of `senders` are dropped. See [`WATCH_IDLE_TIMEOUT`] for
+/// the meaning of `idle_timeout`.
 pub(super) async fn watch_tenant(client: Arc<TenantClient>, senders: TriggerSenders, idle_timeout: Duration) {
     let mut watcher = Watcher {
         client: Arc::clone(&client),

@@ -128,10 +128,10 @@ async fn validate(
     respond(&reviewer, parameters.time_limit().saturating_sub(started.elapsed()), body).await
 }
 
-/// Reads a request body with a timeout. `steps` yields once per [`STEP`].
+/// Reads a request body with a timeout. `steps` is a timer that ticks every [`STEP`].
 ///
-/// For a large body, memory is first reserved from the semaphore `budget`. The request is rejected if its body arrives
-/// slowly while other requests wait for memory. Slow senders therefore cannot block other clients.
+/// A large body must first reserve memory from `budget`. If it then arrives slowly while other requests are waiting for
+/// memory, it is rejected. This keeps slow senders from blocking other clients.
 async fn read(
     body: Body,
     budget: &Semaphore,
@@ -202,7 +202,7 @@ mod tests {
 
     use super::*;
 
-    /// Returns the result of reading a body of unknown size that arrives after `steps` steps.
+    /// Reads a body of unknown size and returns the result. The body is delayed by `steps` timer ticks.
     async fn after(steps: usize, is_contended: bool) -> Result<Vec<u8>, StatusCode> {
         let budget = Semaphore::new(MAX_BODY_BYTES + 1);
         let (sender, chunk) = oneshot::channel::<Vec<u8>>();

@@ -21,12 +21,12 @@ use tonic::Status;
 use super::{Member, Replica};
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for asking the members which log formats they support. Applies to changes that can fall back to an older
-/// format, so that an unreachable member delays such a change only briefly.
+/// Timeout for querying the members' log formats when a change can fall back to an older format. It is short, so that
+/// an unreachable member barely delays the change.
 const OPTIONAL_FORMAT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Log format required for results that list failed rules.
 const RULE_FAILURES_FORMAT: u32 = 2;
-/// Minimum log format in which a scan result can record why a file was unreadable.
+/// The first log format that records why a scan could not read a file.
 const REASONS_FORMAT: u32 = 6;
 /// Interval between polls of the members' supported log formats. Any member may be upgraded or rolled back at any time.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -41,8 +41,8 @@ pub(crate) struct NegotiatedVersion(AtomicU32);
 impl NegotiatedVersion {
     /// Returns whether every member can read the log format `format`.
     ///
-    /// Also returns `true` if the log already has an entry in that format. Any member without support for the format
-    /// has then already stopped.
+    /// This is always `true` once the log has an entry in that format, because members that cannot read the entry stop
+    /// running.
     pub(crate) fn supports(&self, state: &State, format: u32) -> bool {
         self.newest(state) >= format
     }
@@ -59,7 +59,8 @@ impl NegotiatedVersion {
 
 /// Returns the newest format that the Raft log may contain.
 ///
-/// `in_state` is the log format recorded in the state. Formats below 4 are not recorded, and appear as 0.
+/// `in_state` is the format according to the replicated state. It is 0 for formats below 4, which the state does not
+/// record.
 fn newest_in_log(in_state: u32, supported_by_all: u32) -> u32 {
     // If the state records no format, assume at most format 1. Formats 2 and 3 can be ignored: every release that reads
     // them also reads format 4, and writes format 4 with its first grant.
@@ -185,11 +186,11 @@ impl LogVersions {
         (status.node_id == member.id).then_some(status.log_format)
     }
 
-    /// Polls the members' supported log formats to keep the [`NegotiatedVersion`] up to date. Calls `on_supported`
-    /// after each poll in which all members support `format`. Never returns.
+    /// Keeps the [`NegotiatedVersion`] up to date by asking the members which log formats they support. After each
+    /// poll, calls `on_supported` if they all support `format`. Never returns.
     ///
-    /// Members are no longer queried once the log has an entry in the newest format. From then on, every running member
-    /// must support that format.
+    /// The queries stop once the log has an entry in the newest format, because a member cannot run without supporting
+    /// that format.
     pub(crate) async fn negotiate_loop<F: Future<Output = ()>>(&self, format: u32, on_supported: impl Fn() -> F) {
         let mut tick = interval(POLL_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -47,10 +47,10 @@ pub(super) struct Poll<'a> {
 }
 
 impl<'a> Poll<'a> {
-    /// Prepares a poll. Fails if the user accepts a revision that is not being held for review.
+    /// Prepares a poll. Fails if `trigger` accepts a revision that is not held for review.
     ///
-    /// A user-requested poll does two things that a scheduled poll does not. It rechecks a rejected or held revision.
-    /// It also reapplies the feed's current revision if a user has pushed other rules since the last update.
+    /// A poll does two extra things when a user requests it. It rechecks any rejected or held revision. If a user has
+    /// pushed rules since the feed's last update, it also reapplies the feed's current revision.
     pub(super) fn new(node: &'a Node, key: &'a RulesetKey, feed: &'a Feed, trigger: Trigger) -> Result<Self, Status> {
         let current = node.replica.view.read(|state| Some(state.ruleset(state.ruleset_id(key)?)?.current().number));
         // If the feed's settings changed, compile the applied revision again, because it may now yield different rules.

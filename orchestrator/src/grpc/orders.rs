@@ -19,10 +19,9 @@ use crate::{
     node::Node,
 };
 
-/// Runs an on-demand request (order) on a worker that supports this kind of request. Dropping the future cancels the
-/// request.
+/// Runs an order (an on-demand request) on a worker that supports `kind`. Dropping the future cancels the order.
 ///
-/// Returns the worker's name and the result. The result is never `Missing` or `Hindered`.
+/// Returns the worker's name and its report. The report is never `Report::Missing` or `Report::Hindered`.
 pub(crate) async fn run(
     node: &Node,
     tenant: &Tenant,

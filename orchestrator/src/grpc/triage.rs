@@ -23,7 +23,7 @@ use types::{Digest, Tenant};
 use super::{approvals::parse_tenant, gate};
 use crate::{auth::admit, maintenance::backup::first_index_since_restore, node::Node};
 
-/// Size at which a stream message is closed and the next one is started.
+/// Target size of each message in a response stream. Further data goes into the next message.
 const MESSAGE_BYTES: usize = 256 << 10;
 /// Maximum number of streams that send triage changes concurrently. Each keeps all its messages in memory, which takes
 /// 16 MB for 1,000,000 findings.

@@ -53,8 +53,8 @@ use proposal::{Completed, Origin};
 pub(crate) use proposer::{Proposer, rejection_status};
 use state::LeaderState;
 
-/// Capacity of the event loop's input queue. Each gRPC stream has only a few requests in flight, so the capacity is
-/// enough for thousands of streams. A full queue applies backpressure up to the client's socket.
+/// Capacity of the event loop's input queue. This is enough for thousands of gRPC streams, because each has only a few
+/// requests in flight. When the queue is full, backpressure propagates to the client's socket.
 const INPUT_QUEUE: usize = 4096;
 /// Maximum number of inputs per loop iteration, so that ticks and commits are not starved.
 const MAX_INPUTS_PER_ITERATION: usize = 1024;
@@ -177,12 +177,13 @@ pub struct Driver {
     config: Config,
     inputs: mpsc::Receiver<Input>,
     leader_state: Option<LeaderState>,
-    /// The term in which Raft rejected a log entry although this node was the leader. Cleared when the event loop
-    /// resumes proposing entries.
+    /// The term in which Raft rejected a proposal from this leader, if any. It is cleared when the event loop resumes
+    /// proposing entries.
     rejected_in: Option<Term>,
     in_flight: FuturesUnordered<BoxFuture<'static, Completed>>,
     next_stream: u64,
-    /// The last term on disk at process start. This process never acts as leader in that term.
+    /// The latest Raft term that was stored on disk when this process started. The process never acts as leader in that
+    /// term.
     startup_term: Option<Term>,
     format: Arc<NegotiatedVersion>,
     metrics: Arc<Metrics>,
@@ -259,12 +260,12 @@ impl Driver {
 
     /// Creates or drops the leader's in-memory state when Raft leadership changes. Each term starts with fresh state.
     ///
-    /// The driver starts acting as leader only once an entry of its own term is applied. By then, the replicated state
-    /// has every lease that previous leaders granted. Without this wait, a worker could resume its session just before
-    /// one of its leases is applied, and that lease would never complete.
+    /// A new leader waits until an entry from its own term is applied. The replicated state then has every lease that
+    /// previous leaders granted. Without this wait, a worker could resume its session just before a grant to that
+    /// worker is applied. That lease would never complete.
     ///
-    /// For the same reason, the driver pauses after Raft rejects an entry, until no entries are in flight. The driver
-    /// never resumes a term from before this process started.
+    /// For the same reason, if Raft rejects an entry, the leader pauses until no entries are in flight. This node never
+    /// acts as leader in a term that began before the process started.
     fn sync_leadership(&mut self) {
         let term = self.raft.as_leader().ok().map(|leader| leader.to_committed_leader_id());
         let term = term.filter(|term| self.startup_term != Some(*term));

@@ -91,7 +91,7 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Registers the metrics in a registry that already has the component's prefix.
+    /// Registers the metrics. `registry` must already be configured with the component's metric name prefix.
     pub(crate) fn register(&self, registry: &mut Registry) {
         let Self {
             proposal_seconds,

@@ -11,7 +11,7 @@ pub(crate) enum Object {
     Ruleset(RulesetId, Digest),
     Manifest(CorpusId, SegmentOrdinal),
     Findings(Attempt),
-    /// The list of rules that failed on a segment's files. Applies only to segments with findings.
+    /// The rule failures from one scan of a segment. Applies only if the scan produced findings.
     RuleFailures(Attempt),
     Hashes(CorpusId, SegmentOrdinal),
 }
@@ -45,7 +45,7 @@ impl Object {
         objects
     }
 
-    /// Returns the object's key, or `None` if the state does not need the object.
+    /// Returns the object's storage key, or `None` if the cluster does not need the object according to `state`.
     pub(crate) fn key(self, state: &State) -> Option<String> {
         let live_manifest = |corpus: CorpusId, segment: SegmentOrdinal| {
             let corpus = state.corpus(corpus).filter(|corpus| !corpus.is_all_gone(segment))?;
@@ -103,8 +103,8 @@ impl Object {
     }
 }
 
-/// Returns whether the segment's file hashes are expected to be in storage. They are expected once any of its files has
-/// a result from the current version of an active ruleset.
+/// Returns whether the segment's file hashes should exist in storage. This is the case once the current version of an
+/// active ruleset has scanned at least one file in the segment.
 fn was_hashed(state: &State, id: CorpusId, segment: SegmentOrdinal) -> bool {
     let Some(corpus) = state.corpus(id) else { return false };
     let files = corpus.segment(segment).map_or(0, |segment| segment.files as usize);

@@ -22,11 +22,11 @@ const TICK: Duration = Duration::from_secs(1);
 const MIN_ROUND: Duration = Duration::from_secs(15);
 /// Maximum number of objects to verify per tick in response to clients' damage reports.
 const SUSPECTS_PER_TICK: usize = 32;
-/// Maximum number of verification steps per tick. The rate limit alone is not enough, because missing objects are cheap
-/// to check and do not count against that limit.
+/// Maximum number of verification steps per tick. This bounds the checks of missing objects, which are cheap and
+/// therefore exempt from the rate limit.
 const MAX_STEPS_PER_TICK: usize = 1_000;
-/// Number of bytes that the rate limit counts as one extra object. The limit is in objects per second, so large objects
-/// would otherwise cost no more than small ones.
+/// Conversion factor from bytes to objects for the rate limit, which is in objects per second. Reading this many bytes
+/// counts as one extra object, so that large objects cost more than small ones.
 const BYTES_PER_OBJECT: u64 = 1 << 20;
 
 /// Verifies and repairs objects while this node is the leader. `rate` is in objects per second. If the rate is 0, only

@@ -13,8 +13,8 @@ use super::{Cell, leader::DOWN_AFTER, profile::Profile};
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Probe interval while the leader is not responding, or the cell has not joined the site.
 const SEARCH_INTERVAL: Duration = Duration::from_millis(100);
-/// Minimum Raft log format that a cell must support. The format serves as a check of the cell's release. Older releases
-/// ignore the caller identity that the router forwards, so they would not check that caller's permissions.
+/// Minimum Raft log format that a cell must support. This excludes cells that run an old release. Such cells ignore the
+/// caller identity that the router forwards, so they would not check the caller's permissions.
 const MIN_LOG_FORMAT: u32 = 8;
 
 /// Probes the cell forever.

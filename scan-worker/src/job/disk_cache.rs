@@ -28,8 +28,8 @@ impl RulesetDiskCache {
         Self { dir }
     }
 
-    /// Returns the cached analysis for an update from ruleset version `from` to version `to`. The analysis covers the
-    /// rules that the update must run.
+    /// Returns the cached analysis of the rules that must run when a ruleset changes from version `from` to version
+    /// `to`.
     pub fn get(&self, from: Option<Digest>, to: Digest) -> Option<Program> {
         let file = Self::file(self.dir.as_ref()?, from, to);
         let program = read(&file);

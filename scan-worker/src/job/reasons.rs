@@ -8,7 +8,8 @@ use types::{Exception, FileOrdinal};
 use super::merge::SegmentContext;
 use crate::origin::Origin;
 
-/// Groups the unreadable files by reason. Only buckets report reasons, so the result is empty for a directory.
+/// Groups the unreadable files by their read error. Only object storage reports these errors, so the result is empty if
+/// the corpus is a directory.
 pub(super) fn unreadable_reasons(
     segment: &SegmentContext<'_>,
     excepted: &BTreeMap<FileOrdinal, Exception>,

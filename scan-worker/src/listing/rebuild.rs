@@ -11,16 +11,17 @@ use types::{Digest, MAX_SEGMENT_FILES, SegmentDescriptor};
 
 /// Maximum number of distinct segment sizes (file counts) to search for. This bounds the work per listed file.
 const MAX_LENGTHS: usize = 256;
-/// Amount added to the hashing budget for each listed file. The budget limits how many manifest entries are hashed, and
-/// starts at `INITIAL_BUDGET`.
+/// Amount by which each listed file increases the hashing budget. The budget counts manifest entries, and starts at
+/// `INITIAL_BUDGET`.
 ///
-/// The budget matters when all files have the same size. Every run of files then matches a lost segment's total size,
-/// and would have to be hashed.
+/// The budget matters when all files have the same size. Any sequence with the right file count then also matches the
+/// lost segment's size, and would have to be hashed.
 const BUDGET_PER_FILE: usize = 64;
 const INITIAL_BUDGET: usize = 1 << 20;
 
 pub(super) struct Rebuilder {
-    /// Digests of the lost manifests, by file count and then by total bytes.
+    /// Digests of the lost manifests. The outer key is the segment's file count, and the inner key is its size in
+    /// bytes.
     wanted: BTreeMap<usize, BTreeMap<u64, Vec<Digest>>>,
     window: VecDeque<Candidate>,
     bytes: u64,

@@ -24,8 +24,8 @@ pub struct ScannedArchive {
     pub report: ArchiveReport,
     /// The distinct hashes of the members, if they were requested.
     pub member_hashes: Vec<Digest>,
-    /// The rulesets that lost hits in archive members because the memory budget for findings ran out. Each ruleset is
-    /// identified by its position in the compiled program.
+    /// The rulesets whose results for this archive were truncated, because the findings exceeded their memory budget.
+    /// Each value is a ruleset's position in the compiled program.
     pub truncated_parts: BTreeSet<usize>,
 }
 
@@ -78,14 +78,14 @@ fn bound_archive(archive: &mut ScannedArchive, request: &Unpack) {
     }
 }
 
-/// Limits the length of a hit's member path. Returns `false` if the hit is in a member that has no path.
+/// Shortens the archive member path in `hit`, if there is one. Returns `false` if that path is empty.
 fn bound_hit(hit: &mut Hit) -> bool {
     let Some(member) = &mut hit.member else { return true };
     shorten_path(&mut member.path, MAX_PATH_BYTES);
     !member.path.is_empty()
 }
 
-/// If the path exceeds `max_bytes`, truncates each name to an equal share of that limit.
+/// Shortens a member path that exceeds `max_bytes`. Each name in the path is truncated to an equal share of the limit.
 fn shorten_path(path: &mut Vec<String>, max_bytes: usize) {
     path.truncate(MAX_PATH_NAMES);
     path.shrink_to_fit();

@@ -24,8 +24,8 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum compare-and-swap attempts per write. If every attempt conflicts with another worker, the costs are kept for
 /// the next write.
 const MAX_ATTEMPTS: u32 = 5;
-/// Maximum number of rule units with buffered costs (about 20 MB). Above the limit, the entries of units that never ran
-/// are dropped.
+/// Maximum number of units whose costs are buffered. A full buffer takes about 20 MB. Above the limit, units that never
+/// ran are dropped from the buffer.
 const MAX_UNITS: usize = 200_000;
 
 #[derive(Debug, Default)]
@@ -34,8 +34,8 @@ pub struct Costs(Mutex<PendingCosts>);
 /// Costs that have not been written yet.
 #[derive(Debug, Default)]
 struct PendingCosts {
-    /// Number of files scanned with each ruleset's units. When costs are written, this number is added to each unit's
-    /// file count.
+    /// Number of files scanned per ruleset. When the costs are written, this number is added to the file count of every
+    /// unit in the ruleset.
     files: HashMap<(Option<Digest>, Digest), (Arc<Part>, u64)>,
     units: BTreeMap<Digest, UnitCost>,
     last_write: Option<Instant>,

@@ -29,7 +29,8 @@ pub struct SegmentFiles {
     pub max_file_bytes: u64,
     /// Enrichment variables by file. Files without an entry get the defaults.
     pub enrichment: BTreeMap<FileOrdinal, engine::EnrichmentVars>,
-    /// The settings for unpacking, without enrichment variables. `None` if archives are not opened.
+    /// The settings for unpacking archives, or `None` if unpacking is disabled. Enrichment variables are stored
+    /// separately.
     pub unpack: Option<Unpack>,
     /// The ID of the passwords in `unpack`.
     pub password_id: u32,
@@ -39,8 +40,8 @@ pub struct SegmentFiles {
     /// Files that were removed from the corpus. The scan does not open these files. If such a file has been restored,
     /// it is also in a newer segment, so scanning it here would count it twice.
     pub gone: BTreeSet<FileOrdinal>,
-    /// If set, the scan also builds each file's content index signature. The value is the index size as a percentage of
-    /// the files' size.
+    /// The size of the content index, as a percentage of the files' size. If set, the scan also builds an index
+    /// signature for each file.
     pub index_percent: Option<u8>,
 }
 

@@ -6,8 +6,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Soft limit on total memory use, in bytes. Above it, the proxy saves memory in two ways. It skips comparisons for
-/// keys served by the `--current` server, and it stops batching reads from the candidate server.
+/// Soft limit on total memory use, in bytes.
+///
+/// Above this limit, the proxy stops batching reads from the candidate server. It also stops comparing replies for keys
+/// that the `--current` server serves.
 const SOFT_LIMIT: usize = 64 << 20;
 
 /// Limit on total memory use, in bytes. Above it, the proxy stops reading from clients that already have queued

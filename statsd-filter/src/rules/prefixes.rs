@@ -195,10 +195,10 @@ impl<'a> Builder<'a> {
         self.list.entry(self.sorted[at] as usize).as_bytes()
     }
 
-    /// Returns the leading run of `entries` that have the same byte at offset `depth`.
+    /// Returns the leading entries that match the first entry at byte offset `depth`.
     ///
-    /// Every entry is longer than `depth`. An entry of exactly that length would be a prefix of the others, so they
-    /// would already have been removed as redundant.
+    /// Every entry is longer than `depth`. If one had exactly that length, it would be a prefix of the other entries,
+    /// and those would have been removed as redundant.
     fn group(&self, entries: Range<usize>, depth: usize) -> Range<usize> {
         let byte = self.bytes(entries.start)[depth];
         let same = self.sorted[entries.clone()]

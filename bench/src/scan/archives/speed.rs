@@ -124,8 +124,8 @@ fn extract(archives: &[(PathBuf, u64)], tree: &Path, threads: NonZeroUsize) -> R
 
 /// Returns the report rows for one input.
 ///
-/// `extracted` holds the hashes of the files that the peer extracted. Findings in other files are ignored, because the
-/// peer does not open nested archives.
+/// `extracted` holds the hashes of the files that `bsdtar` extracted. Findings in other files are ignored, because
+/// `bsdtar` does not open nested archives.
 fn compare(label: &str, mut results: Vec<Rounds>, extracted: &BTreeSet<String>) -> Vec<Row> {
     for findings in results.iter_mut().flat_map(|rounds| &mut rounds.findings) {
         findings.retain(|(_, hash)| extracted.contains(hash));

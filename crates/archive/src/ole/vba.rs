@@ -17,7 +17,8 @@ const MODULE_OFFSET: u16 = 0x31;
 const MODULE_STREAM_NAME_UNICODE: u16 = 0x32;
 const RECORD_HEADER_BYTES: usize = 6;
 
-/// Scans the modules listed in `dir`, the compressed directory stream of the VBA project in `storage`.
+/// Scans the modules of the VBA project at `storage`. `dir` is the project's compressed directory stream, which lists
+/// the modules.
 pub(super) fn unpack(file: &mut File<'_>, storage: &Path, dir: &[u8], walker: &mut Walker<'_>) -> Result {
     let decompressor = Decompressor::new()?;
     let dir = decompressor.decompress(dir, walker)?;

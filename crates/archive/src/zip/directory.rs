@@ -48,8 +48,8 @@ pub(super) struct Directory {
     start: u64,
     size: u64,
     entries: u64,
-    /// The correction to add to each declared offset, with wrapping. It accounts for data that was prepended to the ZIP
-    /// file without updating the offsets.
+    /// The amount to add to each stored offset, using wrapping arithmetic. This corrects the offsets if data was
+    /// prepended to the ZIP file without updating them.
     shift: u64,
     /// Whether the file is the last part of a split archive.
     pub(super) is_split: bool,

@@ -43,7 +43,7 @@ pub struct Destination {
     pub status: DeliveryStatus,
 }
 
-/// The number of a destination's alerts with each outcome. Every alert is counted:
+/// Counts of a destination's alerts, by outcome. Every alert is counted:
 /// `due = delivered + pending + held_back + failed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct DestinationReceipt {
@@ -68,8 +68,7 @@ pub struct DeliveryStatus {
     pub last_delivered_at: Option<Timestamp>,
     /// The commit time of the oldest scan result that still has undelivered alerts.
     pub oldest_pending_at: Option<Timestamp>,
-    /// The cause of the most recent failure that was counted in `failed`. Escape the text before printing it to a
-    /// terminal.
+    /// The reason why an alert was most recently counted as `failed`. Escape it before printing to a terminal.
     pub last_loss: Option<String>,
 }
 

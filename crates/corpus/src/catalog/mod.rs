@@ -29,7 +29,7 @@ pub struct CatalogEntry {
     pub file: FileOrdinal,
     pub size: u64,
     pub etag: String,
-    /// The latest change time (ctime) at which the file is known to have had the same content.
+    /// The file's change time (ctime) when its content was last known to be unchanged.
     pub ctime_ns: Option<i64>,
 }
 

@@ -26,7 +26,7 @@ pub struct Facets {
     pub rulesets: Counts,
     pub corpora: Counts,
     pub states: StateCounts,
-    /// A histogram of the first-seen times of the findings that match the whole filter.
+    /// A histogram of when findings were first seen. It counts only findings that match every part of the filter.
     pub times: Histogram,
 }
 

@@ -41,10 +41,11 @@ impl RuleTable {
     }
 }
 
-/// Returns the rule table and the sources for the scanners, in which variables are replaced by their values.
+/// Returns the sources to send to the scanners, and the rule table. Variables in the sources are replaced by their
+/// values.
 ///
-/// Set `with_patterns` if matches are printed. The table then has each rule's patterns, and ambiguous anonymous patterns
-/// are given names in the sources.
+/// Set `with_patterns` if matches will be printed. This adds each rule's patterns to the table. It also renames
+/// anonymous patterns in the sources where they would be ambiguous.
 pub fn prepare(
     gathered: &YaraCliSources,
     variables: &Variables,
@@ -78,17 +79,17 @@ pub fn prepare(
     (sources, table)
 }
 
-/// Converts `sources` into units for scanning. If `prefilter` is set, the sources are split by rule. Otherwise they
-/// stay whole.
+/// Converts `sources` into units for scanning. If `prefilter` is set, the sources are split by rule. Otherwise each
+/// source becomes one unit.
 pub fn program(analyzer: &Analyzer<'_>, sources: Vec<RulesetSource>, prefilter: bool) -> Arc<Units> {
     Arc::new(if prefilter { analyzer.units(&analyzer.split(sources)) } else { Units::from_whole_sources(sources) })
 }
 
 /// Returns a rule's patterns by name.
 ///
-/// Hex and non-hex matches are printed differently, but all anonymous patterns share the name `$`. If a rule has
-/// anonymous patterns of both kinds, each gets a generated name so that its matches can be identified. The new names
-/// are recorded in `renamed` by source offset.
+/// Matches of hex patterns are printed differently from other matches. Anonymous patterns cannot be told apart, because
+/// they are all named `$`. They are therefore given unique names if a rule has both hex and non-hex ones. `renamed`
+/// receives the new names, keyed by source offset.
 fn patterns(text: &str, rule: &RuleOutline, renamed: &mut BTreeMap<usize, String>) -> BTreeMap<String, PatternEntry> {
     let anonymous = || rule.patterns.iter().filter(|pattern| &text[pattern.name.clone()] == "$");
     let is_mixed = anonymous().any(|pattern| pattern.is_hex) && anonymous().any(|pattern| !pattern.is_hex);

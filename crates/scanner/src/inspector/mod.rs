@@ -38,7 +38,7 @@ use crate::{
 
 /// First argument that selects inspector mode.
 pub(crate) const SUBCOMMAND: &str = "--inspect-file";
-/// The first command-line argument of an inspector process that already runs in its own Linux namespaces.
+/// The subcommand that tells an inspector process that it is already isolated in its own Linux namespaces.
 pub(crate) const ISOLATED_SUBCOMMAND: &str = "--inspect-file-alone";
 /// Maximum size of an inspector's response, which limits the output of a compromised process. The limit is several
 /// times the size of the largest valid response.
@@ -51,7 +51,8 @@ const GRACE_PERIOD: Duration = Duration::from_secs(30);
 pub struct Request {
     /// The expected SHA-256 of the file. If the hash differs, nothing is unpacked or reported.
     pub sha256: Digest,
-    /// The last component of the file's path. The single member of a compressed file is named after it.
+    /// The last component of the file's path. If the file is a compressed stream, its only member is named after this
+    /// value.
     pub name: String,
     /// The SHA-256 of the archive member to inspect instead of the file itself.
     pub member: Option<Digest>,

@@ -1,4 +1,4 @@
-//! Scans the members of an archive, and bounds what is reported about them.
+//! Scans the members of an archive, and limits the size of the results.
 
 use std::{
     collections::BTreeSet,
@@ -15,8 +15,8 @@ use crate::{
     wire::{Hit, MAX_MEMBER_HASHES, RuleFailure, Unpack, Unpacked},
 };
 
-/// Size limit for the detailed hits in one archive. Above this total, each further hit keeps only its first pattern
-/// match.
+/// Total size of hits that one archive may report in full. After this limit is reached, each new hit keeps only its
+/// first pattern match.
 const DETAILED_HIT_BYTES: usize = 8 << 20;
 /// Size limit for all hits in one archive. Unpacking stops at this limit, which allows about 50,000 findings.
 ///
@@ -40,7 +40,8 @@ pub(super) struct Results {
 }
 
 impl Container<'_> {
-    /// Scans the members and adds to `results`. Returns `None` if `bytes` is not an archive.
+    /// Scans the members of the archive in `bytes`, and appends their results to `results`. Returns `None` if `bytes`
+    /// is not an archive.
     pub(super) fn scan_members(
         &self,
         scanner: &mut ProgramScanner<'_>,

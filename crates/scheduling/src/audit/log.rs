@@ -10,8 +10,8 @@ use types::Tenant;
 
 use super::AuditRecord;
 
-/// Number of recent records kept even if they are archived. Each takes a few hundred bytes, in memory and in every
-/// snapshot.
+/// Number of recent audit records that stay in the state even after they are archived. Each record takes a few hundred
+/// bytes in memory and in every snapshot.
 const RECENT_RECORDS: usize = 10_000;
 /// Maximum number of records to keep in the state while archiving lags behind, for example during a storage outage.
 const MAX_RECORDS: usize = 20_000;
@@ -60,7 +60,7 @@ impl AuditEntry {
 }
 
 impl AuditArchive {
-    /// Creates the archive's state. The archive starts with the records in `audit`, followed by the record `next`.
+    /// Creates the state of a new audit archive. The records in `audit` will be archived first, followed by `next`.
     pub(crate) fn new(audit: &AuditLog, next: &AuditRecord) -> Self {
         Self {
             name: format!("{}-{}", next.at.0, next.index),
@@ -94,7 +94,7 @@ impl AuditLog {
         records.push_back(record);
     }
 
-    /// Returns the log index up to which records may have been dropped, assuming that there is no archive.
+    /// Returns the highest log index whose audit records may have been evicted. Assumes that there is no audit archive.
     pub(crate) fn dropped_through(&self) -> u64 {
         let first = self.0.front().filter(|_| self.0.len() >= RECENT_RECORDS);
         first.map_or(0, |first| first.index.saturating_sub(1))

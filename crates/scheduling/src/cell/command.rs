@@ -45,7 +45,7 @@ pub enum MoveStep {
     Drain,
     /// On the source cell: revokes the tenant's remaining jobs without counting them as failures.
     Revoke,
-    /// On the source cell: rejects all further changes to the tenant. None of the tenant's jobs may be running.
+    /// On the source cell: rejects all further changes to the tenant. Requires that the tenant has no running jobs.
     Freeze,
     /// On the target cell: validates and seals the received copy of the tenant's state. The copy must have been
     /// exported after the tenant was frozen.
@@ -62,8 +62,8 @@ pub enum MoveStep {
     /// On a restored cell: confirms that the cell's record of the tenant is still current, and ends the tenant's
     /// suspension.
     Confirm,
-    /// On a restored cell: drops a tenant that now belongs to `peer`. The command's epoch is the one at which `peer`
-    /// became the owner.
+    /// On a restored cell: drops a tenant that now belongs to `peer`. The command's `epoch` field identifies when
+    /// `peer` took ownership.
     Relinquish { peer: Name },
 }
 

@@ -78,8 +78,8 @@ impl Model {
         (is_useful && agree && !merge.kept.is_empty()).then_some(merge)
     }
 
-    /// Returns whether the source segments' results can be merged. Either every segment must have a valid result for
-    /// the same ruleset version, or no segment may have a result.
+    /// Returns whether the source segments' results can be merged. This is the case if all segments have valid results
+    /// for the same ruleset version, or if none has a result.
     fn results_agree(&self, merge: &Merge, ruleset: RulesetId) -> bool {
         let keys = || merge.sources.iter().map(|source| (merge.corpus, ruleset, *source));
         let is_settled = |key: SegmentKey| match self.result_row(key) {
@@ -160,8 +160,8 @@ impl Model {
             && reported.rule_failures <= files
     }
 
-    /// Concatenates a ruleset's results for the source segments. The counts still include the files that the merge
-    /// omits.
+    /// Combines one ruleset's results from all source segments of a merge. Files that the merge omits are still
+    /// counted.
     fn concatenate(&self, merge: &Merge, ruleset: RulesetId) -> Option<ScanDone> {
         let (mut sum, mut archives) = (ScanDone::default(), SegmentArchives::default());
         let mut reasons = Reasons::default();

@@ -19,7 +19,7 @@ impl Keys<'_> {
         key >= self.start && self.end.is_none_or(|end| key < end)
     }
 
-    /// Checks that ranges with these starts divide the keys.
+    /// Checks that `starts`, the start keys of consecutive ranges, partition this key range.
     fn check_division(self, starts: &[&[u8]]) -> Result<(), &'static str> {
         let ascending = starts.windows(2).all(|pair| pair[0] < pair[1]);
         if starts.len() > 4096 || starts.iter().any(|start| start.len() > 4096) {
@@ -42,7 +42,7 @@ impl CorpusRow {
         self.discovery.ranges.values().map(|range| range.backoff.failures).max().unwrap_or(0)
     }
 
-    /// Returns the first segment that is not yet covered by the catalogs of all key ranges.
+    /// Returns the first segment that at least one key range has not yet included in its catalog.
     pub(super) fn first_uncovered(&self) -> SegmentOrdinal {
         self.discovery.ranges.values().map(|range| range.through).min().unwrap_or_default()
     }
@@ -94,10 +94,9 @@ impl CorpusRow {
         Ok(())
     }
 
-    /// Builds the key ranges that replace the ranges of a finished job. `old` holds the start keys of the replaced
-    /// ranges.
+    /// Builds new key ranges from the result of a listing job. `old` holds the start keys of the ranges to replace.
     ///
-    /// An old start key remains a boundary if it falls in a range that the job did not list.
+    /// The old boundaries are kept in any range that the job did not list.
     fn new_ranges(
         &self,
         through: SegmentOrdinal,
@@ -121,8 +120,8 @@ impl CorpusRow {
         starts.iter().copied().zip(ends).map(range).collect()
     }
 
-    /// Returns a pending range for `keys`, which must lie within one existing range. The existing range's counts are
-    /// kept only if `keys` covers that whole range.
+    /// Creates a key range for `keys` and marks it as pending. `keys` must lie within one existing range. If it covers
+    /// that whole range, the file counts are carried over.
     fn pending_part(&self, keys: Keys<'_>) -> KeyRange {
         let ranges = &self.discovery.ranges;
         let (start, old) = ranges.range(..=keys.start.to_vec()).next_back().expect("the ranges cover all keys");
@@ -131,8 +130,8 @@ impl CorpusRow {
         if is_whole { KeyRange { files: old.files, skipped: old.skipped, ..part } } else { part }
     }
 
-    /// Replaces the recorded mount points in the ranges that the job has just listed. A mount point belongs to the
-    /// range that contains its path followed by `/`.
+    /// Updates the mount points of the key ranges that the job has just listed. A mount point belongs to the range that
+    /// contains the key `<path>/`.
     fn replace_mounts(&mut self, keys: Keys<'_>, reported: Vec<Mount>) {
         let mut mounts = BTreeMap::new();
         for mount in std::mem::take(&mut self.mounts) {

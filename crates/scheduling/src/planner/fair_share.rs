@@ -48,7 +48,7 @@ impl Default for Account {
 }
 
 impl Account {
-    /// Returns the estimated cost of a job, which is prepaid.
+    /// Returns the estimated cost of a job. The tenant is charged this amount in advance.
     fn estimate_ms(&self) -> i64 {
         (self.recent_ms / SMOOTHING).max(1)
     }
@@ -101,7 +101,8 @@ impl DeficitRoundRobin {
         }
     }
 
-    /// Advances by `rounds`. Idle tenants pay off their debt but accumulate no credit.
+    /// Advances the scheduler by `rounds` rounds, and credits the tenants. An idle tenant's credit only reduces its
+    /// debt, so its balance never rises above zero.
     fn advance(&mut self, rounds: u64, waiting: &[(&Tenant, Share)]) {
         self.round += rounds;
         let rounds = i64::try_from(rounds).unwrap_or(i64::MAX);

@@ -14,7 +14,7 @@ use crate::{AttemptResult, Command, State, Work};
 #[derive(Clone, Debug, Default)]
 pub(super) struct Selectivity(BTreeMap<(CorpusId, RulesetId), Sample>);
 
-/// The results of one ruleset version for indexed segments.
+/// Statistics on how many files the content index excluded for one ruleset version. Only indexed segments count.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sample {
     version: RulesetVersion,
@@ -29,13 +29,14 @@ impl Sample {
 }
 
 impl Selectivity {
-    /// Returns whether the hunt is weak. A weak hunt has had to read most files despite the content index. Only the
-    /// indexed segments scanned so far are considered.
+    /// Returns whether the hunt is weak, meaning that the content index excludes less than half of its files. The
+    /// result is based on the indexed segments scanned so far.
     pub(super) fn is_weak(&self, corpus: CorpusId, ruleset: RulesetId, version: RulesetVersion) -> bool {
         self.0.get(&(corpus, ruleset)).is_some_and(|sample| sample.version == version && sample.is_weak())
     }
 
-    /// Records a worker's result before it is applied. Returns whether a hunt has become weak or stopped being weak.
+    /// Records a worker's result before the state applies it. Returns whether any hunt's classification as weak has
+    /// changed. A hunt is weak if the content index excludes less than half of its files.
     pub(super) fn observe(&mut self, state: &State, lease: LeaseId, command: &Command) -> bool {
         let (Some(Work::Scan { corpus: id, segment, .. }), Command::SettleAttempt { results, .. }) =
             (state.lease(lease).map(|lease| &lease.work), command)

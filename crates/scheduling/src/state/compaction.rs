@@ -29,7 +29,8 @@ impl State {
         Ok(())
     }
 
-    /// Leases the sources of a merge and returns the attempt number. The caller must check that no listing is running.
+    /// Leases the segments in `sources` to a compaction job, and returns the attempt number. The caller must check that
+    /// no listing is running.
     pub(super) fn grant_compaction(
         &mut self,
         lease: LeaseId,
@@ -43,7 +44,7 @@ impl State {
         Ok(failures.unwrap_or_default().saturating_add(1))
     }
 
-    /// Checks that a merge of these sources may start. Does not check for running listings.
+    /// Checks that a job may start merging the segments in `sources`. Does not check whether a listing is running.
     pub(crate) fn check_merge_grant(&self, id: CorpusId, sources: &[SegmentOrdinal]) -> Result<(), Rejection> {
         if !(1..=MAX_MERGE_SOURCES).contains(&sources.len()) || !sources.is_sorted_by(|a, b| a < b) {
             return Err(malformed(format!("a compaction has 1 to {MAX_MERGE_SOURCES} ascending sources")));

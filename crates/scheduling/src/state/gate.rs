@@ -18,7 +18,7 @@ impl State {
         if self.tenancy(tenant).is_none_or(Tenancy::allows_reads) { Ok(()) } else { Err(self.not_here(tenant)) }
     }
 
-    /// Checks that commands may change a tenant. In a standalone cluster, they always may.
+    /// Checks that this cell accepts writes for a tenant. Always succeeds in a standalone cluster.
     pub fn check_write(&self, tenant: &Tenant) -> Result<(), Rejection> {
         if self.allows(tenant, Tenancy::allows_writes) { Ok(()) } else { Err(self.not_here(tenant)) }
     }
@@ -44,15 +44,16 @@ impl State {
         self.is_corpus_active(corpus) && !self.is_outside_prefixes(corpus)
     }
 
-    /// Returns whether a corpus's jobs may start: the corpus passes `admits_grant` and is not suspended.
+    /// Returns whether jobs may start for a corpus. The corpus must pass the tenant-level checks in `admits_grant`, and
+    /// must not be suspended.
     pub(crate) fn is_schedulable(&self, corpus: CorpusId) -> bool {
         self.admits_grant(corpus) && !self.is_suspended(corpus)
     }
 
-    /// Removes the parts of a command that concern fenced tenants, for which this cell rejects changes. Returns the
-    /// rest of the command, and emits a rejection if anything was removed.
+    /// Filters fenced tenants out of a command, and returns what remains. Emits a rejection if anything was removed.
     ///
-    /// A fenced tenant thus cannot block the other tenants in the same command.
+    /// A tenant is fenced if this cell rejects changes to it. Filtering keeps such a tenant from blocking other tenants
+    /// in the same command.
     #[inline]
     pub(super) fn admit(&self, mut command: Command, events: &mut Vec<Event>) -> Option<Command> {
         if self.cell.is_none() {
@@ -124,8 +125,8 @@ impl State {
         tenant.map_or(Ok(()), |tenant| self.check_write(tenant))
     }
 
-    /// Removes the items of fenced tenants, for which this cell rejects writes. Reports at most one rejection per
-    /// command, for the first such tenant.
+    /// Removes each item whose tenant is fenced, meaning that this cell rejects the tenant's writes. Emits at most one
+    /// rejection per command, for the first fenced tenant.
     fn remove_fenced<'a, T>(
         &self,
         items: &mut Vec<T>,

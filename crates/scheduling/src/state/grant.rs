@@ -6,7 +6,7 @@ use super::{LOST_ATTEMPTS_LIMIT, State, malformed};
 use crate::{Corpus, Event, Grant, Lease, MAX_GRANTS_PER_COMMAND, Rejection, SegmentGrant, Stamp, Target, Work};
 
 impl State {
-    /// Calls `grant_one` for each job grant that passes the tenant-level checks. Emits one event per grant.
+    /// Runs the tenant-level checks on each of `grants`, and calls `grant_one` if they pass. Emits one event per grant.
     pub(super) fn grant_each<G>(
         &mut self,
         stamp: Stamp,
@@ -100,8 +100,8 @@ impl State {
         Ok(stored)
     }
 
-    /// Returns the ruleset versions for a segment's next scan: the version of its existing result, if any, and the
-    /// current version. Fails if the segment needs no scan with this ruleset.
+    /// Returns the ruleset versions for a segment's next scan. `from` is the version that produced the existing result,
+    /// if any, and `to` is the current version. Fails if the segment needs no scan with this ruleset.
     fn pending_target(
         &self,
         corpus: CorpusId,

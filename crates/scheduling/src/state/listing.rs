@@ -108,7 +108,8 @@ impl ListingResult {
 }
 
 impl Corpus {
-    /// Updates the discovery state after the job with this lease has appended segments, starting at ordinal `first`.
+    /// Records in the discovery state that the job holding `lease` has appended segments. `first` is the ordinal of the
+    /// first new segment.
     fn note_appended(&mut self, lease: LeaseId, first: SegmentOrdinal, files: u64, now: Timestamp) {
         let next = self.next_ordinal();
         let discovery = &mut self.discovery;
@@ -126,7 +127,7 @@ impl Corpus {
 
     /// Applies a job's result. The kind of result must match the kind of job.
     ///
-    /// Returns `true` if a full listing has completed, or if a job of a full listing has failed.
+    /// Returns `true` if the result completes a full listing, or reports a failure during a full listing.
     fn settle(&mut self, lease: LeaseId, result: ListingResult, cost_ms: u64, now: Timestamp) -> bool {
         let checked = match result {
             ListingResult::Done { skipped } => return self.complete_listing(skipped, cost_ms, now),
@@ -167,7 +168,7 @@ impl Corpus {
         true
     }
 
-    /// Records a failed job. Returns whether it was part of a full listing.
+    /// Records the failure of a listing or look-up job. Returns `true` if the job was part of a full listing.
     fn fail_listing(&mut self, lease: LeaseId, reason: &str, now: Timestamp) -> bool {
         if self.discovery.look_up == Some(lease) {
             self.settle_look_up(Some(reason), now);

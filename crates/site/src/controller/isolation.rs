@@ -96,7 +96,7 @@ fn needs_isolation(placement: &Placement, file: &SiteFile, tenant: &Tenant) -> b
     })
 }
 
-/// Returns the spare cells that respond, except those that a tenant is pinned to.
+/// Returns the spare cells that are reachable and have no pinned tenant.
 fn spares(placement: &Placement, file: &SiteFile, survey: &Survey) -> Vec<Name> {
     let is_reserved = |cell: &Name| placement.tenants.values().any(|placed| placed.pinned_to.as_ref() == Some(cell));
     let cells = survey.members().map(|(cell, _)| cell);

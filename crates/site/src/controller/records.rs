@@ -11,8 +11,10 @@ use crate::{
     survey::Survey,
 };
 
-/// The inputs of reconciliation: the tenant placement and the last two surveys (snapshots of all cells). Comparing
-/// these inputs shows which observations can be trusted.
+/// The inputs for reconciling the tenant placement with the cells.
+///
+/// Holds the placement and the last two surveys. A survey is a snapshot of all cells. The inputs are compared to decide
+/// which observations are reliable.
 pub(super) struct Evidence<'a> {
     /// The placement as it was before the survey began.
     pub(super) placement: &'a Placement,
@@ -88,10 +90,10 @@ fn adopt(tenancies: &[(&Name, &v1::Tenancy)]) -> Option<PlacedTenant> {
     owners.max().map(|(epoch, _, cell)| PlacedTenant::new(cell, epoch))
 }
 
-/// Reconstructs a tenant move that a cell reports but the placement does not have.
+/// Reconstructs a tenant move from a cell's report, for use when the placement has no record of the move.
 ///
-/// The move's hold setting and rate limits are unknown, so the move is marked to be aborted. A move that has already
-/// committed still completes.
+/// The report lacks the move's `hold` flag and rate limits, so an abort is requested. If the move has already
+/// committed, it still completes.
 fn unrecorded_move(cell: &Name, tenancy: &v1::Tenancy, now_ms: u64) -> Option<Move> {
     let peer: Name = tenancy.peer.parse().ok().filter(|_| tenancy.move_epoch != 0 && !tenancy.suspended)?;
     let (from, to) = if is_staging(tenancy) { (peer, cell.clone()) } else { (cell.clone(), peer) };

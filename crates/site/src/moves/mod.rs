@@ -28,7 +28,8 @@ use decide::{Action, Reading, decide};
 pub(crate) use tracker::Tracker;
 
 const MIN_BACKOFF: Duration = Duration::from_millis(50);
-/// Maximum delay before a failed step of a move is retried. This is half of the source cell's minimum freeze timeout.
+/// Maximum backoff before retrying a step of a move. This is half of the shortest timeout that a source cell can have
+/// for a frozen tenant.
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// Timeout for reading the tenant's state from a cell, so that a hung target cell does not prevent an abort.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);
@@ -60,7 +61,7 @@ impl Driver<'_> {
         }
     }
 
-    /// Returns the move's entry in the cached placement, or `None` once the move has ended.
+    /// Looks up this move in the controller's cached tenant placement. Returns `None` once the move has ended.
     fn request(&self) -> Option<Move> {
         let placement = self.controller.placement()?;
         placement.tenants.get(self.tenant)?.open_move.clone().filter(|open| open.epoch == self.epoch)

@@ -71,7 +71,7 @@ pub struct ClosedMove {
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
     Completed {
-        /// How long the tenant's writes were blocked. `None` if another controller froze the tenant.
+        /// How long the tenant's writes were blocked. `None` if a different controller blocked them.
         fence_ms: Option<u64>,
     },
     Aborted {
@@ -196,8 +196,8 @@ impl Placement {
         self.tenants.iter().filter_map(|(tenant, placed)| Some((tenant, placed.open_move.as_ref()?)))
     }
 
-    /// Returns whether the move `open` must wait because an older move uses one of the same cells. Older moves that are
-    /// on hold or being aborted do not count.
+    /// Returns whether the given move must wait for an older move that uses one of its cells. Ignores older moves that
+    /// are on hold or being aborted.
     pub(crate) fn must_wait(&self, tenant: &Tenant, open: &Move) -> bool {
         self.open_moves().any(|(name, other)| {
             let shares_a_cell = [&other.from, &other.to].into_iter().any(|cell| [&open.from, &open.to].contains(&cell));

@@ -21,7 +21,7 @@ struct Export {
 pub(crate) struct DualWrite {
     export: Export,
     state: TenantState,
-    /// Keys of the mutable objects that were forwarded to the target cell and have not been rechecked since.
+    /// Keys of mutable objects that still need a recheck after being forwarded to the target cell.
     pub(super) overwritten: BTreeSet<String>,
 }
 

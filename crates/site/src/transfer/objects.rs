@@ -75,7 +75,8 @@ pub(super) async fn synchronize(link: &Link, keys: BTreeSet<String>) -> Result<(
     copy(link, &mut differences, || Limits::NONE, |_| {}).await
 }
 
-/// Returns the keys that exist at the source, and the objects among them that must be copied.
+/// Compares the given objects between the two cells. Returns the keys found in the source cell, and the objects that
+/// must be copied.
 pub(super) async fn compare(
     link: &Link,
     keys: BTreeSet<String>,
@@ -181,8 +182,10 @@ fn amount(batch: &[Difference]) -> Amount {
     Amount { objects: batch.len() as u64, bytes: batch.iter().map(|object| object.bytes).sum() }
 }
 
-/// Copies a batch of objects. An object is compared again if a concurrent writer changed it in the target cell. That
-/// writer may have stored an older version.
+/// Copies a batch of objects.
+///
+/// A concurrent writer may store an older version of an object in the target cell. After a write conflict, the object
+/// is therefore compared again, and copied if it still differs.
 async fn copy_batch(link: &Link, batch: Vec<Difference>) -> Result<Vec<Difference>, Status> {
     let mut left = batch.clone();
     for _ in 0..MAX_ATTEMPTS {
@@ -196,10 +199,11 @@ async fn copy_batch(link: &Link, batch: Vec<Difference>) -> Result<Vec<Differenc
     Err(Status::aborted(format!("objects in cell {} keep changing while they are copied", link.to)))
 }
 
-/// Copies objects, and returns the keys of those that changed at the target after they were compared.
+/// Copies objects to the target cell. Returns the keys of any conflicts, which are objects that changed in the target
+/// cell since the cells were compared.
 ///
-/// The source is read after the comparison, and the write is conditional. Even a delayed write therefore never replaces
-/// a newer version with an older one.
+/// Each object is read after the comparison and written conditionally. A write therefore never replaces a newer version
+/// with an older one, even if it is delayed.
 async fn copy_once(link: &Link, objects: Vec<Difference>) -> Result<Vec<String>, Status> {
     let keys = objects.iter().map(|object| object.key.clone()).collect();
     let parts = link.source.read_objects(v1::ReadObjectsRequest { id: Some(link.id.clone()), keys }).await;

@@ -40,7 +40,8 @@ impl Settings {
         self.cells.is_some()
     }
 
-    /// Applies `--cells`. Fails if that conflicts with the cluster or site in the directory.
+    /// Sets the number of cells from `--cells`. Fails if the value conflicts with an existing cluster or site in the
+    /// data directory.
     pub(crate) fn with_cells(self, requested: Option<u16>) -> Result<Self> {
         let refuse = |message: String| Err(UsageError(message).into());
         let counts = match (self.cells, requested) {

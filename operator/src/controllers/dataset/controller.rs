@@ -303,10 +303,11 @@ async fn apply_objects(dataset: &BatchDataset, ctx: &Context, config_map: &Confi
     Ok(())
 }
 
-/// Changes to the servers that are not complete yet. The servers keep serving during these changes.
+/// Pending changes to a dataset's servers. The servers stay available during these changes.
 #[derive(Default)]
 struct ServerChanges {
-    /// Whether an operator upgrade changed the pod template and the update is queued behind other datasets.
+    /// Whether a pod template update is waiting for other datasets to update first. This applies only to updates caused
+    /// by an operator upgrade.
     staged: bool,
     /// Reason why the volumes cannot be expanded.
     resize_error: Option<String>,
@@ -383,8 +384,9 @@ fn is_settled(set: &StatefulSet) -> bool {
     })
 }
 
-/// Returns the tokens for the dataset servers' admin API. Creates the current token if it does not exist yet. Includes
-/// the legacy token if any pod still mounts an older operator's token Secret.
+/// Returns the tokens for the admin API of a dataset's servers. Creates the current token if needed.
+///
+/// Older operator releases used a different Secret. If a pod still mounts that Secret, its token is included too.
 async fn admin_tokens(
     dataset: &BatchDataset,
     key: &(String, String),
@@ -427,8 +429,8 @@ async fn legacy_token(ctx: &Context, namespace: &str, secret: &str) -> Option<St
     }
 }
 
-/// Restores the cached Redis Cluster topology and the servers' assigned versions from the ConfigMap. Does so only once
-/// per BatchDataset.
+/// Loads the dataset's ConfigMap into `cached`, once per BatchDataset. The ConfigMap holds the Redis Cluster topology
+/// and the versions assigned to the servers.
 async fn load_config_map(
     (namespace, name): &(String, String),
     ctx: &Context,

@@ -52,7 +52,7 @@ struct BackupState {
     started_at: Option<LogPosition>,
 }
 
-/// A leader's log position, recorded when the last backup started or when the operator first observed this leader.
+/// A position in a leader's Raft log. It is recorded when a backup starts, or when the operator first sees the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct LogPosition {
     node_id: u64,
@@ -175,8 +175,8 @@ struct BackupRequest {
     cluster_id: String,
     interval: SignedDuration,
     forced: bool,
-    /// The value of the annotation that triggers backups. If the annotation is absent, the value from the previous
-    /// backup is kept.
+    /// The value of the annotation that triggers backups. If the annotation is absent, this is the value recorded with
+    /// the previous backup.
     trigger: Option<String>,
     started_at: Timestamp,
 }
@@ -199,9 +199,11 @@ async fn write(
     Ok(BackupStatus { asked: trigger, ..summary(&leader.list_backups(&spec.url).await?, &cluster_id, started_at) })
 }
 
-/// Looks for a recent backup that is missing from the status, and returns its time on the leader's clock. Considers
-/// only the newest backup, and only if it is less than one backup interval old. A backup goes unrecorded if the
-/// operator stops before writing the status.
+/// Looks for a recent backup that the status does not record. This happens if the operator stops before writing the
+/// status.
+///
+/// Returns when the backup was taken, according to the leader's clock. Only the newest backup is considered, and it
+/// must be less than `interval` old.
 fn unrecorded_backup(
     before: Option<&BackupStatus>,
     stored: &[StoredBackup],
@@ -218,8 +220,8 @@ fn unrecorded_backup(
 
 /// Builds the backup status.
 ///
-/// The newest backup is current as of `until`. It may have been written before then, because no new backup is written
-/// while the state is unchanged.
+/// `until` is the time at which the newest backup was known to be up to date. The backup itself may be older, because
+/// backups are skipped while the state is unchanged.
 fn summary(stored: &[StoredBackup], cluster_id: &str, until: Timestamp) -> BackupStatus {
     let own: Vec<&StoredBackup> = stored.iter().filter(|backup| backup.cluster_id == cluster_id).collect();
     let newest = own.first();

@@ -50,8 +50,8 @@ pub(crate) enum Step {
     ChooseClusterId {
         cluster_id: String,
     },
-    /// Ask one of these pods to find the backup that `from` refers to, and record the recovery in the status. Nothing
-    /// is deleted until this step has succeeded.
+    /// Ask one of the pods in `ordinals` to find the backup at `from`. Then record the recovery in the status. Nothing
+    /// is deleted until this step succeeds.
     FindBackup {
         ordinals: Vec<i32>,
         from: String,
@@ -168,8 +168,8 @@ pub(crate) fn plan(observed: &Observed) -> Plan {
     Plan { set, resize, step: step(observed, staged), roll }
 }
 
-/// Returns whether a pod template update is deferred. It is deferred if an operator upgrade was its only cause and the
-/// cluster may not upgrade yet.
+/// Returns whether a pod template update is deferred. This applies only to updates caused solely by an operator
+/// upgrade. They wait until the cluster is allowed to upgrade.
 fn is_staged(observed: &Observed) -> bool {
     let Some(set) = &observed.set else { return false };
     // A changed digest alone does not prove that a user edited the spec, because a newer operator may compute the
@@ -248,7 +248,8 @@ fn set_plan(observed: &Observed, staged: bool) -> SetPlan {
     }
 }
 
-/// Returns the number of pods needed to run every member that the leader reports, or `None` if there is no leader.
+/// Returns the number of pods needed to run all current Raft members, according to the leader. Returns `None` if there
+/// is no leader.
 fn members_by_leader(observed: &Observed) -> Option<i32> {
     observed.leader().and_then(|_| highest_member(observed)).map(|highest| highest + 1)
 }
@@ -361,8 +362,10 @@ fn without_leader(observed: &Observed, staged: bool) -> Step {
     }
 }
 
-/// Starts a recovery from a backup. Recovery is irreversible, so it has two preconditions: the status has reported a
-/// lost quorum for long enough, and the backup exists.
+/// Starts a recovery from a backup.
+///
+/// Recovery is irreversible, so it has two preconditions. The backup must exist, and the status must show that the
+/// quorum has been lost for long enough.
 fn start_recovery(observed: &Observed, from: &str, confirmed: bool, lost: String) -> Step {
     if !may_recover(observed, confirmed) {
         let message =
@@ -460,8 +463,10 @@ fn replace_broken(observed: &Observed) -> Option<Step> {
     Some(Step::DeletePod { ordinal: *ordinal, uid: pod.uid.clone() })
 }
 
-/// Returns the next step in adding a pod to the Raft cluster. Pods are added one at a time. If the pod lost its volume,
-/// its old member is removed first. The pod then joins, becomes a learner, and is promoted to voter.
+/// Returns the next step in adding a pod to the Raft cluster. Pods are added one at a time.
+///
+/// A pod joins, becomes a learner, and is then promoted to voter. If the pod lost its volume, its old node ID is first
+/// removed from the cluster.
 fn member_step(observed: &Observed, leader: &MemberReport) -> Option<Step> {
     let (name, namespace) = (observed.resource.name_any(), observed.resource.namespace().unwrap_or_default());
     let wanted = observed.resource.spec.replicas;

@@ -24,7 +24,7 @@ use crate::runtime::Context;
 /// Interval between probes. Each probe checks whether the API server calls the admission webhook.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(600);
 
-/// Prefix of the API server's message for a denial by the webhook.
+/// Prefix of the error message that the API server returns when the webhook denies a request.
 const DENIED: &str = "admission webhook \"yararulesets.dragnet.dev\" denied";
 
 /// A hint that is appended to the `RulesValid` message if the API server does not call the webhook.

@@ -60,7 +60,8 @@ pub(super) struct Server<'a, K> {
 }
 
 impl<'a> Server<'a, Orchestrator> {
-    /// Describes an Orchestrator's web server. The server uses a client certificate (mTLS) whenever the workers do.
+    /// Describes an Orchestrator's web server. If the workers use client certificates (mTLS), the web server uses one
+    /// too.
     pub(super) fn of_orchestrator(owner: &'a Orchestrator, workers_use_certificates: bool) -> Self {
         Self {
             owner,
@@ -93,7 +94,8 @@ impl<'a> Server<'a, Site> {
 }
 
 impl<K: Resource<DynamicType = ()> + Debug> Server<'_, K> {
-    /// Creates, updates or removes the server, and updates `WebReady` among its owner's conditions.
+    /// Creates, updates or removes the web server. Then updates `WebReady` in `all`, the conditions of the owning
+    /// resource.
     pub(super) async fn reconcile(&self, ctx: &Context, all: &mut Vec<Condition>) {
         // Use the previous `WebReady` condition to tell whether there is anything to clean up. Checking the Deployment
         // is not enough, because the other objects can exist without it.

@@ -133,7 +133,7 @@ impl Disk {
         self.lock().is_full = is_full;
     }
 
-    /// Opens the log for a new process. Its flush task ends with that process.
+    /// Opens the log for a new simulated process. Spawns a task that flushes the log until the process ends.
     pub(super) fn open(&self) -> Log {
         let (waiters, mut waiting) = mpsc::unbounded_channel::<Waiter>();
         let disk = self.clone();

@@ -11,12 +11,12 @@ use types::{Digest, FileOrdinal};
 use super::Error;
 use crate::{origin::Origin, pool::SegmentFiles};
 
-/// Returns the files that the content index must not exclude: files whose signature may be stale, possible archives if
-/// archive scanning is on, and files that are gone or too large.
+/// Returns the files that the content index must not exclude. These are files that are gone, are too large, or may have
+/// a stale index signature. If archive scanning is on, possible archives are included too.
 ///
-/// A local file can be rewritten without changing its size or modification time. Listings detect such rewrites by
-/// comparing the file with its stored hash. A signature is therefore trusted if it was built from content with the
-/// stored hash. Without a stored hash, the signature is trusted only if the file is untouched since it was listed.
+/// A local file can be rewritten without changing its size or modification time. Listings detect this by comparing the
+/// file with its stored hash. A signature is therefore trusted if the indexed content matches that hash. If no hash is
+/// stored, the file must be untouched since it was listed.
 ///
 /// Objects in a bucket need no such check, because their etag changes with their content.
 pub(super) async fn untrusted_files(
@@ -43,7 +43,8 @@ pub(super) async fn untrusted_files(
     Ok(untrusted)
 }
 
-/// Returns the files in `suspects` that may have changed since they were listed. Blocks the calling thread.
+/// Returns the files in `suspects` that may have changed since the corpus listing recorded them. Blocks the calling
+/// thread.
 fn touched(files: &SegmentFiles, mut suspects: Vec<FileOrdinal>, ctimes: Option<&Ctimes>) -> Vec<FileOrdinal> {
     let entry = |file: &FileOrdinal| &files.manifest.files[file.0 as usize];
     let mut open = files.source.opener(suspects.iter().map(entry).collect(), files.max_file_bytes);

@@ -4,7 +4,7 @@ use std::io::{self, BufRead, Cursor, Read};
 
 use super::dialect::Dialect;
 
-/// Number of leading `#` characters that make a line a comment, whatever follows them.
+/// A line that starts with this many `#` characters is always a comment.
 const BANNER_HASHES: usize = 4;
 
 /// A reader that removes comments and padding from CSV text, according to its [`Dialect`]. The text must start at the

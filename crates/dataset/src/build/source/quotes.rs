@@ -8,8 +8,8 @@ use std::io::{self, Read};
 
 use crate::build::RowError;
 
-/// A reader that fails with a [`RowError`] on invalid CSV quoting. At the time of the failure, the CSV parser is still
-/// on the row where the invalid value began.
+/// A reader that fails with a [`RowError`] on invalid CSV quoting. The error occurs before the CSV parser leaves the
+/// row where the invalid value starts.
 pub(super) struct QuoteValidator<R> {
     inner: R,
     /// The field separator.

@@ -39,8 +39,9 @@ enum Typed {
 }
 
 impl Variant {
-    /// Returns the layout of a VARIANT column. `names` is the index of the metadata field. Always advances `leaves`
-    /// past the primitive columns of all `fields`, even when returning `None`.
+    /// Returns the layout of a VARIANT column. `names` is the index of the metadata field.
+    ///
+    /// Consumes one item of `leaves` for each primitive column in `fields`, even if the result is `None`.
     pub(super) fn new(names: usize, fields: &Fields, leaves: &mut Iter<'_, Leaf>) -> Option<Self> {
         Some(Self { names, value: Pair::new(fields, leaves)? })
     }

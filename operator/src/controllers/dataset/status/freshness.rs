@@ -25,7 +25,7 @@ pub(super) fn built_time(inputs: &StatusInputs<'_>) -> Option<Timestamp> {
     servers.find_map(|server| server.report.as_ref()?.built_at).or_else(remembered)
 }
 
-/// Returns the time from which a version is stale, or `None` if the spec sets no limit.
+/// Returns when a dataset version built at `built` becomes stale, or `None` if the spec sets no age limit.
 pub(super) fn stale_time(spec: &BatchDatasetSpec, built: Timestamp) -> Option<Timestamp> {
     if let Some(max_age) = &spec.max_age {
         return built.checked_add(max_age.duration().ok()?).ok();

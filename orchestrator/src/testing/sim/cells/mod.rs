@@ -34,8 +34,8 @@ use super::{for_each_seed, runtime, seeds, tally};
 use traps::Trap;
 use world::World;
 
-/// Default number of seeds per test run. Together the seeds try every combination of fault and move step (`Trap`) at
-/// least once.
+/// Default number of seeds per test run. This is enough to try every `Trap` at least once. A trap injects one fault at
+/// one step of a tenant move.
 const SEEDS: u64 = 20;
 /// Maximum number of extra seeds to run if some expected events have not occurred. This is enough to try every
 /// combination of fault and move step 10 more times.

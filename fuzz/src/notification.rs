@@ -5,7 +5,8 @@
 use discovery::notification::{MAX_KEY_BYTES, parse};
 use libfuzzer_sys::fuzz_target;
 
-/// An event of each provider. `@` marks where the input goes, so that the fuzzer need not find the field names.
+/// Sample events for each cloud provider. The fuzz input replaces `@`, so the fuzzer does not have to discover the
+/// field names.
 const TEMPLATES: [&str; 6] = [
     r#"{"Records":[{"eventName":"ObjectCreated:Put","s3":{"bucket":{"name":"b"},"object":{"key":"@"}}}]}"#,
     r#"{"source":"aws.s3","detail-type":"Object Created","detail":{"bucket":{"name":"b"},"object":{"key":"@"}}}"#,

@@ -124,7 +124,7 @@ fn first_unknown_field(path: &str, ours: &Value, served: &Value) -> Option<Strin
 mod tests {
     use super::*;
 
-    /// Returns the OpenAPI document that an API server would serve for the CRDs after `change`.
+    /// Simulates the API server's OpenAPI document for the CRDs. Applies `change` to the status schema of each CRD.
     fn served(change: impl Fn(&mut Value)) -> Value {
         let mut served = json!({});
         for definition in crd::crds() {

@@ -71,8 +71,7 @@ pub(crate) struct Outcome {
 pub(crate) struct Completion {
     pub(crate) at_us: u32,
     pub(crate) latency_us: u32,
-    /// First byte of the last value returned for the batch, which identifies the dataset version. 0 if no key was
-    /// found.
+    /// The dataset version that served the batch, read from the first byte of the last value. 0 if no key was found.
     pub(crate) version: u8,
 }
 
@@ -162,7 +161,7 @@ struct Schedule {
 }
 
 impl Schedule {
-    /// Creates one thread's schedule. Threads are staggered so that together they send at `rate`.
+    /// Creates the send schedule for one thread. The threads take turns, and `rate` is their combined request rate.
     fn new(load: &Load, rate: f64, thread: usize, started: Instant) -> Self {
         #[expect(clippy::cast_precision_loss, reason = "at most 64 requests in a batch")]
         let between = Duration::from_secs_f64(load.pipeline as f64 / rate);
@@ -221,8 +220,8 @@ struct Client {
     stream: TcpStream,
     sent: VecDeque<Batch>,
     received: Vec<u8>,
-    /// Number of replies received for the oldest in-flight batch. The `version` field identifies the dataset version of
-    /// the last value in those replies.
+    /// Number of replies received for the oldest in-flight batch. The next field, `version`, is the dataset version of
+    /// the last value received for that batch.
     replies: usize,
     version: u8,
 }

@@ -30,12 +30,12 @@ pub(super) fn rules(source: &Path, dir: &Path, peers: &[Peer], output: &Path) ->
     Ok(ruleset.count)
 }
 
-/// Copies the rule files that can share a namespace into `to`. Returns the number of files copied and the total number
-/// of files.
+/// Selects rule files that can share a namespace, and copies them to the directory `to`. Returns the number of files
+/// copied and the total number of files.
 ///
-/// A file must compile alone, without includes or external variables, and must not repeat the name of an earlier rule.
-/// If there are several files, those with a global rule are also omitted, because a global rule would disable the rules
-/// from the other files.
+/// Each file must compile alone, without includes or external variables. It must not repeat the name of an earlier
+/// rule. It may have a global rule only if it is the only file, because that rule would disable the rules from other
+/// files.
 fn select(source: &Path, to: &Path) -> Result<(usize, usize)> {
     fs::create_dir(to).with_context(|| format!("failed to create {}", to.display()))?;
     let files = rule_files(source)?;

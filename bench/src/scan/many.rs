@@ -26,11 +26,11 @@ const GROWTH: [u32; 4] = [10, 100, 1_000, GENERATED];
 
 /// The baseline programs scan a subset of the sample: 1 in every `SUBSET_DIVISOR` files.
 const SUBSET_DIVISOR: usize = 8;
-/// Like `SUBSET_DIVISOR`, for PE files. The baseline programs scan PE files quickly, so with a smaller subset, startup
-/// would dominate their measured time.
+/// Like `SUBSET_DIVISOR`, but for PE files. The baseline programs scan these files quickly. They need a larger subset
+/// so that startup time does not dominate the measurement.
 const PE_SUBSET_DIVISOR: usize = 2;
-/// Number of times that a baseline program scans its files in each round. Applies only if a single scan takes less time
-/// than the program's startup.
+/// Number of times per round that a baseline program scans its files. Scans are repeated only if the program takes
+/// longer to start than to scan.
 const REPEATS: u8 = 8;
 /// Time budget per program. A program that has used up its budget runs no more rounds. Slow programs need few rounds,
 /// because long measurements vary little.
@@ -38,8 +38,8 @@ pub(super) const TIME_BUDGET_SECONDS: f64 = 5.0;
 
 /// Target speedup over `yara` with the example rules.
 ///
-/// The next constant, `MIN_RATIO_WITH_PREFILTER`, is the target speed relative to a worker without the prefilter. It is
-/// below 1 because identical runs differ by 5%.
+/// The next constant, `MIN_RATIO_WITH_PREFILTER`, compares a worker's speed with and without the prefilter. That target
+/// is below 1 to allow for 5% noise between identical runs.
 const EXAMPLES_TARGET: f64 = 4.0;
 const MIN_RATIO_WITH_PREFILTER: f64 = 0.95;
 
@@ -188,7 +188,7 @@ impl<'a> WarmCluster<'a> {
         Side { name: name.to_owned(), amount: sample.all, scan: Box::new(scan) }
     }
 
-    /// Returns the number of (rule, file) matches in the subset that the peers scan.
+    /// Counts the matching (rule, file) pairs. Includes only files that the baseline scanners also scan.
     fn pairs(&self, sample: &Sample) -> Result<u64> {
         let mut found = self.cluster.findings(RULES)?;
         found.retain(|line| line["path"].as_str().is_some_and(|path| Path::new(path).starts_with(&sample.subset)));

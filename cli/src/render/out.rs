@@ -76,7 +76,7 @@ pub fn eprint_bytes(line: &[u8]) {
     let _ = stderr.write_all(&[&line, &b"\n"[..]].concat());
 }
 
-/// Buffered standard output, for text or, with `--json`, for one object per line.
+/// Buffered standard output. Writes text by default, or one JSON object per line with `--json`.
 #[derive(Debug)]
 pub struct Out {
     stdout: BufWriter<Stdout>,

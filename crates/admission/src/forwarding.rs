@@ -92,7 +92,8 @@ pub fn audited_identity(caller: &str) -> Option<Identity> {
 }
 
 impl Caller {
-    /// Returns the user's name without role, tenant, token or router. It is a valid [`types::Name`].
+    /// Returns the bare user name, which omits the role, tenant, token and router. The result is a valid
+    /// [`types::Name`].
     pub fn user_name(&self) -> String {
         match (self.identity(), self) {
             (Some(identity), _) => identity.name.to_string(),
@@ -140,8 +141,8 @@ impl Caller {
         format!("{ACCOUNT_PREFIX}{name}")
     }
 
-    /// Returns the user on whose behalf `self` makes a request. Fails unless `self` may forward that user's calls.
-    /// `value` is the request's [`CALLER_METADATA`].
+    /// Returns the original user of a request that `self` forwarded. `value` is the request's [`CALLER_METADATA`].
+    /// Fails if `self` is not allowed to forward calls for that user.
     pub(crate) fn on_behalf_of(&self, value: &[u8], allows_anonymous: bool) -> Result<Self, Status> {
         if !self.identity().is_some_and(may_forward) && !matches!(self, Self::Anonymous | Self::LocalUser(_)) {
             return Err(may_not_forward(self));

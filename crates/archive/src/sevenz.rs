@@ -143,8 +143,8 @@ impl<'a> Reader<'a> {
 
 /// Scans one member. Returns a fault if the rest of the member's block cannot be read.
 ///
-/// `is_guess` means that the password is unconfirmed. The flag is cleared unless this member suggests that the password
-/// is wrong.
+/// `is_guess` is true while the password is unconfirmed. It is set to false if this member shows no sign of a wrong
+/// password.
 fn unpack_entry(
     name: &str,
     reader: &mut dyn Read,

@@ -63,8 +63,8 @@ pub(crate) fn spiffe_uris(certificate: &CertificateDer<'_>) -> Result<Vec<String
     Ok(uris.collect())
 }
 
-/// Returns the certificate's subject as text if rcgen does not support it. Such a subject cannot be copied into the
-/// issuer field of another certificate.
+/// Checks whether rcgen can copy the certificate's subject into the issuer field of another certificate. If not,
+/// returns the subject as text.
 ///
 /// A subject is unsupported if it repeats an attribute type, or has several attributes in one name component.
 pub(crate) fn unsupported_subject(certificate: &CertificateDer<'_>) -> Result<Option<String>, Error> {

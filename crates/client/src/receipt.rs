@@ -37,7 +37,7 @@ pub struct Receipt<'a> {
     /// not add to the receipt's total.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub without_some_rules: Option<RuleFailures<'a>>,
-    /// Statistics on the archives that have been processed. They are not added to the receipt's total.
+    /// Statistics on the processed archives. These counts are not added to the receipt's total.
     pub archives: ArchiveTotals,
     /// Number of clean files that were not read because the content index excluded them.
     pub index_excluded: u64,

@@ -13,7 +13,8 @@ pub(crate) fn pack(flags: [u8; 8]) -> u8 {
     u64::from_le_bytes(flags).wrapping_mul(0x0102_0408_1020_4080).to_be_bytes()[0]
 }
 
-/// Copies `count` bits from `source` at bit `from` to `target` at bit `to`. The target bits must be 0 beforehand.
+/// Copies `count` bits from `source` to `target`. `from` and `to` are the respective bit offsets. The target bits must
+/// be 0 beforehand.
 pub(crate) fn copy(source: &[u8], from: usize, target: &mut [u8], to: usize, count: usize) {
     for done in (0..count).step_by(STEP_BITS) {
         let (from, to) = (from + done, to + done);

@@ -15,13 +15,13 @@ enum Source {
 }
 
 impl Query {
-    /// Creates a query for the files in which any of the units may have a finding.
+    /// Creates a query that selects a file if any rule in `units` may produce a finding for it.
     pub fn any_unit(units: Arc<Units>) -> Self {
         let all = 0..units.len();
         Self(Source::Units(units, all))
     }
 
-    /// Creates a query for the files in which the unit at `position` may have a finding. Private rules never produce
+    /// Creates a query that selects a file if the rule unit at `position` may match it. Private rules never produce
     /// findings.
     ///
     /// # Panics
@@ -38,7 +38,7 @@ impl Query {
         Self(Source::Literals(literals.into(), alternatives))
     }
 
-    /// Returns whether the query cannot exclude any file. Reading an index is pointless for such a query.
+    /// Returns whether the query always selects every file. Such a query gains nothing from an index.
     pub fn selects_everything(&self) -> bool {
         self.alternatives().contains(&&Precondition::Always)
     }

@@ -439,7 +439,8 @@ fn undefined_hint(source: &LoadedSource, name: &str, span: &Range<usize>) -> Opt
 mod tests {
     use super::*;
 
-    /// If libyara changed this error message, every ruleset check would fall back to the slow path.
+    /// Checks that `collect_warnings` recognises libyara's message for the injected error. Otherwise, every ruleset
+    /// check would take the slow path.
     #[test]
     fn injected_error_message_is_unchanged() {
         let text = "rule r { condition: true }".to_owned();

@@ -9,16 +9,17 @@ use crate::{catalog::Catalog, kind::FileClass, stats::AdaptiveStats, window::Anc
 
 /// Maximum frequency per position of a trigger literal.
 const MAX_TRIGGER_FREQUENCY: f64 = 4e-3;
-/// Maximum hit rate of a trigger literal, in observed filter hits per file position. A trigger literal selects the
-/// units to evaluate.
+/// Maximum hit rate for a literal that triggers the evaluation of units. The rate is the number of observed filter hits
+/// per byte position.
 ///
-/// Above this rate, verifying the hits costs more than a separate search for the literal.
+/// Above this rate, searching for the literal separately is cheaper than verifying its hits.
 const MAX_TRIGGER_HIT_RATE: f64 = 5e-4;
 
 /// The literals chosen for one unit.
 pub(crate) struct Choice<'c> {
-    /// The literals whose presence causes the unit to be evaluated. May contain duplicates. `None` if no literals are
-    /// rare enough, and empty if the unit cannot match.
+    /// The trigger literals, possibly with duplicates. The unit is evaluated if a file contains one of them.
+    ///
+    /// `None` means that no literals are rare enough. An empty list means that the unit cannot match.
     pub(crate) triggers: Option<&'c [u32]>,
     /// All literals that evaluating the precondition may search for.
     pub(crate) used: &'c [u32],
@@ -95,8 +96,8 @@ impl<'c> TriggerChooser<'c> {
         }
     }
 
-    /// Chooses trigger literals for each operand in `all`. Only the cheapest operands keep their triggers. `wanted` is
-    /// the number of such operands.
+    /// Chooses trigger literals for each operand in `all`. Then keeps only the triggers of the N cheapest operands,
+    /// where N is `wanted`.
     fn visit_operands(&mut self, all: &[Precondition], wanted: usize) -> f64 {
         let (first_trigger, first_used, first_operand) = (self.triggers.len(), self.used.len(), self.operands.len());
         for operand in all {

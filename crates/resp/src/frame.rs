@@ -30,7 +30,8 @@ pub struct Framer {
     state: State,
     /// Number of elements of the current reply that have not started yet.
     outstanding: u64,
-    /// The type byte of the current reply. `None` between replies and inside leading attributes.
+    /// The type byte of the current reply. `None` between replies, and while reading the attributes that precede a
+    /// reply.
     kind: Option<u8>,
 }
 

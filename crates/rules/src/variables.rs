@@ -118,8 +118,8 @@ impl<'a> Condition<'a> {
         self.before.push(lexeme);
     }
 
-    /// Discards the last recorded variable use if the name turns out to be a rule name prefix, like `package` in
-    /// `any of (package*)`. Such a prefix is followed by a `*` without a second operand.
+    /// Discards the last recorded variable use if it was actually part of a rule wildcard, as in `any of (package*)`.
+    /// Unlike a multiplication, a wildcard has no operand after the `*`.
     fn discard_rule_prefix(&mut self) {
         if let [.., name, star] = &self.before[..]
             && star.kind == Kind::Punct(b'*')

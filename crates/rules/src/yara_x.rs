@@ -113,13 +113,16 @@ fn has_special_group(regex: &str) -> bool {
     ["(?:", "(?i", "(?s", "(?m", "(?P<"].iter().any(|group| unescaped.contains(group))
 }
 
-/// Returns whether `token` can follow a number in a hex pattern's jump. Used to tell a jump from a range of XOR keys:
-/// hexadecimal jumps need YARA-X, but hexadecimal XOR keys work in both engines.
+/// Returns whether `token` can follow a number in a jump, such as `[2-4]` in a hex pattern.
+///
+/// This distinguishes jumps from XOR key ranges. Both engines accept hexadecimal XOR keys, but only YARA-X accepts
+/// hexadecimal jumps.
 fn is_jump_end(token: &str) -> bool {
     matches!(token, "]" | "-")
 }
 
-/// Returns whether a set contains an operator or a constant. `tokens` must start at the set's first member.
+/// Returns whether the set in an `of` expression contains an operator or a constant. `tokens` must start at the set's
+/// first member.
 fn has_expression(statement: &str, tokens: &[Lexeme]) -> bool {
     const OPERATORS: &str = "true false and or not at in defined contains matches = < > ! .";
     let tokens = tokens.iter().map(|token| &statement[token.range.clone()]);

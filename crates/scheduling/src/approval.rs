@@ -9,10 +9,11 @@ use types::{CorpusId, CorpusKey, CorpusSpec, Tenant, Timestamp};
 /// The log format that introduced [`ApprovalCommand`].
 pub const APPROVALS_FORMAT: u32 = 6;
 
-/// The listing error of a suspended corpus. Like [`RESUMED`], it is replicated state, so its text must not change.
+/// The listing error shown for a suspended corpus. This text and [`RESUMED`] are stored in the replicated state, so
+/// they must not change.
 pub(crate) const SUSPENDED: &str =
     "suspended because its location is no longer approved; a curator can approve it with `dragnet approval add`";
-/// The listing error of a corpus outside its tenant's allowed prefixes.
+/// The listing error shown if a corpus is outside its tenant's allowed URL prefixes.
 pub(crate) const OUTSIDE_PREFIXES: &str = "suspended because its location is outside the tenant's allowed prefixes; an \
                                            administrator can change them with `dragnet tenant restrict`";
 /// The listing error of a resumed corpus. This error keeps the corpus's hunts from counting as caught up until the
@@ -31,8 +32,8 @@ pub enum ApprovalCommand {
     Approve { tenant: Tenant, url: String, by: String },
     /// Removes every approval of exactly this location.
     Revoke { tenant: Tenant, url: String },
-    /// Records the authors of corpora that were added by [`crate::Command::PutCorpus`]. Corpora that were added in any
-    /// other way are skipped.
+    /// Records who added each corpus. Applies only to corpora added by [`crate::Command::PutCorpus`], and skips the
+    /// others.
     Adopt { corpora: Vec<(CorpusId, Author)> },
 }
 
@@ -58,7 +59,7 @@ pub struct ApprovalKey {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Approval {
-    /// The caller, as the audit log names it.
+    /// The caller's name, as it appears in the audit log.
     pub by: String,
     pub at: Timestamp,
 }
@@ -77,7 +78,7 @@ pub enum Clearance {
 impl ApprovalCommand {
     /// Estimates the encoded size of the command's variable-length fields, in bytes.
     pub(crate) fn estimated_size(&self) -> usize {
-        /// An upper bound for the name of a caller.
+        /// Upper bound on the length of a caller's name, in bytes.
         const MAX_CALLER_BYTES: usize = 300;
         match self {
             Self::PutCorpus { key, spec, by: _ } => {

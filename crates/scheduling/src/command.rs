@@ -95,7 +95,8 @@ pub enum Command {
     },
     /// Reserves an ID for a new Raft member.
     AllocateNode,
-    /// Requests a rescan: segments that are done at the current version become pending again. Added in log format 1.
+    /// Requests a rescan. Segments that were already scanned with the current ruleset version become pending again.
+    /// Added in log format 1.
     #[serde(rename = "AskAgain")]
     Rescan {
         /// The hunts to rescan. Hunts that no longer exist are ignored.
@@ -134,7 +135,7 @@ pub enum Command {
         hunts: Vec<(CorpusId, RulesetId)>,
         versions: Vec<(RulesetId, RulesetVersion)>,
     },
-    /// Schedules the work that replaces a corpus's lost objects. Added in log format 6.
+    /// Schedules rescans or a listing to recreate a corpus's lost storage objects. Added in log format 6.
     Repair {
         corpus: CorpusId,
         /// Segments to rescan, by ruleset. Those that are already pending are ignored.
@@ -186,14 +187,16 @@ pub enum Command {
 /// The scope of a rescan.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RescanScope {
-    /// Discards all results and rescans every file with every unit.
+    /// Discards all results, and rescans every file with the full ruleset.
     Everything {
-        /// Only hunts that have results from before this time are rescanned. This deduplicates requests from workers
-        /// that detect the same problem.
+        /// A hunt is rescanned only if it has results older than this time. This avoids repeated rescans when several
+        /// workers report the same problem.
         before: Timestamp,
     },
-    /// Selects the segments that have an exception listed in `kinds`. In those segments, rescans every file that has
-    /// any exception. All other files keep their results, including incompletely scanned archives.
+    /// Rescans files that have exceptions. A segment is selected if one of its exceptions is in `kinds`. Within that
+    /// segment, files with any kind of exception are rescanned.
+    ///
+    /// All other files keep their results, including incompletely scanned archives.
     Exceptions {
         kinds: Vec<Exception>,
         /// Whether this is an automatic retry rather than a user's request.
@@ -422,10 +425,10 @@ impl AttemptResult {
     }
 }
 
-/// Estimates the encoded size of a segment's archives, in bytes.
+/// Estimates the encoded size of a segment's archive records, in bytes.
 ///
-/// Counts the unpack settings again whenever they differ from the previous archive's. This may overestimate, because
-/// equal settings are stored only once.
+/// The estimate may be too high. It counts one copy of the unpack settings per run of archives with equal settings, but
+/// the encoding stores each distinct value only once.
 fn estimated_archives_size(archives: &SegmentArchives) -> usize {
     let listed = || archives.listed.values();
     let changes = listed().zip(listed().skip(1)).filter(|(first, second)| first.settings != second.settings).count();
@@ -466,8 +469,8 @@ pub enum Work {
         /// The exclusive end of the key range, or `None` to list to the end of the corpus.
         end: Option<Vec<u8>>,
     },
-    /// Checks the files that change notifications have named. The files' keys are not stored in the Raft log. Added in
-    /// log format 11.
+    /// Checks the files reported by change notifications. Their keys are not stored in the Raft log. Added in log
+    /// format 11.
     LookUp { corpus: CorpusId },
     /// Merges segments, which are in ascending order. Added in log format 11.
     Compact { corpus: CorpusId, sources: Vec<SegmentOrdinal> },
@@ -541,7 +544,7 @@ pub struct ScanDone {
     /// Files on which some rules failed. Added in log format 2.
     #[serde(rename = "gaps", default, skip_serializing_if = "RuleFailures::is_empty")]
     pub rule_failures: RuleFailures,
-    /// The read errors of the files that `excepted` marks as unreadable. Added in log format 6.
+    /// The error messages for the unreadable files in `excepted`. Added in log format 6.
     #[serde(default, skip_serializing_if = "Reasons::is_empty")]
     pub reasons: Reasons,
     /// The segment's archives, or `None` if archives were not opened. Added in log format 7.
@@ -561,23 +564,23 @@ fn is_zero(count: &u32) -> bool {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ListingResult {
-    /// A complete listing that leaves the recorded mounts as they are. `skipped.filtered` is 0.
+    /// The listing completed. The corpus's recorded mount points stay unchanged. `skipped.filtered` is 0.
     Done { skipped: Skipped },
-    /// A complete listing that replaces the recorded mounts. Added in log format 6.
+    /// The listing completed. `mounts` replaces the corpus's recorded mount points. Added in log format 6.
     DoneWithMounts { skipped: Skipped, mounts: Vec<types::Mount> },
     /// The failure of a listing, a range listing or a look-up.
     Failed { reason: String },
     /// The corpus is too large for one job. It is divided into key ranges, which later jobs list. Added in log format
     /// 11.
     Split {
-        /// The start of each range but the first, ascending.
+        /// The keys at which the corpus is split, in ascending order. Each key starts a new range.
         boundaries: Vec<Vec<u8>>,
     },
     /// A range listing succeeded. Added in log format 11.
     Ranges {
         /// The key ranges that replace the ranges assigned to the job, in ascending order.
         ranges: Vec<NewRange>,
-        /// The root, and the mount points in the listed ranges.
+        /// The mount points found in the listed key ranges, plus the corpus's root directory.
         mounts: Vec<types::Mount>,
     },
     /// A look-up succeeded. Added in log format 11.

@@ -39,12 +39,13 @@ pub struct DueRechecks {
 
 #[derive(Debug, Default)]
 struct Recheck {
-    /// Whether a retry is due. Set when a listing completes but does not confirm that every missing file is gone.
+    /// Whether the missing files are due to be retried. Set when a listing completes without confirming that all of
+    /// them were deleted or changed.
     is_retry_due: bool,
     /// Number of retries so far. Reset when a listing confirms that every missing file is gone.
     retries: u32,
     retry_at: Timestamp,
-    /// Number of completed listings that a hunt was waiting for.
+    /// Number of completed listings. A listing counts only if a hunt was waiting for it.
     listings: u32,
     list_at: Timestamp,
 }

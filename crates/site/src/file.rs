@@ -14,7 +14,7 @@ const DEFAULT_ISOLATE_AFTER: Duration = Duration::from_secs(600);
 /// The configuration that a site's routers and controllers share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SiteFile {
-    /// URL of the storage for the placement and the progress of moves.
+    /// URL of the site's storage, which records each tenant's cell and the progress of tenant moves.
     pub storage: String,
     /// The isolation threshold: a tenant with more files than this is moved to a spare cell.
     pub isolate_above_files: u64,

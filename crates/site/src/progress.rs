@@ -1,4 +1,4 @@
-//! The progress of a move, which one controller at a time writes to `moves/<tenant>.json`.
+//! Progress reports for tenant moves, stored in `moves/<tenant>.json`. Only one controller writes a report at a time.
 
 use protocol::v1;
 use serde::{Deserialize, Serialize};
@@ -58,7 +58,7 @@ pub(crate) struct Progress {
     pub(crate) sequence: u64,
     pub(crate) updated_at_ms: u64,
     pub(crate) stage: Stage,
-    /// Number of backfill objects that were copied or did not need copying.
+    /// Number of objects that the move's backfill has processed. Includes objects that did not need copying.
     pub(crate) objects_copied: u64,
     pub(crate) objects_total: u64,
     pub(crate) bytes_copied: u64,

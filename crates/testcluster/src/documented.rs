@@ -18,10 +18,11 @@ pub struct DocumentedCommand {
     pub argv: Vec<String>,
 }
 
-/// Returns every invocation of `program` in code blocks, and in inline code of at least `min_inline_words` words.
+/// Returns every invocation of `program` in code blocks and inline code. Skips inline commands with fewer than
+/// `min_inline_words` words.
 ///
 /// # Errors
-/// If a page cannot be read.
+/// Fails if a page cannot be read.
 pub fn documented_commands(
     repository: &Path,
     program: &str,

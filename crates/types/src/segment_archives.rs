@@ -32,7 +32,7 @@ pub struct UnpackSettings {
 pub struct ListedArchive {
     pub members: u64,
     pub expanded_bytes: u64,
-    /// The reasons why the archive was not fully scanned. Empty if the archive is recorded only because a rule failed.
+    /// The reasons why the archive was not fully scanned. Empty if the only problem was a failed rule.
     pub problems: BTreeSet<ArchiveProblem>,
     /// A human-readable description of the problems, naming the affected members. The text is untrusted and may be
     /// empty.
@@ -50,17 +50,18 @@ pub struct ListedArchive {
 pub struct SegmentArchives {
     /// Number of archives that have no entry in `listed`.
     pub files: u64,
-    /// Number of members in the archives that have no entry in `listed`.
+    /// Total number of archive members. Excludes the archives in `listed`.
     pub members: u64,
-    /// Number of bytes unpacked from the archives that have no entry in `listed`.
+    /// Total number of bytes unpacked from archives. Excludes the archives in `listed`.
     pub expanded_bytes: u64,
     pub listed: BTreeMap<FileOrdinal, ListedArchive>,
 }
 
 impl SegmentArchives {
-    /// Records the scan of a file, replacing any entry for the file in `listed`. The file must not already be counted
-    /// in `files`, `members` and `expanded_bytes`. `report` is `None` if the file is not an archive or could not be
-    /// scanned.
+    /// Records a file's scan result, replacing its entry in `listed`, if any. `report` is `None` if the file is not an
+    /// archive or could not be scanned.
+    ///
+    /// The totals `files`, `members` and `expanded_bytes` must not include the file yet.
     pub fn record(
         &mut self,
         file: FileOrdinal,
@@ -83,7 +84,8 @@ impl SegmentArchives {
         self.listed.insert(file, ListedArchive { members, expanded_bytes, problems, detail, settings });
     }
 
-    /// Limits the size of the `detail` texts: shortens the first 8 that are not empty, and clears the rest.
+    /// Limits the total size of the archives' `detail` messages. The first 8 non-empty messages are shortened, and the
+    /// rest are cleared.
     pub fn limit_details(&mut self) {
         let details = self.listed.values_mut().map(|archive| &mut archive.detail).filter(|detail| !detail.is_empty());
         for (position, detail) in details.enumerate() {

@@ -177,7 +177,8 @@ fn parse_md5sums_line(line: &str, root: &Path, package: usize) -> Option<Package
     (digits.len() == 32).then(|| PackagedFile { path: root.join(path), md5, package })
 }
 
-/// Returns whether `path` is in one of the directories. Allows for a merged `/usr`, where `/bin/ls` is in `/usr/bin`.
+/// Returns whether `path` is under one of `dirs`. To support a merged `/usr`, a path such as `/bin/ls` also counts as
+/// `/usr/bin/ls`.
 fn is_below(path: &Path, root: &Path, dirs: &[PathBuf]) -> bool {
     let Ok(relative) = path.strip_prefix(root) else { return false };
     let first = relative.iter().next().and_then(|name| name.to_str());

@@ -155,8 +155,8 @@ impl Settings {
         Self { group: group.or(self.group).filter(|_| !clear), ..self }
     }
 
-    /// Sets the path of the archive password file to `given`, if any. If `clear` is true, forgets the path instead.
-    /// Fails if the worker could not use the selected file.
+    /// Updates the saved path of the archive password file. `given` replaces the path, and `clear` removes it. Fails if
+    /// the selected file cannot be loaded.
     pub(crate) fn with_archive_passwords(self, given: Option<PathBuf>, clear: bool) -> Result<Self> {
         let problem = match given {
             Some(_) => "--archive-passwords: failed to load the file",
@@ -262,7 +262,7 @@ impl Layout {
         self.logs().join(format!("{process}.log"))
     }
 
-    /// Locks the directory. If another `up` holds the lock, fails with its process ID.
+    /// Locks the directory. Fails if another `dragnet up` holds the lock. The error includes the holder's process ID.
     pub(crate) fn lock(&self) -> Result<Lock> {
         let path = self.root.join("lock");
         let failed = || format!("failed to open {}", path.display());

@@ -42,8 +42,8 @@ const MAX_PATTERN_BYTES: usize = 1024;
 /// Maximum number of arguments for a request that runs on an event loop. Each key lookup delays the loop's other
 /// connections by up to 1 µs.
 const MAX_EVENT_LOOP_ARGUMENTS: usize = 1024;
-/// Maximum number of arguments for an ordinary read. Larger requests are scheduled like scans, because at 0.1 ms per
-/// key from disk they take over 1 s.
+/// Maximum number of arguments for a request on the read pool. Larger requests run on the scan pool. They can take over
+/// 1 s, because reading a key from disk takes 0.1 ms.
 const MAX_READ_POOL_ARGUMENTS: usize = 16 * 1024;
 
 /// The kind of thread that a request runs on. The variants are ordered: each kind of thread can also run the requests

@@ -59,10 +59,11 @@ pub struct Config {
     pub poll: Duration,
     /// The shards that this server holds.
     pub shards: ShardSelection,
-    /// Download rate limit per dataset, in bytes per second. If `None`, `prepare_rate` applies while another version is
-    /// served.
+    /// Download rate limit per dataset, in bytes per second. If `None`, downloads are limited to `prepare_rate`, but
+    /// only while the server is serving another version.
     pub download_rate: Option<u64>,
-    /// Rate limit for verifying and warming while another version is served, in bytes per second. 0 means no limit.
+    /// Rate limit for verifying and preloading a dataset version, in bytes per second. Applies only while another
+    /// version is being served. 0 means no limit.
     pub prepare_rate: u64,
     /// Timeout for one object storage request of at most 4 MiB.
     pub storage_timeout: Duration,

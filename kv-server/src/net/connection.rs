@@ -40,8 +40,8 @@ pub(super) struct Connection {
     pub(super) closing: bool,
     /// Whether the connection is in the event loop's ready list.
     pub(super) queued: bool,
-    /// Whether to send a `CLIENT TRACKING` cache invalidation once the read pool has finished this connection's
-    /// requests.
+    /// Whether a `CLIENT TRACKING` invalidation message is pending. The message is sent when the connection returns
+    /// from the read pool.
     pub(super) must_invalidate: bool,
     /// Time at which the connection last executed a request, began receiving a request, or became idle. The idle and
     /// request timeouts are measured from this time.

@@ -51,8 +51,8 @@ pub struct EventLoop {
     ready: Vec<usize>,
     read_buffer: Box<[u8]>,
     output: Vec<u8>,
-    /// The catalog's generation when this loop last sent `CLIENT TRACKING` invalidations. The generation counts
-    /// switches between dataset versions.
+    /// The last catalog generation for which this loop sent `CLIENT TRACKING` invalidations. The generation increases
+    /// whenever a dataset switches versions.
     generation: u64,
     /// Start time of the current iteration. Batch latency counts from here.
     woke_at: Instant,

@@ -32,11 +32,11 @@ const TRUST_PROPAGATION_DELAY: SignedDuration = SignedDuration::from_hours(9);
 
 /// Annotation that triggers a CA rotation whenever its value changes.
 const REPLACE: &str = "dragnet.dev/replace-authority";
-/// Annotation with the last value of [`REPLACE`] that the operator acted on. The annotation [`STEP_AT`] holds the time
-/// of the last rotation step.
+/// Annotations that track CA rotation. `REPLACED` holds the last handled value of [`REPLACE`]. [`STEP_AT`] holds the
+/// time of the last rotation step.
 const REPLACED: &str = "dragnet.dev/replaced-authority";
 const STEP_AT: &str = "dragnet.dev/authority-step-at";
-/// Annotation that names the Secret from which the current or next CA came. Absent if the operator created the CA.
+/// Annotation that names the source Secret of the current or next CA. Absent if the operator created the CA.
 const ISSUED: &str = "dragnet.dev/authority-from";
 /// Secret entry with the private key of the next CA, which does not sign certificates yet.
 const NEXT_KEY: &str = "next.key";
@@ -307,8 +307,8 @@ mod tests {
         assert!(broken.contains("Secret a/b"), "{broken}");
     }
 
-    /// Returns whether a client can connect to a member. The CA `caller` issues the client's certificate, and the CA
-    /// `member` issues the member's.
+    /// Returns whether a client can connect to a cluster member. `caller` is the client's CA, and `member` is the
+    /// member's CA.
     async fn can_connect(caller: &Authority, member: &Authority) -> bool {
         let credentials = |authority: &Authority, identity: &str| {
             let issued = authority.issue(&identity.parse().unwrap(), Timestamp::now(), LIFETIME).unwrap();

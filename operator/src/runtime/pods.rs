@@ -124,7 +124,8 @@ pub(crate) fn restart_value<K: Resource>(object: &K, before: Option<&String>) ->
     object.annotations().get(RESTART).or(before).cloned()
 }
 
-/// Returns the overrides with the restart value added as a pod annotation. Changing that value replaces the pods.
+/// Returns a copy of `overrides` with the restart annotation set to `word`, if given. Changing the annotation replaces
+/// the pods.
 pub(crate) fn with_restart(overrides: &PodOverrides, word: Option<&String>) -> PodOverrides {
     let mut overrides = overrides.clone();
     overrides.annotations.extend(word.map(|word| (RESTART.to_owned(), word.clone())));
@@ -200,10 +201,9 @@ pub fn problem_reason(problem: &str) -> &'static str {
 /// Linux's error for an executable of another architecture.
 const EXEC_FORMAT_ERROR: &str = "exec format error";
 
-/// Returns a hint about which field to check for a pod that does not start.
+/// Suggests which spec field to check when a pod fails to start.
 ///
-/// `secrets` lists the spec's references to Secrets other than `spec.storage.credentialsSecret`, as (field path, Secret
-/// name) pairs.
+/// `secrets` has a (field path, Secret name) pair for each Secret in the spec, except `spec.storage.credentialsSecret`.
 pub fn remedy(problem: &str, storage_class: Option<&str>, secrets: &[(&str, &str)]) -> String {
     let lower = problem.to_lowercase();
     if problem.starts_with(NOT_CREATED) {

@@ -27,8 +27,9 @@ pub(crate) const GENERATION: &str = "dragnet.dev/generation";
 /// Annotation with a digest of the pod template. On an orchestrator pod, it identifies the template from which the pod
 /// was created.
 pub(crate) const TEMPLATE: &str = "dragnet.dev/template";
-/// Annotation with a digest of the template inputs that come from other resources. The annotation
-/// [`DEPENDENCY_GENERATIONS`] holds a digest of the names and generations of those resources.
+/// Annotations that track the pod template's dependencies on other resources. `DEPENDENCY_INPUTS` holds a digest of the
+/// values taken from the dependencies. [`DEPENDENCY_GENERATIONS`] holds a digest of the dependencies' names and
+/// generations.
 const DEPENDENCY_INPUTS: &str = "dragnet.dev/surroundings";
 const DEPENDENCY_GENERATIONS: &str = "dragnet.dev/surrounded-by";
 
@@ -60,8 +61,8 @@ pub(crate) fn restart_annotation(template: &PodTemplateSpec) -> Option<(String, 
     Some((RESTART.to_owned(), value.clone()))
 }
 
-/// Adds the annotations for template inputs that come from other resources. `inputs` holds those inputs, and
-/// `generations` maps each of those resources to its generation.
+/// Adds annotations that record the pod template's dependencies on other resources. `inputs` holds the values taken
+/// from the dependencies. `generations` holds the generation of each dependency.
 pub(crate) fn add_dependencies(
     annotations: &mut Annotations,
     inputs: &serde_json::Value,
@@ -88,8 +89,9 @@ impl Default for UpgradeLimiter {
 }
 
 impl UpgradeLimiter {
-    /// Returns whether the workload identified by `key` must wait because the number of upgrades in progress has
-    /// reached `limit`. `settled` means that all of the workload's pods exist and use the existing template.
+    /// Returns whether the workload `key` must wait to upgrade. At most `limit` upgrades may run at once.
+    ///
+    /// `settled` means that all of the workload's pods exist and use the existing template.
     pub(crate) fn must_wait(
         &self,
         key: &Key,
@@ -133,7 +135,8 @@ pub(crate) fn is_same_template(existing: &Annotations, wanted: &Annotations) -> 
     existing.get(TEMPLATE) == wanted.get(TEMPLATE)
 }
 
-/// Copies the existing template and its annotations into the desired workload, so that no pod is replaced.
+/// Keeps a workload's pods from being replaced. Overwrites the desired pod template and the related annotations with
+/// their existing values.
 pub(crate) fn keep_template(
     (template, annotations): (&mut PodTemplateSpec, &mut Annotations),
     (existing, existing_annotations): (&PodTemplateSpec, &Annotations),

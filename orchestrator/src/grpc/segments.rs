@@ -10,8 +10,8 @@ use super::lookup;
 /// Maximum number of segments per stream message.
 const SEGMENTS_PER_MESSAGE: usize = 1_000;
 
-/// Builds the response messages of `ListSegments`. They list the ordinals of removed segments, the current segments,
-/// the deleted or changed (gone) files, and the scanned segments.
+/// Builds the response messages for `ListSegments`. The messages list the current segments and their deleted or changed
+/// files. They also report which segments were removed and which were scanned.
 pub(super) fn list(state: &State, request: v1::ListSegmentsRequest) -> Result<Vec<v1::ListSegmentsResponse>, Status> {
     let v1::ListSegmentsRequest {
         tenant,
@@ -101,7 +101,8 @@ mod tests {
         testing::fixtures::{SESSION, state_with},
     };
 
-    /// Returns a state in which segments 1 and 2 of 4 were merged into segment 4, and the file of segment 0 is gone.
+    /// Builds a test state that starts with segments 0 to 3. Then merges segments 1 and 2 into a new segment 4, and
+    /// marks the file in segment 0 as gone.
     fn merged() -> State {
         let (mut state, corpus) = (state_with(&[("red", 4)]), CorpusId(1));
         let grant = |work| Command::GrantLeases { grants: vec![Grant { session: SESSION, work }] };

@@ -132,8 +132,8 @@ impl tenancies_server::Tenancies for Service {
 }
 
 impl Service {
-    /// Ensures that the cluster's marker object has been written to object storage. A new cell may not have used its
-    /// storage before this call.
+    /// Waits for the cluster to write its marker object to object storage. In a new cell, this call can be the first
+    /// use of the storage.
     async fn adopt_storage(&self) {
         let _ = self.0.storage.await_adoption().await; // the call's own use of the storage reports a failure
     }

@@ -202,10 +202,10 @@ impl Inputs {
         }
     }
 
-    /// Returns whether the previous ruleset version contains every rule unit that the results in `prior` refer to.
+    /// Returns whether all rule units in `prior` exist in the previous ruleset version.
     ///
-    /// Older releases can cause a mismatch in two ways. They may have split the rules into different units, or accepted
-    /// units that did not match the rule sources.
+    /// Units can be missing if an older release wrote the results. That release may have split the rules differently,
+    /// or accepted units that did not match the rule sources.
     async fn has_all_units(&self, target: &Target, prior: &Prior) -> Result<bool, Error> {
         let Some(from) = target.from else { return Ok(true) };
         let artifact = self.artifact(from.digest).await?;

@@ -83,8 +83,9 @@ impl Runner {
         Ok(StealResults { steal_id, cost: meter.cost(started.elapsed()), files })
     }
 
-    /// Loads the rules for each `(from, to)` pair of ruleset versions in `parts`, in order. Rejects versions that do
-    /// not belong to the job, because the worker that sent the list is not trusted.
+    /// Loads the rules for each entry of `parts`, in order. An entry is a `(from, to)` pair of ruleset versions.
+    ///
+    /// The list comes from an untrusted worker, so versions outside the job are rejected.
     async fn prepare_parts(
         &self,
         job: &ScanJob,
@@ -121,10 +122,10 @@ fn complete_result(result: FileResult, parts: usize, same_passwords: bool) -> Op
     is_complete.then(|| StolenFileResult { file, sha256, hits, archive: archive.map(|archive| archive.report) })
 }
 
-/// Returns whether the result for `archive` is final. It is final if the worker that owns the job would hit the same
+/// Returns whether the result for `archive` is final, meaning that the job's original worker would hit the same
 /// unpacking problems.
 ///
-/// Both workers support the same archive formats, because the leader requires this for work stealing.
+/// The leader allows work stealing only between workers that support the same archive formats.
 fn is_final(archive: &ScannedArchive, same_passwords: bool) -> bool {
     let is_shared = |problem| match problem {
         ArchiveProblem::Encrypted

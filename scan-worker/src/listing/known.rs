@@ -30,7 +30,8 @@ impl Range {
     }
 }
 
-/// The segments that hold the stored files for a listing job. Also records which manifests and catalogs are lost.
+/// The result of a listing job's search for known files. Holds the files' segments, and records any lost manifests and
+/// catalogs.
 #[derive(Debug)]
 pub(super) struct Stored {
     pub(super) segments: BTreeMap<SegmentOrdinal, SegmentDescriptor>,
@@ -91,7 +92,8 @@ impl Lister {
         Ok(Stored { segments, lost, lost_catalogs, next })
     }
 
-    /// Returns the wanted entries of each readable catalog, and the indexes of the ranges whose catalog is lost.
+    /// Reads the catalog of each range, and returns the entries that match `wanted`. Also returns the indexes of the
+    /// ranges whose catalog is lost.
     async fn read_catalogs(
         &self,
         ranges: &[Range],

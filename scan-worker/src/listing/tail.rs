@@ -18,8 +18,8 @@ use super::{Error, Lister, index, lock, segments::Segments};
 
 /// Number of manifests that are read concurrently. Each takes about 1 MB of memory.
 const CONCURRENT_READS: usize = 8;
-/// Memory limit for the cached summaries of manifest keys. A summary takes 4 bytes per file. The limit fits all
-/// segments not yet covered by catalogs, even in a corpus of a billion files.
+/// Memory limit for the cached summaries of manifest keys. A summary takes 4 bytes per file. Only segments outside the
+/// catalogs need one, so the limit is enough for a corpus of a billion files.
 const MAX_CACHED_BYTES: usize = 48 << 20;
 /// Time after which an unused summary is evicted from a full cache.
 const MAX_UNUSED: Duration = Duration::from_secs(600);

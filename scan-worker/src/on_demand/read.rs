@@ -56,7 +56,7 @@ impl From<String> for Failure {
     }
 }
 
-/// Executes one inspection or download request. An error means that the environment failed.
+/// Executes one inspection or download request. An `Err` indicates an infrastructure failure.
 pub(super) async fn execute(
     runner: &Runner,
     launcher: &Launcher,
@@ -161,7 +161,7 @@ impl OpenFile {
 
     /// Reads the whole file, verifies its hash and returns its size.
     ///
-    /// If `destination` is set, also sends the content. The pair holds the sender to use and the file's expected size.
+    /// If `destination` is `Some((sender, expected_size))`, also streams the content to `sender`.
     async fn read_verified(&self, destination: Option<(&ChunkSender, u64)>) -> Result<u64, Failure> {
         // The listed size of a pseudo-file is wrong, and its content may be endless.
         let max_bytes = destination.map_or(self.entry.size.max(MAX_UNSIZED_BYTES as u64), |(_, size)| size);

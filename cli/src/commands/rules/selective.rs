@@ -33,7 +33,8 @@ pub(super) struct TwoStepPush<'a> {
 }
 
 impl TwoStepPush<'_> {
-    /// Pushes the selective rules, waits up to `time_limit` for their hunts, and then pushes all rules.
+    /// Pushes the ruleset in two steps: first only the selective rules, then all rules. In between, waits up to
+    /// `time_limit` for the hunts to catch up.
     pub(super) async fn run(&self, exists: bool, time_limit: Duration) -> Result<v1::PutRulesetResponse> {
         let Self { cluster, name, artifact, corpora, priority, .. } = *self;
         let Some(first) = self.first_version(exists).await? else {
@@ -103,8 +104,8 @@ impl TwoStepPush<'_> {
         )))
     }
 
-    /// Waits until each hunt of the ruleset version `version` has left the running state at least once. On return, a
-    /// hunt may already be running again to scan new files.
+    /// Waits for each hunt of the given ruleset version to stop running. Does not wait again for a hunt that resumes to
+    /// scan new files.
     async fn wait_for_hunts(&self, version: u32) -> Result<()> {
         let (mut changes, mut done) = (pin!(self.cluster.watch_hunts().changes()), BTreeSet::new());
         while let Some(hunts) = changes.try_next().await? {

@@ -23,8 +23,8 @@ pub(super) struct Decoder {
 }
 
 impl Decoder {
-    /// Runs `work` on the decoding thread. Skips it if the future is dropped before it starts. Fails if the thread
-    /// cannot be started.
+    /// Runs `work` on the decoding thread. Dropping the future cancels `work` unless it has already started. Fails if
+    /// the thread cannot be started.
     pub(super) async fn run<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> io::Result<T> {
         let (done, result) = oneshot::channel();
         self.submit(Box::new(move || {

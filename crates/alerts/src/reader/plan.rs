@@ -24,7 +24,8 @@ pub(crate) struct ReadPlan {
 }
 
 impl ReadPlan {
-    /// Returns the plan that starts at `from`, or `None` at the end of the outbox.
+    /// Selects the next outbox entries to read for a destination, starting at `from`. Returns `None` at the end of the
+    /// outbox.
     pub(crate) fn new(key: &DestinationKey, spec: &DestinationSpec, outbox: &Outbox, from: Cursor) -> Option<Self> {
         let (mut entries, mut alerts, mut end) = (Vec::new(), 0, None);
         for entry in outbox.entries_from(from.sequence).take(MAX_VISITED) {

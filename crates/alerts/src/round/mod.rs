@@ -35,8 +35,7 @@ pub(crate) struct Outgoing {
     pub(crate) alerts: Vec<Arc<Alert>>,
 }
 
-/// The result of a delivery round. Covers the completed alerts at the front of the queue, and stops at the first alert
-/// that still has to be sent.
+/// The result of a delivery round. Counts only the alerts ahead of the first one that still has to be sent.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Settled {
     /// The number of completed items at the front of the queue.
@@ -66,8 +65,8 @@ impl Round {
         self.notices.iter().map(|(key, _)| *key).collect()
     }
 
-    /// Shortens the round if an alert has to wait for a notice about its rule's hourly cap. The round ends just before
-    /// the first such alert, and the next round sends the notice.
+    /// Ends the round before the first alert that must wait for a notice. The notice reports that the alert's rule
+    /// exceeded its hourly cap, and is sent in the next round.
     pub(crate) fn end_before_next_notice(&mut self, window: &[Item]) {
         let mut tallies = self.tallies.clone();
         let must_wait = |(index, item): (usize, &Item)| {

@@ -1,4 +1,4 @@
-//! Looks up single files under the same rules as a listing.
+//! Looks up individual files. A look-up skips the same files that a listing would skip.
 
 use std::{cell::OnceCell, os::fd::OwnedFd};
 

@@ -22,7 +22,7 @@ struct SpanWalk<'a> {
     tree: &'a Tree,
     span: &'a KeySpan,
     limit: usize,
-    /// Number of entries in the span that were visited, of any type.
+    /// Number of directory entries visited in the key range. Entries of all types count.
     visited: usize,
     /// The open directories, from the root down. Only the last has a descriptor.
     levels: Vec<Level>,
@@ -36,7 +36,7 @@ struct Level {
     prefix: Vec<u8>,
     /// The next entries. Names of directories end with `/`.
     names: vec::IntoIter<Box<[u8]>>,
-    /// A sample of the entries that follow `names`: one in every `stride`.
+    /// A sample of the directory entries that sort after those in `names`. Holds 1 in every `stride` entries.
     samples: Vec<Box<[u8]>>,
     stride: u64,
     /// The value of the walk's `visited` counter when it entered this directory.
@@ -176,10 +176,10 @@ impl SpanWalk<'_> {
         }
     }
 
-    /// Ends the walk before `key`, and chooses split points for the rest of the span.
+    /// Ends the walk before `key`, and chooses where to split the remaining key range.
     ///
-    /// Sizes are estimated: each unvisited entry is assumed to hold as many files as the average visited entry of the
-    /// same directory.
+    /// The split relies on estimated file counts. An unvisited directory entry is assumed to hold the average number of
+    /// files of its visited siblings.
     fn stop_at(&mut self, key: Vec<u8>) {
         let mut remaining = Vec::new();
         for Level { prefix, names, samples, stride, visited_before, taken } in self.levels.drain(..).rev() {

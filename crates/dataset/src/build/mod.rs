@@ -62,8 +62,8 @@ pub struct Build {
     pub sources: Vec<SourceFile>,
     /// The listing that `sources` came from. It is needed to detect whether the source has changed.
     pub listing: Option<Listing>,
-    /// Whether each source file holds only rows of its [`SourceFile::shard`]. [`Build::run_part`] then reads only the
-    /// files of its own shard.
+    /// Whether the source is already partitioned by shard. If so, all rows of a file belong to its
+    /// [`SourceFile::shard`], and [`Build::run_part`] skips the files of other shards.
     pub partitioned: bool,
     pub key: String,
     pub value: Value,
@@ -92,7 +92,7 @@ pub enum Value {
     Column(String),
     /// All columns except the key, as one compact JSON object with sorted field names.
     Json,
-    /// The given columns, as one compact JSON object with sorted field names.
+    /// Stores the given columns as one compact JSON object. Its fields are sorted by name.
     Columns(BTreeSet<String>),
 }
 
@@ -160,8 +160,8 @@ impl Build {
         Ok(())
     }
 
-    /// Returns the source's listing if the source must be stable, that is, unchanged throughout the build and identical
-    /// on every machine.
+    /// Returns the source's listing if the build requires a stable source. A stable source is identical on every
+    /// machine and does not change during the build.
     fn stable_listing(&self) -> Option<&Listing> {
         self.listing.as_ref().filter(|listing| self.partitioned || listing.must_be_stable())
     }

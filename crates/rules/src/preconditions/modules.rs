@@ -116,7 +116,8 @@ fn text(texts: &[&str], analysis: &Analysis<'_>) -> Option<Precondition> {
     }
 }
 
-/// Returns a string literal's content if it is long enough and uses only characters common to all encodings.
+/// Returns the content of a string literal. Returns `None` if the content is too short, or has a character that is not
+/// common to all encodings.
 fn plain(text: &str) -> Option<&str> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b" .,-_".contains(&byte);
     quoted(text).filter(|text| text.len() >= MIN_TEXT && text.bytes().all(is_plain))

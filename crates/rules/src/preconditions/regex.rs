@@ -16,7 +16,7 @@ use super::{
 const MAX_DEPTH: usize = 20;
 /// Maximum length of a run of consecutive bytes. A longer run would not rule out noticeably more files.
 const MAX_RUN: usize = 128;
-/// Maximum number of alternative literals tracked for one run of consecutive characters in a regular expression.
+/// Maximum number of literals into which a run of consecutive regex characters may expand.
 const MAX_ALTERNATIVES: usize = 24;
 
 /// Maximum repetition bound, equal to libyara's `RE_MAX_RANGE`. libyara truncates a bound to 32 bits before checking
@@ -68,7 +68,7 @@ struct Reader<'r> {
 struct Repetition {
     low: usize,
     high: usize,
-    /// Whether this repetition, when applied to `.`, forms a gap at which libyara splits the expression.
+    /// Whether libyara splits the expression here if the repeated element is `.`.
     splits: bool,
 }
 
@@ -81,14 +81,13 @@ enum Atom {
     Group(Precondition, Option<Vec<Literal>>),
 }
 
-/// Maximum difference between the longest and shortest possible gap between two literals of a `Chain`. A more variable
-/// gap ends the chain.
+/// Maximum number of bytes by which a gap in a `Chain` may vary in length. A gap that varies more ends the chain.
 const MAX_GAP: usize = 64;
 /// Maximum number of literals in a `Chain`. More literals would rule out few additional files, and matching recurses
 /// once per literal.
 pub(super) const MAX_PIECES: usize = 64;
-/// Minimum number of known bytes that a `Chain` must have in addition to its longest literal. With fewer bytes,
-/// checking the whole chain is not worth the extra cost.
+/// Minimum number of known bytes in a `Chain`, not counting its longest literal. Below this size, checking the whole
+/// chain is not worth the extra cost.
 const MIN_EXTRA_BYTES: usize = 2;
 
 /// Literals separated by bounded gaps. For example, `p\^?o\^?w` is a `p`, then an `o` after 0 or 1 bytes, and so on.

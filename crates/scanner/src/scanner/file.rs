@@ -20,7 +20,7 @@ use crate::{
 /// Largest file that is read instead of mapped. Up to this size, one `read` into a warm buffer is faster.
 const MAX_READ_BYTES: u64 = 64 << 10;
 const HASH_CHUNK_BYTES: usize = 256 << 10;
-/// A buffer that grew beyond this size for one file is released.
+/// Maximum size of a buffer that is reused for the next file. Larger buffers are freed.
 const MAX_RETAINED_BUFFER_BYTES: usize = 1 << 20;
 
 /// The scan of one open file.

@@ -20,7 +20,7 @@ type HuntHistory = BTreeMap<SegmentOrdinal, SegmentHistory>;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Alerts {
     destinations: BTreeMap<Name, Arc<Destination>>,
-    /// The queued results, starting at the cursor of the destination that is furthest behind.
+    /// The scan results queued for delivery. The queue starts at the slowest destination's cursor.
     outbox: Outbox,
     history: BTreeMap<HuntKey, Arc<HuntHistory>>,
 }

@@ -24,13 +24,13 @@ const MAX_CHANGE_CHARS: usize = 1_000;
 /// of URLs.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditAction {
-    /// A certificate's identity, a local account, or `anyone` where callers are not authenticated.
+    /// The caller's certificate identity or local account name. The value is `anyone` if callers are not authenticated.
     pub caller: String,
     /// The tenant that the record belongs to, or `None` for cluster-wide actions.
     pub tenant: Option<Tenant>,
     /// The name of the call, such as `Scan/PutRuleset`.
     pub call: String,
-    /// The name of the corpus, ruleset or member.
+    /// The name of the corpus, ruleset or cluster member that the action applies to.
     pub about: String,
     /// The digest of the ruleset's sources.
     pub digest: Option<Digest>,
@@ -40,14 +40,15 @@ pub struct AuditAction {
     /// The number of denied calls that this record summarizes; 0 for a record of a single call. Added in log format 6.
     #[serde(rename = "folded", default, skip_serializing_if = "is_zero")]
     pub coalesced: u64,
-    /// The reason why the call was denied before it became a command. When the action is recorded, this value is moved
-    /// to [`AuditRecord::refused`]. Added in log format 6.
+    /// The reason for denying the call, if it was denied before a command was proposed. Recording the action moves this
+    /// value to [`AuditRecord::refused`]. Added in log format 6.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub denied: Option<String>,
-    /// The log index up to which the leader had archived audit records when it proposed this action.
+    /// The leader's archiving progress when it proposed this action. Audit records up to this log index had been
+    /// archived.
     ///
-    /// Recording the action moves this value to [`AuditArchive`]. Archiving progress is thus replicated without extra
-    /// log entries. Added in log format 6.
+    /// Recording the action moves this value to [`AuditArchive`]. This replicates the progress without extra log
+    /// entries. Added in log format 6.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub archived_through: u64,
 }

@@ -14,8 +14,8 @@ pub(crate) trait Renumbering: Iterator<Item = (SegmentOrdinal, SegmentOrdinal)> 
 impl<I: Iterator<Item = (SegmentOrdinal, SegmentOrdinal)> + Clone> Renumbering for I {}
 
 impl Coverage {
-    /// Returns a copy that is restricted to `segments`. `corpus` must consist of exactly those segments. The totals of
-    /// each hunt count only the latest result of each segment.
+    /// Returns a copy that covers only `segments`. `corpus` must consist of exactly those segments. Hunt totals are
+    /// recomputed from each segment's latest result.
     pub(crate) fn slice(&self, segments: impl Renumbering, first_fresh: u32, corpus: &Corpus) -> Self {
         let done = self.done.iter().map(|(version, done)| (*version, copy_bits(done, segments.clone())));
         let hunts = self.hunts.iter().map(|(version, it)| (*version, Hunt::new(it.started_at, it.archives.enabled)));

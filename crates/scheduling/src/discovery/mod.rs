@@ -25,19 +25,20 @@ pub use ranges::{ListedRange, MAX_RANGE_KEY_BYTES, MAX_RANGES, MAX_RANGES_PER_JO
 /// The discovery status of a corpus.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Discovery {
-    /// The ranges by their first key. If there are any, the first one starts at the empty key.
+    /// The key ranges, indexed by start key. The first range, if any, starts at the empty key.
     pub(crate) ranges: Arc<BTreeMap<Vec<u8>, KeyRange>>,
     /// Number of pending ranges. A nonzero value means that a full listing is in progress.
     pub(crate) pending: u32,
-    /// The segments whose files are all listed in catalogs. They count as covered by a key range's catalog even if
-    /// their ordinal is at or after the range's `through`.
+    /// The segments whose files all appear in catalogs. A catalog normally covers only the segments before its range's
+    /// `through` ordinal. These segments count as covered regardless of their ordinal.
     pub(crate) catalogued: Arc<RoaringBitmap>,
     /// The running range listings.
     pub(crate) jobs: BTreeMap<LeaseId, RangeJob>,
-    /// The highest number of files that any key range has had. When combining small ranges into one job, the planner
-    /// uses this number to estimate the workers' limit on files per range.
+    /// The largest file count seen in any key range. It approximates the workers' limit on files per range. The planner
+    /// uses it when combining small ranges into one job.
     pub(crate) largest_range: u64,
-    /// Number of files that were added without a catalog entry since the last full listing began.
+    /// Number of files added since the last full listing began. Counts only files that were added without a catalog
+    /// entry.
     pub(crate) tail_files: u64,
     /// Whether another listing is due as soon as the current one completes.
     pub(crate) relist: bool,
@@ -61,11 +62,12 @@ pub struct Discovery {
 /// A contiguous range of a corpus's file keys. It ends where the next range starts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRange {
-    /// The catalog, which may also hold keys outside the range. `None` is equivalent to an empty catalog.
+    /// Digest of the catalog that lists this range's files. The catalog may also hold keys outside the range. `None` is
+    /// equivalent to an empty catalog.
     pub catalog: Option<Digest>,
-    /// The catalog covers the segments before this ordinal.
+    /// The first segment that this range's catalog does not cover. All earlier segments are covered.
     pub through: SegmentOrdinal,
-    /// Number of files that the last listing found, or `None` if the range has not been listed with these bounds.
+    /// Number of files that the last listing found. `None` if the range has not been listed since its bounds were set.
     pub files: Option<u64>,
     pub skipped: Skipped,
     /// Whether the full listing in progress still needs to list this range.
@@ -87,8 +89,8 @@ pub struct RangeView<'a> {
 pub(crate) struct RangeJob {
     pub(crate) start: Vec<u8>,
     pub(crate) end: Option<Vec<u8>>,
-    /// The corpus's next segment ordinal when the job was granted. While the job runs, no other job adds files in its
-    /// ranges.
+    /// The first segment ordinal that was unused when the job was granted. While the job runs, only this job adds files
+    /// to its key ranges.
     pub(crate) through: SegmentOrdinal,
     /// The segments that the job has appended.
     pub(crate) appended: RoaringBitmap,
@@ -100,7 +102,7 @@ pub(crate) fn contains(start: &[u8], end: Option<&[u8]>, key: &[u8]) -> bool {
 }
 
 impl Discovery {
-    /// Returns whether the corpus is listed by ranges.
+    /// Returns whether the corpus has been split into key ranges for listing.
     pub fn has_ranges(&self) -> bool {
         !self.ranges.is_empty()
     }
@@ -149,8 +151,8 @@ impl Discovery {
         self.jobs.keys().copied()
     }
 
-    /// Returns the segments whose files are all listed in catalogs. A segment may be omitted once every key range's
-    /// `through` ordinal has advanced past it.
+    /// Returns the segments whose files all appear in catalogs. May omit segments that precede the `through` ordinal of
+    /// every key range.
     pub fn catalogued(&self) -> &RoaringBitmap {
         &self.catalogued
     }

@@ -58,7 +58,8 @@ impl Model {
     /// Removes the parts of a command that affect fenced tenants. A tenant is fenced if this cell rejects changes to
     /// it.
     ///
-    /// Returns the rejection for the first fenced tenant. Fails if the whole command applies to a fenced tenant.
+    /// Returns the reason why the first such part was removed, if any. Fails if the whole command applies to a fenced
+    /// tenant.
     pub(super) fn gate(&self, command: &mut Command) -> Result<Option<Rejection>> {
         let fence = |tenant: &Tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting, Phase::Draining]);
         let of_corpus = |corpus: &CorpusId| fence(&self.corpora.get(corpus)?.key.tenant);
@@ -103,8 +104,7 @@ impl Model {
         self.cell.fence(&self.corpora[&corpus].key.tenant, &writable).is_some()
     }
 
-    /// Returns whether this cell must not start new jobs for the corpus. This depends on the status of the tenant that
-    /// owns the corpus.
+    /// Returns whether the tenant's status prevents this cell from starting new jobs for the corpus.
     pub(super) fn is_halted(&self, corpus: CorpusId) -> bool {
         let tenant = self.corpora.get(&corpus).map(|row| &row.key.tenant);
         tenant.is_some_and(|tenant| self.cell.fence(tenant, &[Phase::Serving, Phase::Exporting]).is_some())

@@ -1,4 +1,4 @@
-//! The reference model's rules for expiring gone files and dropping segments.
+//! Implements retention in the reference model. Expires the records of deleted or changed files, and drops segments.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use crate::{Corpus, Event};
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct ExpiryRow {
     pub(super) expired: BTreeSet<FileOrdinal>,
-    /// Files that were gone at `stamped_at` and have not expired yet.
+    /// Files that are waiting to expire. They had already been deleted or changed at the time `stamped_at`.
     stamped: BTreeSet<FileOrdinal>,
     stamped_at: Timestamp,
 }
@@ -42,8 +42,8 @@ impl Model {
         Some(Event::SegmentsDropped { corpus, segments: count(segments.iter()), files })
     }
 
-    /// Advances the retention of a segment's gone files. Files that already have a timestamp expire, and newly gone
-    /// files get a timestamp.
+    /// Runs one retention step for a segment's deleted or changed files. Expires the files that an earlier step
+    /// timestamped, and timestamps the rest.
     ///
     /// Does nothing if the existing timestamp is later than `before`. Returns whether this call expired the segment's
     /// last file.
@@ -67,8 +67,8 @@ impl Model {
         self.gone.range(all).map(|(.., file)| *file)
     }
 
-    /// Copies the records of gone files and the latest retention timestamp from the source segments to the merged
-    /// segment.
+    /// Copies the records of deleted or changed files from the source segments to the merged segment. The merged
+    /// segment gets the latest of the sources' retention timestamps.
     pub(super) fn copy_gone(&mut self, merge: &Merge, merged: SegmentOrdinal) {
         let (corpus, mut row) = (merge.corpus, ExpiryRow::default());
         for source in merge.sources.iter().copied() {
@@ -85,8 +85,8 @@ impl Model {
         }
     }
 
-    /// Removes segments and all rows about them. `files` and `bytes` count only the files that leave the corpus, not
-    /// those that move to a merged segment.
+    /// Removes segments and their rows from the model. `files` and `bytes` are the number and total size of the files
+    /// that leave the corpus. Files that move to a merged segment do not count.
     pub(super) fn drop_segments(&mut self, corpus: CorpusId, segments: &[SegmentOrdinal], files: u64, bytes: u64) {
         for ruleset in self.hunted_rulesets(corpus) {
             let current = self.current(ruleset);

@@ -177,7 +177,7 @@ impl HuntRow {
 }
 
 impl Totals {
-    /// Adds a segment's result, apart from its scanned bytes.
+    /// Adds a segment's result to the totals. Does not update the number of scanned bytes.
     pub(super) fn add(&mut self, done: &ScanDone, segment: &SegmentDescriptor) {
         outcomes_of(done, segment.files).for_each(|(outcome, files)| self.outcomes.add(outcome, files));
         self.bytes = self.bytes.saturating_add(segment.bytes);

@@ -33,8 +33,8 @@ use selectivity::Selectivity;
 
 use crate::{Command, Corpus, Event, Grant, Share, State, Work, WorkClass};
 
-/// Minimum share of each work class, to prevent starvation. A class with pending work gets at least 1 of every N scan
-/// grants of a tenant, where N is the class's entry in this array.
+/// Minimum share of each work class, to prevent starvation. An entry of N guarantees the class 1 in every N of a
+/// tenant's scan jobs, as long as the class has pending work.
 const MIN_SHARE_PERIODS: [u32; WorkClass::ALL.len()] = [8, 8, 8, 32];
 const MAX_SHARE_PERIOD: u32 = 32;
 /// Guarantees that at least 1 of every `SCAN_SHARE_PERIOD` grants is a scan, as long as scans are pending. Otherwise a
@@ -54,7 +54,7 @@ pub struct FreeSlots {
 /// diverging.
 #[derive(Clone, Debug, Default)]
 pub struct Planner {
-    /// Listings since the last scan, up to [`SCAN_SHARE_PERIOD`].
+    /// Number of listing jobs granted since the last scan job. Capped at [`SCAN_SHARE_PERIOD`].
     since_scan: u32,
     fair_share: DeficitRoundRobin,
     round_robin: BTreeMap<Tenant, RoundRobin>,
@@ -75,12 +75,13 @@ pub struct Planner {
 /// Round-robin state for one tenant's work. It is kept between calls, because most calls fill a single slot.
 #[derive(Clone, Debug, Default)]
 struct RoundRobin {
-    /// For each class, the number of scan grants since that class last got a grant, up to [`MAX_SHARE_PERIOD`].
+    /// How long each work class has waited, measured in scan jobs granted to other classes. Capped at
+    /// [`MAX_SHARE_PERIOD`].
     since: [u32; WorkClass::ALL.len()],
     /// The corpus last served in each class.
     last: [Option<CorpusId>; WorkClass::ALL.len()],
-    /// Number of listing jobs granted to the tenant's dedicated workers since one of those workers was last granted a
-    /// scan. Capped at [`SCAN_SHARE_PERIOD`].
+    /// Number of listing jobs that the tenant's dedicated workers have received since their last scan job. Capped at
+    /// [`SCAN_SHARE_PERIOD`].
     dedicated_listings: u32,
 }
 
@@ -217,8 +218,8 @@ impl Planner {
         self.fleet.sessions.insert(session, capabilities);
     }
 
-    /// Sets the corpora that have file keys waiting to be looked up. Keys do not count if their range is currently
-    /// being listed.
+    /// Sets the corpora that need a look-up job. A corpus needs one if it has a queued file key outside the ranges that
+    /// are being listed.
     pub fn want_look_ups(&mut self, corpora: BTreeSet<CorpusId>) {
         self.due.look_ups = corpora;
     }

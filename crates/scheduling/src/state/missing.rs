@@ -65,7 +65,7 @@ impl State {
         missing.map(|(segment, _)| segment.0).collect()
     }
 
-    /// Returns whether any hunt in the corpus is waiting only for its missing files to be resolved.
+    /// Returns whether any hunt in the corpus is caught up except for missing files.
     pub(crate) fn awaits_confirmation(&self, corpus: CorpusId) -> bool {
         self.active_hunts(corpus).any(|(_, version, coverage)| {
             coverage.missing_at(version).next().is_some()

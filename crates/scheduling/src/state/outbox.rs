@@ -11,7 +11,7 @@ use types::{
 use super::State;
 use crate::{Alerts, Corpus, Coverage, FindingsObject, HuntKey, OutboxEntry, ScanDone, Target, alerts::SegmentHistory};
 
-/// A hunt of a tenant that has destinations.
+/// A hunt whose tenant has at least one alert destination.
 struct AlertedHunt<'a> {
     key: HuntKey,
     corpus: &'a Corpus,
@@ -21,7 +21,7 @@ struct AlertedHunt<'a> {
 }
 
 impl State {
-    /// Queues the alerts of a valid result. Must be called before the result replaces the segment's previous one.
+    /// Queues the alerts for a valid scan result. Call this while the segment's previous result is still stored.
     pub(super) fn queue_alerts(
         &mut self,
         lease: LeaseId,
@@ -170,11 +170,11 @@ impl AlertedHunt<'_> {
     }
 }
 
-/// Returns the unscanned files in `done` that have not been reported yet. `before` holds the segment's earlier
+/// Returns the files in `done` that could not be scanned and still need an alert. `before` holds the segment's earlier
 /// exceptions.
 ///
-/// A deleted file is reported only if `live` is set, meaning that this is the first scan of a newly arrived segment.
-/// Otherwise each retrohunt would report every file ever deleted.
+/// `live` is true for the first scan of a newly arrived segment. Only such scans report deleted files. This keeps each
+/// retrohunt from reporting every file ever deleted.
 fn newly_unscanned(
     done: &ScanDone,
     before: &BTreeMap<FileOrdinal, Exception>,

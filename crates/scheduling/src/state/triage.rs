@@ -8,7 +8,7 @@ use super::{State, malformed};
 use crate::{Rejection, SetTriage, Triage};
 
 impl State {
-    /// Returns a tenant's triage, or `None` if no finding was ever triaged.
+    /// Returns a tenant's triage decisions, or `None` if the tenant has never triaged a finding.
     pub fn triage(&self, tenant: &Tenant) -> Option<&Triage> {
         self.triage.get(tenant).map(AsRef::as_ref)
     }

@@ -64,7 +64,7 @@ pub(crate) struct RecordFile<'a> {
 
 /// The reason that a lookup failed.
 pub(crate) enum LookupError {
-    /// Blocking is not allowed, and the record is not in memory or is too large to copy quickly.
+    /// A non-blocking lookup could not complete. The record is either not in memory or too large to copy quickly.
     WouldBlock,
     Read {
         file: PathBuf,
@@ -165,7 +165,7 @@ impl Table {
         }
     }
 
-    /// Reads the length of a record that is too long for its slot's length field.
+    /// Reads a record's length from its header. This is needed if the length is too large to store in the slot.
     fn read_length(&self, slot: Slot) -> Result<usize, LookupError> {
         let mut head = [0; record::MAX_HEADER_BYTES];
         self.read_exact_at(&mut head, slot.offset(), true)?;

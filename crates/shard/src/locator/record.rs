@@ -13,7 +13,7 @@ pub(super) const KEY_SUFFIX: [u8; 8] = [1, 0, 0, 0, 0, 0, 0, 0];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordHeader {
-    /// Size in bytes of the record header, which consists of 3 varints.
+    /// Size of the header itself (3 varints), in bytes.
     pub(super) bytes: usize,
     /// Size of the key in bytes, including `KEY_SUFFIX`.
     pub(super) key: usize,

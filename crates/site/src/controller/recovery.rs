@@ -120,8 +120,10 @@ fn resolve_suspension(
     })
 }
 
-/// Returns the epoch at which a cell became the tenant's owner, or `None` if the cell is not the owner. During a move,
-/// a target cell with a complete copy counts as the owner once the source cell has committed the handoff.
+/// Returns the epoch at which a cell became the tenant's owner, or `None` if it is not the owner.
+///
+/// During a move, the target cell becomes the owner when it has a complete copy and the source cell has committed the
+/// handoff.
 fn owned_since(evidence: &Evidence<'_>, tenancy: &v1::Tenancy) -> Option<u64> {
     if has_tenant(tenancy) {
         return Some(tenancy.epoch);

@@ -58,8 +58,8 @@ pub struct Local {
     pub is_downloaded: bool,
     /// The dataset version whose download must continue even if a newer version is announced.
     ///
-    /// Set after one download has already been abandoned, so that frequent announcements cannot cancel every download.
-    /// Cleared when the server next switches versions.
+    /// Once a download has been abandoned, the next one is protected. Otherwise, frequent announcements could cancel
+    /// every download. The protection ends when the server switches versions.
     pub protected_download: Option<VersionId>,
     /// Whether the last poll of object storage succeeded.
     pub reachable: bool,

@@ -10,9 +10,10 @@ pub(crate) const REDIS_PORT: i32 = 6379;
 pub(crate) const ADMIN_PORT: i32 = 9121;
 /// Key of the topology in its ConfigMap, and the name of the mounted file.
 pub(crate) const TOPOLOGY_FILE: &str = "topology.json";
-/// Key of the desired versions in the topology ConfigMap, and the name of the mounted file.
+/// Name of the mounted file that lists the desired dataset versions. The topology ConfigMap uses the same name as its
+/// key.
 pub(crate) const DESIRED_FILE: &str = "desired.json";
-/// File name of the admin token, and its key in the legacy Secret.
+/// Name of the file that holds the admin token. The legacy Secret stores the token under the same name.
 pub(crate) const TOKEN_FILE: &str = "token";
 
 /// Returns the name of the StatefulSet, client Service, ServiceAccount and PodDisruptionBudget.
@@ -39,7 +40,7 @@ pub(crate) fn worker_password(dataset: &str) -> String {
     format!("{dataset}.kv-server.lookups")
 }
 
-/// Returns the prefix of the keys under which the namespace's Secret stores the server certificate.
+/// Returns the name prefix of the server certificate's entries in the namespace's Secret.
 pub(crate) fn host_certificate(dataset: &str) -> String {
     format!("{dataset}.kv-server")
 }

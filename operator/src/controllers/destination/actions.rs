@@ -1,5 +1,5 @@
-//! Handles the annotations that request a test alert or a replay of alerts for all current findings. Each change of an
-//! annotation's value is one request.
+//! Handles two annotations: one sends a test alert, and the other replays alerts for all current findings. The action
+//! runs each time the annotation's value changes.
 
 use crd::{AlertDestination, AlertDestinationStatus, AlertTest};
 use kube::ResourceExt as _;

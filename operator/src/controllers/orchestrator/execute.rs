@@ -296,7 +296,7 @@ async fn find_backup(
     Err(remedy(last.message()))
 }
 
-/// Restores the backup at `url` on the member that `first` is connected to. Returns the backup's full URL.
+/// Asks a member to restore the backup at `url`. `first` is the client for that member. Returns the backup's full URL.
 async fn restore(
     first: &mut MemberClient,
     orchestrator: &Orchestrator,

@@ -140,8 +140,8 @@ pub(crate) fn certificates(orchestrator: &Orchestrator) -> Result<[SecretEntry; 
 
 /// Mounts the member's certificate. Also mounts an admin certificate for `dragnet` commands that run in the pod.
 ///
-/// The member is configured with flags so that an image without authentication support fails to start. Such an image
-/// would ignore environment variables and accept every client.
+/// Authentication is configured with flags, not environment variables. An image without authentication support would
+/// ignore the variables and accept every client. Unknown flags make it fail to start instead.
 fn mount_identity(container: &mut Container, orchestrator: &Orchestrator, access: Access) -> Volume {
     const DIR: &str = "/etc/dragnet/identity";
     let arguments = [format!("--access={access}"), format!("--identity={DIR}/{}", Role::Member)];

@@ -43,7 +43,8 @@ pub(crate) struct CompileCache {
     changes: AtomicU64,
 }
 
-/// A change counter value, used to detect ConfigMap changes during a compile.
+/// A snapshot of the number of ConfigMap changes. Used to detect whether a ConfigMap changed while rules were
+/// compiling.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChangeCount(u64);
 
@@ -56,14 +57,16 @@ impl CompileCache {
         locked(&self.checked).get(name).filter(|checked| checked.spec_version.as_ref() == Some(spec_version)).cloned()
     }
 
-    /// Returns the cached result for exactly these sources and options, whatever the spec's generation.
+    /// Returns the cached result if it matches `cache_key`, which identifies the sources and options. Ignores the
+    /// spec's generation.
     pub(crate) fn report(&self, name: &Name, cache_key: Digest) -> Option<Arc<CompileReport>> {
         let checked = locked(&self.checked);
         let entry = checked.get(name)?.rules.as_ref().ok()?;
         (entry.cache_key == cache_key).then(|| Arc::clone(&entry.report))
     }
 
-    /// Caches a result, unless a referenced ConfigMap has changed since the counter value `since` was read.
+    /// Caches a result, unless a referenced ConfigMap changed during compilation. `since` is the change count from
+    /// before the compilation.
     pub(crate) fn insert(&self, name: &Name, since: ChangeCount, checked: Checked) {
         let mut entries = locked(&self.checked);
         if self.change_count() == since {

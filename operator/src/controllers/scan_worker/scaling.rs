@@ -20,8 +20,8 @@ pub(crate) struct History {
     recommended: VecDeque<(Duration, i32)>,
     /// Number of pods that the operator last set. If the current number differs, a user has scaled the pool.
     written: Option<i32>,
-    /// The pod count in the operator's last scaling request. Set only if the request failed, because the API server may
-    /// have applied it anyway.
+    /// The pod count in the operator's last scaling request, if that request failed. The count is remembered because
+    /// the API server may have applied it despite the error.
     attempted: Option<i32>,
     manual: Option<Duration>,
     started_at: Option<Duration>,
@@ -40,8 +40,8 @@ pub(crate) struct Recommendation {
 }
 
 impl History {
-    /// Restores a manual scaling override after an operator restart. The manually set number of pods is then kept for
-    /// another full stabilization window. Has no effect once a pool size has been recommended.
+    /// Restores a manual scaling override after the operator restarts. The pool then keeps its size for another full
+    /// stabilization window. Has no effect after the first size recommendation.
     pub(crate) fn restore_manual(&mut self, manual: bool, now: Duration) {
         if manual && self.started_at.is_none() {
             self.manual = Some(now);
@@ -71,8 +71,8 @@ pub(crate) fn deletion_costs<'p>(
     costs.collect()
 }
 
-/// Returns the number of cores that a pool has at its maximum size. For a pool without autoscaling, uses its fixed
-/// size. Such pools count because they also take a share of the work.
+/// Returns the maximum number of cores in a pool. A pool without autoscaling also takes a share of the work, so it
+/// counts at its fixed size.
 pub(crate) fn capacity(spec: &ScanWorkerSpec) -> u64 {
     let autoscaled = spec.autoscaling.as_ref().filter(|_| !spec.paused);
     let pods = autoscaled.map_or(spec.replicas, |autoscaling| autoscaling.max_replicas);

@@ -8,7 +8,7 @@ use crate::runtime::{Context, orchestrators::Unresolved};
 /// Problems with a Site's cells. Holds only the first problem of each kind.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Problems {
-    /// A mistake that could damage data, so the spec must not be applied.
+    /// A configuration error that could damage data. If set, the spec must not be applied.
     pub(super) conflict: Option<Unresolved>,
     /// A cell that is missing or insecure. The other cells work regardless.
     pub(super) unsuitable: Option<Unresolved>,

@@ -1,5 +1,5 @@
-//! Stores a moving tenant's mutable objects, which hold file hashes and file change times. Uses conditional writes,
-//! because several move controllers may copy the same object at once.
+//! Stores a tenant's mutable objects during a move. These objects hold file hashes and change times. Writes are
+//! conditional, because several controllers may copy the same object at once.
 
 use bytes::Bytes;
 use corpus::Hashes;

@@ -18,7 +18,8 @@ use crate::{auth::admit, leader::job, node::Node, storage::artifacts};
 const DEFAULT_SECONDS: u32 = 5;
 const MAX_SECONDS: u32 = 60;
 const MAX_CORPORA: usize = 64;
-/// Limits on the size of the file sample for a rule test. Each limit is multiplied by the test's time limit in seconds.
+/// Rates that limit the sample size of a rule test. Each rate is multiplied by the number of seconds that the test may
+/// run.
 const FILES_PER_SECOND: u32 = 5_000;
 const SMALL_SEGMENTS_PER_SECOND: u32 = 400;
 const BYTES_PER_SECOND: u64 = 1 << 30;

@@ -54,7 +54,7 @@ pub(super) fn of(corpus: &Corpus, size: SampleSize, seed: u32) -> v1::CorpusSamp
 
 /// Selects the files to sample. `segments` holds the number of files in each segment.
 ///
-/// Returns pairs of an index into `segments` and the indexes of the files selected from that segment.
+/// Returns a `(segment index, file indexes)` pair for each sampled segment.
 fn select(segments: &[u32], size: SampleSize, seed: u32) -> Vec<(u32, Vec<u32>)> {
     let nonempty = || (0..).zip(segments.iter().copied()).filter(|(_, files)| *files > 0);
     let total: f64 = nonempty().map(|(_, files)| f64::from(files)).sum();

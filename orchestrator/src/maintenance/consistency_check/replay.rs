@@ -38,8 +38,8 @@ pub(crate) struct ReplayStart {
     pub(crate) state: State,
 }
 
-/// Replays the Raft log from `start`, and compares the results with the reference model and with this member's state.
-/// `applied` is this member's applied index and state.
+/// Replays the Raft log from `start`. Checks the results against both the reference model and this member's state.
+/// `applied` holds the index of the member's last applied entry, and the resulting state.
 pub(crate) fn replay(
     log: &LogStore,
     start: ReplayStart,
@@ -87,8 +87,8 @@ struct Replay {
 #[derive(Default)]
 struct Window {
     entries: Vec<Option<LogEntry>>,
-    /// The log entry that ended this window early, if any. Such an entry cannot be checked against one part (slice) of
-    /// the state at a time, so it is applied separately.
+    /// The log entry that ended this window early, if any. The entry is applied separately, because it needs the whole
+    /// state and not just one slice.
     barrier: Option<LogEntry>,
 }
 
@@ -178,8 +178,8 @@ impl Replay {
     }
 }
 
-/// Applies a log entry to the real state (`whole`) and to the reference model of one part of the state (`check`).
-/// Returns a description of each command for which the two produce different events.
+/// Applies a log entry to both `whole` and `check`, and describes any differences in their events. `whole` is the real
+/// state. `check` is the reference model for one slice of that state.
 fn follow(index: u64, entry: &LogEntry, whole: &mut State, check: &mut SliceCheck) -> Vec<String> {
     let mut stamps = Vec::with_capacity(entry.commands.len());
     let events = entry.clone().apply(index, whole, |stamp, _| stamps.push(stamp));

@@ -13,8 +13,8 @@ use crate::{
     pool::{SegmentFiles, plan::Pass},
 };
 
-/// Sampling rate for checking the content index. One in this many files excluded by the index is scanned anyway, to
-/// detect false negatives.
+/// Sampling interval for detecting false negatives in the content index. The job scans 1 in every `CHECK_EVERY`
+/// excluded files.
 const CHECK_EVERY: usize = 1024;
 
 /// A scan job's use of the content index.
@@ -114,8 +114,8 @@ impl IndexPlan {
     /// Adds content index statistics to one ruleset's result. `target` is the ruleset's position among the job's loaded
     /// rulesets.
     ///
-    /// An excluded file may still have been read, for another ruleset or to check the index. Such a file counts as
-    /// excluded, so that the count is reproducible.
+    /// The job may read an excluded file anyway, because another ruleset needs it or to verify the index. The file
+    /// still counts as excluded, which keeps the count reproducible.
     pub(in crate::job) fn report(&self, target: usize, mut merged: Merged) -> Merged {
         let Merged { rows, done, rule_failures: _ } = &mut merged;
         let not_clean: BTreeSet<_> =

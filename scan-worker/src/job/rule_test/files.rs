@@ -35,7 +35,8 @@ impl Runner {
         Ok(source)
     }
 
-    /// Loads all files of the segment with this manifest. A content index query needs the whole segment.
+    /// Loads all files of a segment, given the `digest` of its manifest. Querying the content index requires the whole
+    /// segment.
     pub(in crate::job) async fn load_files(
         &self,
         corpus: &Corpus,

@@ -98,8 +98,8 @@ struct PassState {
     pass_targets: Arc<[PassTarget]>,
     program: Arc<Program>,
     load_crashes: u32,
-    /// Whether results are still needed for this group of files. If results are needed but there are no rulesets to
-    /// run, the files are only hashed or indexed.
+    /// Whether this group of files still needs processing. If no rulesets apply, processing only hashes or indexes the
+    /// files.
     is_needed: bool,
 }
 
@@ -172,8 +172,8 @@ impl Task {
         (task, result)
     }
 
-    /// Takes the next batch of queued files, if any. `weight` limits the batch's size in bytes to scan, but a batch
-    /// always has at least one file.
+    /// Takes the next batch of queued files, if any. `weight` limits the number of bytes to scan. A batch always has at
+    /// least one file, even if that file exceeds the limit.
     pub(super) fn take_batch(self: &Arc<Self>, weight: u64) -> Option<Batch> {
         let mut state = self.lock();
         let (pass, files, isolated) = match state.queue.front_mut()? {

@@ -82,8 +82,8 @@ pub enum FileOutcome {
 }
 
 impl FileOutcome {
-    /// Returns whether the scan failed or ended early in a way that a single bad rule can cause. Such a failure affects
-    /// all rules.
+    /// Returns whether one bad rule could have made the scan fail or end early. Such a failure also affects all other
+    /// rules.
     pub(super) fn may_be_caused_by_rules(&self) -> bool {
         use ArchiveProblem::{FindingsLimit, ScanFailed, TimeLimit};
         match self {

@@ -5,13 +5,13 @@ use crate::{Lookup, Options, Reason};
 
 /// The intended size of a reply in bytes.
 const TARGET_BYTES: usize = 4 << 20;
-/// Size limit for a batch's reply, assuming that every value has the maximum size.
+/// Size limit for the reply to a batch, assuming that every value has the maximum size.
 ///
-/// This limit determines the maximum number of keys per batch. That number is raised to at least [`LOWEST_MAX_KEYS`],
-/// and then capped at `Options::batch`.
+/// Dividing this limit by the maximum value size gives the maximum keys per batch. The result is raised to at least
+/// [`LOWEST_MAX_KEYS`], then capped at `Options::batch`.
 const WORST_CASE_BYTES: usize = 32 << 20;
-/// Minimum value of `BatchSize::max_keys`, unless `Options::batch` is smaller. With smaller batches, round-trip time
-/// would be the bottleneck when comparing small values.
+/// Lower bound for `BatchSize::max_keys`. It keeps round trips from becoming the bottleneck when values are small. A
+/// smaller `Options::batch` overrides this bound.
 const LOWEST_MAX_KEYS: usize = 32;
 const INITIAL_KEYS: usize = 4;
 

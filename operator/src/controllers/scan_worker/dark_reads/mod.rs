@@ -33,8 +33,8 @@ pub(crate) struct Candidate {
     pub(crate) dataset: String,
     /// Name of the BatchDataset that is tested as a replacement for `dataset`.
     pub(crate) name: String,
-    /// The value of the worker's `--kv` flag for the replacement dataset. The dataset name in this value is `name`, not
-    /// `dataset`.
+    /// The worker's `--kv` argument for the replacement dataset. The argument uses the replacement's own name (`name`),
+    /// not the original's (`dataset`).
     pub(crate) source: String,
     pub(crate) access: Option<DatasetAccess>,
 }
@@ -69,10 +69,10 @@ fn config_map_of(worker: &ScanWorker, name: String, pairs: &[(&str, &str)]) -> C
     }
 }
 
-/// Returns the dark read ConfigMaps that are still in use, updated with the percentages in `spec.darkReads`. A
-/// ConfigMap is in use if it is mounted by a running pod or by the pod template `kept`.
+/// Returns updated copies of the ConfigMaps for dark reads, with the percentages from `spec.darkReads`. Includes every
+/// such ConfigMap mounted by a running pod or by the pod template in `kept`.
 ///
-/// Updating these ConfigMaps lets users lower a percentage even while a rollout is stalled.
+/// This lets users lower a percentage even while a rollout is stalled.
 pub(super) fn mounted_config_maps(worker: &ScanWorker, kept: Option<&PodSpec>, pods: &[&Pod]) -> Vec<ConfigMap> {
     let running = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
     let specs = running.filter_map(|pod| pod.spec.as_ref()).chain(kept);
@@ -128,8 +128,8 @@ pub(super) fn configure(
     arguments
 }
 
-/// Adds a dataset's credential options to the `--kv` value `source`. Also mounts the credentials, unless the pod
-/// already uses that dataset.
+/// Returns `source` with the dataset's credential options added. `source` is a value for the `--kv` flag. Also mounts
+/// the credentials, unless the pod already uses the dataset.
 fn with_credentials(
     name: &str,
     source: &str,
@@ -146,8 +146,8 @@ fn with_credentials(
     source
 }
 
-/// Returns the outdated dark read ConfigMaps that can be deleted. These are mounted only by terminating pods or by
-/// `replaced`, the old pod template.
+/// Returns the ConfigMaps that dark reads no longer need. An outdated ConfigMap can be deleted if only terminating pods
+/// or the old pod template (`replaced`) still mount it.
 pub(super) fn unused_config_maps(
     worker: &ScanWorker,
     candidates: &[Candidate],
